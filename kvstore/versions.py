@@ -40,7 +40,7 @@ LIVE = b"v"
 DELETED = b"t"
 """An encoded copy begins with LIVE or DELETED, so a deleted key is recognised without decoding."""
 NIL = b"\xc0"
-"""How msgpack encodes None.  An encoded copy without this byte has no tombstone."""
+"""How msgpack encodes None.  replica.py looks for it, since an encoded copy without this byte has no tombstone."""
 
 
 class Sibling(NamedTuple):

@@ -1,7 +1,15 @@
 """The connection of one Redis client.
 
 Its commands run one after the other, also in a pipeline.  If they ran at once, a GET could overtake the SET before it.
-A long pipeline gives way to the other connections after TURN_SECONDS, and is carried out even if its sender has gone.
+They run in *turns*, so that a long pipeline cannot starve the other connections:
+
+    a turn ends when                              and the next one is begun by
+    a command must wait for other nodes           _on_result
+    no whole request is left                      data_received
+    too many replies are unread (`is_crowded`)    relieved
+    its time or its commands are used up          _next_commands, after the other connections
+
+A pipeline is carried out even if its client has gone.
 """
 
 from typing import Any
@@ -17,8 +25,10 @@ from .redis_commands import Keyspace, Session
 
 COMMANDS_PER_TURN = 200
 READ_AHEAD_BYTES = 256 * 1024
-LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024 * 1024)
-"""With `crowded_bytes` of unread replies, the connection `is_crowded` and runs no command.  0 turns the other limit off."""
+LIMITS = Limits(
+    crowded_bytes=64 * 1024 * 1024,  # so many bytes of unread replies pause the commands
+    slow_reader_bytes=0,  # unread replies alone never pause reading
+)
 
 
 class RedisConnection(Connection):
@@ -30,104 +40,117 @@ class RedisConnection(Connection):
         super().__init__(connections, LIMITS)
         self._reader = RequestReader()
         self._session = Session(keyspace, self._on_result)
-        self._is_waiting = False  # whether a command has begun, and has no result yet
-        self._is_working = False  # whether `_work` is running, so that a result must not call it again
-        self._gives_way = False  # whether `_work` has paused for other connections, and is scheduled to go on
-        self._sender_is_gone = False  # whether the client has disconnected, and has left commands to run
-        self._has_work = False  # whether `_work` must go on after the current command
-        self._unread = 0  # the bytes that have come since the reader last had no whole request
+        self._awaits_result = False
+        self._runs_without_client = False
+
+        self._has_pending_input = False  # a request, a part of one, or the end of the stream may still need a turn
+        self._bytes_read_ahead = 0  # since the reader last had no whole request
+
+        self._is_in_turn = False
+        self._is_giving_way = False  # the next turn is scheduled, and nothing may begin it earlier
+
+    # What happens to the connection
 
     def data_received(self, data: bytes) -> None:
         # The fast path: an idle connection has received exactly one short request.
-        if not (self._has_work or self._is_waiting or self.is_crowded):
+        if not (self._has_pending_input or self._awaits_result or self.is_crowded):
             request = single_request(data)
             if request:
-                self._is_waiting = True
+                self._awaits_result = True
                 self._session.execute(request)
                 return
 
         self._reader.receive(data)
-        self._unread += len(data)
-        self._work()
-        if self._unread > READ_AHEAD_BYTES:
-            self.hold("read ahead", deaf=True)  # backpressure: pause reading until these commands have run
+        self._bytes_read_ahead += len(data)
+        self._take_turn()
+        if self._bytes_read_ahead > READ_AHEAD_BYTES:
+            self.hold("read ahead", deaf=True)  # backpressure: a deaf connection does not read its socket
 
     def half_closed(self) -> None:
         """Run the remaining commands of a client that will send no more, and then close."""
-        self._work()
+        self._take_turn()
 
     def relieved(self) -> None:
         """Go on with the commands, now that the client has read enough of its replies."""
-        self._work()
+        self._take_turn()
 
     def drain(self) -> None:
         """Finish the current command and close, for a graceful shutdown."""
         self._session.is_ending = True
-        self._work()
+        self._take_turn()
 
     def lost(self, why: Exception | str | None) -> None:
         """Run the rest of a pipeline whose client has disconnected."""
-        if self._has_work and not isinstance(why, str):  # a text would mean that this node has closed the connection
-            self._sender_is_gone = True
+        was_closed_by_this_node = isinstance(why, str)
+        if self._has_pending_input and not was_closed_by_this_node:
+            self._runs_without_client = True
             self._reader.receive(input_left_in(self.transport))
-            self._work()
+            self._take_turn()
 
-    def _next_commands(self) -> None:
-        """Go on with a pipeline after the other connections have had their turn."""
-        self._gives_way = False
-        self._work()
+    # Turns
 
-    def _work(self) -> None:
-        """Run commands until one must wait for other nodes, none is left, or the client does not read its replies."""
-        if self._gives_way:
+    def _take_turn(self) -> None:
+        """Run commands until the turn ends in one of the four ways that are listed at the top."""
+        if self._is_giving_way:
             return
-        self._is_working = True
-        self._has_work = True
+        self._is_in_turn = True
+        self._has_pending_input = True
         turn_ends = self.loop.time() + TURN_SECONDS
         try:
             for _ in range(COMMANDS_PER_TURN):
-                if self._sender_is_gone:  # nobody reads the replies, so only a shutdown stops the commands
+                if self._runs_without_client:  # nobody reads the replies, so only a shutdown stops the commands
                     must_stop = self.connections.stopping
                 else:
                     must_stop = self.is_crowded or self.closing
-                if self._is_waiting or must_stop:
+                if self._awaits_result or must_stop:
                     return
 
                 request = None if self._session.is_ending else self._reader.next_request()
                 if request is None:
                     self._on_no_request()
                     return
-                self._is_waiting = True
+                self._awaits_result = True
                 self._session.execute(request)
-                if self._is_waiting:  # the result comes later, and `_on_result` will go on
+                if self._awaits_result:  # otherwise `execute` has called `_on_result` already
                     return
                 if self.loop.time() >= turn_ends:
                     break
-
-            self._gives_way = True
-            self.loop.call_soon(self._next_commands)
+            self._schedule_next_turn()
         except ProtocolError as error:
-            self.write(encode_error("ERR", f"Protocol error: {error}"))
-            self.close("protocol error")
-            self._sender_is_gone = False
+            self._on_protocol_error(error)
         finally:
-            self._is_working = False
+            self._is_in_turn = False
+
+    def _schedule_next_turn(self) -> None:
+        self._is_giving_way = True
+        self.loop.call_soon(self._next_commands)
+
+    def _next_commands(self) -> None:
+        """Go on with a pipeline after the other connections have had their turn."""
+        self._is_giving_way = False
+        self._take_turn()
+
+    def _on_protocol_error(self, error: ProtocolError) -> None:
+        """Write the error at once, close, and run nothing that follows the bad request."""
+        self.write(encode_error("ERR", f"Protocol error: {error}"))
+        self.close("protocol error")
+        self._runs_without_client = False
 
     def _on_no_request(self) -> None:
         """Close the connection if no further request can follow, or else read on."""
-        self._unread = 0
-        self._has_work = not self._reader.is_empty  # a half-read request rules out the fast path
+        self._bytes_read_ahead = 0
+        self._has_pending_input = not self._reader.is_empty
         if self.peer_ended or self._session.is_ending:
             self.close()
         elif self.held:
             self.resume("read ahead")
 
     def _on_result(self, result: Any) -> None:
-        """Send the reply to the current command, and go on with the next one."""
+        """Post the reply, which is then written together with those of other connections, and go on with the commands."""
         if isinstance(result, KvError):
             self.post(encode_error(result.word, str(result)))
         else:
             self.post(encode(result, self._session.protocol))
-        self._is_waiting = False
-        if (self._has_work or self._session.is_ending) and not self._is_working:
-            self._work()
+        self._awaits_result = False
+        if (self._has_pending_input or self._session.is_ending) and not self._is_in_turn:
+            self._take_turn()

@@ -2,11 +2,13 @@
 
 Only one member makes new versions of the ring.  As in Riak, it is called the *claimant*.  ring.py draws these versions.
 
-    1  A node asks the claimant, which makes a ring in which ranges are moving.
-    2  A node that knows this ring refuses requests of the old one.  So every write from now on reaches the new owners.
-    3  Each new owner gets the earlier writes by anti-entropy, from most of the old owners.
-    4  The claimant makes the ring in which the new owners answer alone.
-    5  The old owners' copies are hints now.  A leaving node is gone when it has delivered all of them.
+    stable         1  A node asks the claimant, which makes a ring in which ranges are moving.
+    moving         2  A node that knows this ring refuses requests of the old one.  So new writes reach the new owners.
+                   3  Each new owner (a *receiver*) gets the earlier writes by anti-entropy, from most of the old owners.
+                   4  The claimant makes the ring in which the new owners answer alone.
+    handing over   5  The old owners' copies are hints now.  A leaving node is gone when it has delivered all of them.
+
+On the left is the state of the ring.  If no node leaves, it is stable again after step 4.
 
 A *range* is a group of keys with the same owners.  `ring.before` and `ring.after` are the nodes that own ranges before and
 after the move.  A node is *refilling* if it has lost data and not got it back yet, so it may lack acknowledged writes.
@@ -150,21 +152,32 @@ class Changes:
     async def _step(self, ring: Ring) -> None:
         """Do what `ring` asks of this node next.  Raises KvError."""
         view = self._view
-        me = self._view.name
-        if view.leaving and ring.members == (me,):  # all members were asked to leave, and the last one must stay
+        me = view.name
+        is_last_member = ring.members == (me,)
+        lacks_new_ranges = me in ring.receivers and self._received != ring
+        owns_nothing = me not in ring.before and me not in ring.after
+
+        if me not in ring.members:
+            await self._ask_to_join_or_leave(ring)  # step 1
+        elif view.leaving and is_last_member:  # all members were asked to leave, but one must stay
             view.leaving = False
             view.save()
-        elif me not in ring.members or (view.leaving and ring.is_stable):
-            action = "leave" if view.leaving else "join"
-            news = await self._peers.ask(ring.claimant, CHANGE, action, (me,), view.membership.table)
-            view.learn(news)
-        elif me in ring.receivers and self._received != ring:
-            await self._receive(ring)
-        elif me not in ring.before and me not in ring.after:  # this node leaves, and owns nothing any more
-            await self._hints.round()
+        elif view.leaving and ring.is_stable:  # a member first does its part in the change that is under way
+            await self._ask_to_join_or_leave(ring)  # step 1
+        elif lacks_new_ranges:
+            await self._receive(ring)  # step 3
+        elif owns_nothing:
+            await self._hints.round()  # step 5
 
         if me == ring.claimant and not ring.is_stable:
-            await self._finish_step(ring)
+            await self._advance_ring(ring)  # step 4, and the end of step 5
+
+    async def _ask_to_join_or_leave(self, ring: Ring) -> None:
+        """Ask the claimant for the change, and learn the ring from its reply.  Raises KvError."""
+        view = self._view
+        action = "leave" if view.leaving else "join"
+        news = await self._peers.ask(ring.claimant, CHANGE, action, (view.name,), view.membership.table)
+        view.learn(news)
 
     async def _receive(self, ring: Ring) -> None:
         """Get this node's new ranges from all members that are up, and note whether those were enough."""
@@ -185,6 +198,7 @@ class Changes:
     def _has_all_writes(self, ring: Ring, compared: set[str], complete: set[str]) -> bool:
         """Return whether this node has compared with enough old owners of each range that it gains."""
         for owners in self._old_owners_of_gained_ranges(ring):
+            # If no old owner is left to ask, none could know more than a refilling one.
             has_compared_with_all = all(name in compared for name in owners if name in ring.members)
             # An acknowledged write is on most of the old owners, so any majority that has lost nothing has it.
             has_complete_majority = len(complete.intersection(owners)) > len(owners) // 2
@@ -199,8 +213,10 @@ class Changes:
         for n in set(self._view.n_values.values()):
             for partition in range(PARTITIONS):
                 preference = ring.preference(partition, n)
-                if me in preference.holders and me not in preference.owners:
-                    groups.add(preference.owners)
+                old_owners = preference.owners
+                old_and_new_owners = preference.holders
+                if me in old_and_new_owners and me not in old_owners:
+                    groups.add(old_owners)
         return groups
 
     def _has_done_its_part(self) -> bool:
@@ -217,24 +233,41 @@ class Changes:
 
         rumours    the sender's table of members, from which this node learns the address of one that joins
         """
-        view = self._view
-        name = names[0]  # only a removal can have several names
         if action == "remove":
-            await self._gossip.spread([other for other in view.others if other not in names])
-            if view.ring.without(names).claimant != view.name:
-                raise Conflict("the ring has changed: try again")
-            view.change(view.ring.without(names, REMOVAL_STEP))
-            logger.info("%s has removed %s from the ring", view.name, listed(names), extra={"event": "removed"})
-            self._peers.background.start(self._gossip.spread(), "tell the ring")
-        elif view.ring.is_stable and view.ring.claimant == view.name:
-            ring = view.ring
-            if action == "join" and name not in ring.members:
-                await self._publish(ring, ring.joined_by(name), rumours)
-            elif action == "leave" and name in ring.members and len(ring.members) > 1:
-                await self._publish(ring, ring.left_by(name), rumours)
-        return view.news()
+            await self._remove_from_ring(names)
+        else:
+            name = names[0]  # only a removal can have several names
+            await self._begin_join_or_leave(action, name, rumours)
+        return self._view.news()
 
-    async def _finish_step(self, ring: Ring) -> None:
+    async def _begin_join_or_leave(self, action: str, name: str, rumours: dict[str, Any]) -> None:
+        """Make the ring of step 1, if this node is the claimant and no other change is under way."""
+        ring = self._view.ring
+        if not ring.is_stable or ring.claimant != self._view.name:
+            return
+        if action == "join" and name not in ring.members:
+            await self._publish(ring, ring.joined_by(name), rumours)
+        elif action == "leave" and name in ring.members and len(ring.members) > 1:
+            await self._publish(ring, ring.left_by(name), rumours)
+
+    async def _remove_from_ring(self, names: Names) -> None:
+        """Make the ring without these dead members.  Raises Conflict.
+
+        Unlike `_publish`, this needs no majority: `remove` has weighed that danger, and the operator may have accepted it.
+        """
+        view = self._view
+        survivors = [other for other in view.others if other not in names]
+        await self._gossip.spread(survivors)  # one of them may know a newer ring
+
+        # The version jumps, to outrank any ring that a dead claimant has made but could not announce.
+        next_ring = view.ring.without(names, step=REMOVAL_STEP)
+        if next_ring.claimant != view.name:
+            raise Conflict("the ring has changed: try again")
+        view.change(next_ring)
+        logger.info("%s has removed %s from the ring", view.name, listed(names), extra={"event": "removed"})
+        self._peers.background.start(self._gossip.spread(), "tell the ring")
+
+    async def _advance_ring(self, ring: Ring) -> None:
         """Make the next ring if all nodes that had something to do under this one have done it."""
         if ring.is_moving:
             working = ring.receivers

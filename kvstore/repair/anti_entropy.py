@@ -53,6 +53,7 @@ class AntiEntropy:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
         async with self._one_round:
             view = self._view
+            # Whether this round can end a refill depends on the state in which it began.
             fingerprint = view.fingerprint  # a hash of the ring and the buckets' properties
             losses = self._peers.counts["damaged_records"]
             has_withheld_copies = bool(self._replica.store.withheld)
@@ -63,7 +64,7 @@ class AntiEntropy:
                     differed[name] = await self.exchange(name, view.ring.version)
 
             # Any member may have the last copy of a lost key, so a refill needs them all.
-            # It also waits for the withheld copies (withheld.py), since this node cannot serve those yet.
+            # It also waits for the copies that were quarantined after the loss (withheld.py), which it cannot serve yet.
             has_compared_with_all = list(differed) == view.others
             if view.refilling and has_compared_with_all and not has_withheld_copies:
                 await self._end_refill(fingerprint, losses)

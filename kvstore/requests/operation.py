@@ -32,7 +32,8 @@ class Operation:
     reply             the callback that answers the client; it is None once the client has its reply
     version           the version of the ring, which each request carries
     tally             the sets of nodes `waiting` and `given_up`; a slow node is in both, since it may still answer
-    agreed            the nodes that have stored a write; for a read, the owners that have answered and lost nothing
+    agreed            the nodes that have stored a write; for a read, the owners that have answered, except those
+                      that have lost data and not got it back yet
     votes_needed      R or W
     primary_needed    PR or PW
     is_over           whether further replies are ignored
