@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 from random import Random
@@ -66,6 +66,23 @@ class Machine:
     steady_ms: Callable[[], int] | None = None  # for limits and keys; unlike `now`, it counts the machine's sleep
 
 
+def _clock_for_stores(machine: Machine) -> Callable[[], int]:
+    """Return a clock that tells the time of day in milliseconds, and is never set back."""
+    epoch_ms = machine.wall_ms() - machine.now() * 1000  # the time of day at which `now` was 0
+
+    def now_ms() -> int:
+        return int(epoch_ms + machine.now() * 1000)
+
+    return machine.steady_ms or now_ms
+
+
+def _request_ids(machine: Machine) -> Iterator[bytes]:
+    """Return endless ids.  Each is a random number of this process, a dash, and a counter: 5f3a09c1d2e47b68-1."""
+    process_id = b"%016x" % machine.random.getrandbits(64)
+    id_format = process_id + b"-%d"
+    return map(id_format.__mod__, count(1))  # a faster `id_format % number for number in count(1)`
+
+
 class Server:
     """One balancer.  `load` returns the configuration as it is now, or raises ConfigError."""
 
@@ -75,18 +92,8 @@ class Server:
         self.settings = settings
         self._load = load
         self._machine = machine
-        epoch_ms = machine.wall_ms() - machine.now() * 1000  # the time of day at which `now` was 0
-
-        def now_ms() -> int:
-            return int(epoch_ms + machine.now() * 1000)
-
-        steady_ms = machine.steady_ms or now_ms
-
-        # A request's id is a random number of this process, a dash, and a counter: 5f3a09c1d2e47b68-1.
-        process_id = b"%016x" % machine.random.getrandbits(64)
-        id_format = process_id + b"-%d"
-        request_ids = map(id_format.__mod__, count(1))  # a faster `id_format % number for number in count(1)`
-
+        clock_ms = _clock_for_stores(machine)
+        request_ids = _request_ids(machine)
         self.shared = Shared(
             now=machine.now,
             wall_ms=machine.wall_ms,
@@ -95,7 +102,7 @@ class Server:
             clients_max=settings.max_connections,
             upstreams=OpenConnections(limits=RELAY_LIMITS),
             log=AccessLog(machine.write_log, settings.access_log_format == "json", machine.now, machine.wall_ms),
-            stores=Stores(settings.store, settings.store_timeout_ms, steady_ms, machine.random),
+            stores=Stores(settings.store, settings.store_timeout_ms, clock_ms, machine.random),
             request_ids=request_ids,
             outside=machine.outside,
             fast_paths=settings.fast_paths,
@@ -192,6 +199,7 @@ class Server:
             else:
                 self.trouble = None
                 logger.info("Reloaded; listening on %s", ", ".join(map(str, self.addresses())))
+            # A refused configuration may have made caches too, before one of its ports could not be opened.
             self.shared.caches.keep_only(each.port.frontend.caches for each in self.listeners)
             self.reloads["refused" if self.trouble else "done"] += 1
             return self.trouble

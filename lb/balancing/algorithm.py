@@ -59,7 +59,7 @@ class Algorithm(ABC):
         yield from ()  # by default there is no step, and no table
 
     def prepare(self) -> None:  # noqa: B027  most algorithms need no table
-        """Build the tables that depend on the members alone."""
+        """Build, in one step, what `choose` needs besides the `layout`.  The constructor calls this last."""
 
     @abstractmethod
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:

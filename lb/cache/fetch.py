@@ -1,7 +1,7 @@
 """One request of the cache to a backend.  Several clients may wait for it (request collapsing).
 
                     ┌─ an error ────────────▶ a stale copy if that is allowed, or else the error
-    ask ──▶ head ───┼─ 304 ─────────────────▶ the stored response gets the new fields
+    ask ──▶ head ───┼─ a validation (304) ──▶ the stored response gets the new fields, if it is confirmed
                     ├─ it may be stored ────▶ the body is gathered, clients read along, and it is stored at its end
                     └─ it may not ──────────▶ it goes to the first client alone, and the others ask for themselves
 
@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 
 ERRORS = (500, 502, 503, 504)
 """The statuses in whose place stale-if-error allows a stale response (RFC 5861 §4)."""
+_PARTIAL_CONTENT = 206
 ORPHANS_MAX = 256
 """The most fetches of one cache that go on without any client.  No limit on connections bounds them."""
 
@@ -96,15 +97,12 @@ class Fetch:
 
     def _check_clients(self) -> None:
         """Give the fetch up if no client is sure to get its response, unless it is likely to serve others."""
-        if self.leader or self.readers or self._is_over or (self.waiters and self.evidence):
+        if self.leader or self.readers or self._is_over:
             return
-
-        # It may go on as an orphan.
-        orphans = self._store.orphans
-        is_useful = (self.is_shared or self.entry) and self.evidence
-        has_room = self in orphans or len(orphans) < ORPHANS_MAX
-        if is_useful and self._may_still_store() and has_room:
-            orphans.add(self)
+        if self.waiters and self.evidence:
+            return
+        if self._may_go_on_as_orphan():
+            self._store.orphans.add(self)
             return
 
         self._upstream.request_abort()
@@ -112,9 +110,30 @@ class Fetch:
         for waiter in self._take_waiters():  # the first one leads a new fetch
             waiter.start_again()
 
-    def _may_still_store(self) -> bool:
-        """Return whether the response may still be stored.  An invalidation or a purge takes the fetch off this list."""
+    def _may_go_on_as_orphan(self) -> bool:
+        """Return whether the fetch is likely to fill the cache, and there is room for it among the orphans."""
+        if self.evidence is None or not self._is_registered():
+            return False
+        has_storable_head = self.entry is not None
+        if not self.is_shared and not has_storable_head:  # it may bring nothing to store, such as a part of the body
+            return False
+        orphans = self._store.orphans
+        return self in orphans or len(orphans) < ORPHANS_MAX
+
+    def _is_registered(self) -> bool:
+        """Return whether the store lists this fetch.  Only then can it gain waiters, and store its response.
+
+        An invalidation or a purge takes it off that list, since its response may be out of date.
+        """
         return self in self._store.fetches.get(self.request.url, ())
+
+    def _unregister(self) -> None:
+        if self._is_registered():
+            fetches = self._store.fetches
+            url = self.request.url
+            del fetches[url][self]
+            if not fetches[url]:
+                del fetches[url]
 
     # The head
 
@@ -123,22 +142,34 @@ class Fetch:
         stored = self._stored
         leader = self.leader
         # A response without a body can confirm the stored one: a 304 to our own conditions, or any response to a HEAD.
-        is_about_stored = self._validates if head.status == 304 else self.request.is_head
+        is_validation = self._validates if head.status == 304 else self.request.is_head
         if head.status in ERRORS and (leader is None or leader.stand_in()):  # the leader can get a stale copy
             self._upstream.request_abort()
             self.answer_abort(Failure(head.status, "the backend has answered with an error"))
-        elif stored is None or head.status >= 500:
+        elif stored is None or head.status >= 500:  # nothing is to be validated or replaced
             self._receive(head, body)
-        elif is_about_stored and validation.confirms(head, stored.head):
+        elif is_validation:
+            self._validate(stored, head, body)
+        else:
+            self._replace(stored, head, body)
+
+    def _validate(self, stored: Entry, head: ResponseHead, body: Body | None) -> None:
+        """Act on what a 304, or a response to HEAD, says about the stored response."""
+        if validation.confirms(head, stored.head):
             self._refresh(stored, head)
-        elif is_about_stored and head.status == 304:
+        elif head.status == 304:
             self._refetch(stored)
-        elif is_about_stored and validation.agrees(head, stored.head):  # this HEAD proves nothing either way
+        elif validation.agrees(head, stored.head):  # nothing differs, but without a validator that proves nothing
             self._pass_on(head, body)
         else:
-            if head.status == 206 or head.status not in freshness.NEVER_STORED:
-                self._store.remove(stored)  # the backend has something else now
-            self._receive(head, body)
+            self._replace(stored, head, body)
+
+    def _replace(self, stored: Entry, head: ResponseHead, body: Body | None) -> None:
+        """Take a new response.  It outdates the stored one, unless it speaks only of this request, as a 429 does."""
+        is_about_resource = head.status == _PARTIAL_CONTENT or head.status not in freshness.NEVER_STORED
+        if is_about_resource:
+            self._store.remove(stored)
+        self._receive(head, body)
 
     def _receive(self, head: ResponseHead, body: Body | None) -> None:
         """Take a new response, and keep it if that is allowed and there is room."""
@@ -146,17 +177,19 @@ class Fetch:
         content = Content(bytearray(), head.length)
         knows_end = head.length is not None or head.chunked  # otherwise a crash would look like the end
         entry = self._entry_for(whole, content) if knows_end and not self.request.is_head else None
-        if entry is not None and self._store.grow(content, head.length or 0):
-            self._begin_buffering(entry, whole, head.status, body)
-        else:
+        if entry is None or not self._store.grow(content, head.length or 0):
             self._pass_on(head, body)
+        elif body is None:  # it follows in pieces
+            self._begin_buffering(entry, whole, head.status)
+        else:
+            self._store_at_once(entry, whole, head.status, body)
 
     def _entry_for(self, head: ResponseHead, content: Content) -> Entry | None:
         """Return the entry for a response that has just arrived, or None if it must not be stored."""
         request = self.request
         frontend = self._exchange.frontend
         is_from_fallback = self._upstream.pool.name != self._exchange.chosen_pool()  # such as a page "back soon"
-        if not self._may_still_store() or request.demands.no_store or is_from_fallback:
+        if not self._is_registered() or request.demands.no_store or is_from_fallback:
             return None
 
         # Apply the rules of freshness.py.
@@ -165,12 +198,13 @@ class Fetch:
         directives = freshness.directives_of(head.values, request.cache.is_cdn)
         vary = head.values.get(b"vary", b"")
         date = syntax.date(head.values.get(b"date"), wall) or int(wall)
-        allowed = freshness.freshness_of(head, directives, date, request.cache.guesses)
-        if not (request.cache.guesses or freshness.is_offered(head, directives, allowed)):
-            return None
+        may_guess_lifetime = request.cache.guesses
+        lifetimes = freshness.freshness_of(head, directives, date, may_guess_lifetime)
+        if not may_guess_lifetime and not freshness.is_offered(head, directives, lifetimes):
+            return None  # the backend has not asked for caching
         if not can_match(vary):
             return None
-        if not freshness.may_store(head, directives, allowed, request.is_authorized(), request.is_personal()):
+        if not freshness.may_store(head, directives, lifetimes, request.is_authorized(), request.is_personal()):
             return None
 
         # `private` and `no-cache` may name single fields, which only the leader gets.
@@ -191,7 +225,7 @@ class Fetch:
             variant=variant_of(request.lines, varies_by),
             head=validation.head_with(head.status, head.reason, fields, head.length),
             content=content,
-            freshness=allowed,
+            freshness=lifetimes,
             asked_at=self._asked_at,
             born=now - age,
             born_wall=wall - age,
@@ -205,7 +239,8 @@ class Fetch:
             self._store.remove(stored)
         else:
             self._store.add(entry)
-        self._stop_accepting_waiters(entry)
+            self._note_whether_shareable(entry)
+        self._unregister()
         if self.leader is not None:
             self.leader.fetched(head, stored.content, new.status, is_stored=entry is not None, is_validated=True)
         self._wake(entry)
@@ -221,7 +256,7 @@ class Fetch:
 
     def _pass_on(self, head: ResponseHead, body: Body | None) -> None:
         """Connect the leader directly to a response that is not stored."""
-        if self._may_still_store() and head.status < 500:
+        if self._is_registered() and head.status < 500:
             self._note_unshared()
         self._finish()
         if self.leader is None:
@@ -232,19 +267,24 @@ class Fetch:
 
     # The body
 
-    def _begin_buffering(self, entry: Entry, head: ResponseHead, status: int, body: Body | None) -> None:
-        """Begin to keep the body of a response.  The leader gets `head`, which still has all its fields."""
+    def _store_at_once(self, entry: Entry, leaders_head: ResponseHead, status: int, body: Body) -> None:
+        """Store and serve a response whose whole body has come with its head."""
         self.entry = entry
-        if body is not None:
-            entry.content.data = bytes(body)
-            self._complete(entry)
+        entry.content.data = bytes(body)
+        self._complete(entry)
         if self.leader is not None:
-            self.leader.fetched(head, entry.content, status, is_stored=True, is_validated=False)
+            self.leader.fetched(leaders_head, entry.content, status, is_stored=True, is_validated=False)
+        self._wake(entry)
+        self._finish()
+
+    def _begin_buffering(self, entry: Entry, leaders_head: ResponseHead, status: int) -> None:
+        """Begin to gather a body that is still arriving, and let the clients read along."""
+        self.entry = entry
+        if self.leader is not None:
+            self.leader.fetched(leaders_head, entry.content, status, is_stored=True, is_validated=False)
         # A body of unknown length may outgrow the cache, and then only the leader can get it.  So waiters await its end.
         if entry.content.length is not None:
             self._wake(entry)
-        if body is not None:
-            self._finish()
         self._check_clients()
 
     def answer_data(self, data: bytes) -> None:
@@ -260,7 +300,7 @@ class Fetch:
     def _stop_caching_oversized(self) -> None:
         """Give up storing a body that has become too long.  The leader gets what was gathered, and then the rest directly."""
         self._has_outgrown = True
-        self._stop_accepting_waiters(None)
+        self._unregister()
         self._store.stop_sharing(self.request.url)
         self._upstream.pause_answer()
         for delivery in self.readers.values():
@@ -294,9 +334,10 @@ class Fetch:
         if head.length is None:
             fields = (*head.fields, (b"Content-Length", b"%d" % content.length))
             entry.head = validation.head_with(head.status, head.reason, fields, content.length)
-        if self._may_still_store():
+        if self._is_registered():
             self._store.add(entry)
-        self._stop_accepting_waiters(entry)
+        self._note_whether_shareable(entry)
+        self._unregister()
 
     # The ends
 
@@ -325,27 +366,20 @@ class Fetch:
         if self.waiters or (self.is_shared and not self.request.is_personal()):
             self._store.stop_sharing(self.request.url)
 
-    def _stop_accepting_waiters(self, entry: Entry | None) -> None:
-        """Take no further waiters.  `entry` is the outcome, which shows whether waiting for this URL is worth it."""
-        store = self._store
-        url = self.request.url
-        is_fresh = entry is not None and entry.freshness.lifetime > uptime_s() - entry.born
+    def _note_whether_shareable(self, entry: Entry) -> None:
+        """Remember whether later requests for this URL should wait for each other.  Only a fresh response is worth it."""
+        is_fresh = entry.freshness.lifetime > uptime_s() - entry.born
         if is_fresh:
-            store.unshared.pop(hash(url), None)
-        elif entry is not None:
+            self._store.unshared.pop(hash(self.request.url), None)
+        else:
             self._note_unshared()
-
-        if self._may_still_store():
-            del store.fetches[url][self]
-            if not store.fetches[url]:
-                del store.fetches[url]
 
     def _finish(self) -> None:
         """Give back all that the fetch holds.  A second call does nothing."""
         if not self._is_over:
             self._is_over = True
             self._upstream.asker = self._exchange  # what is left of the response is the leader's alone
-            self._stop_accepting_waiters(None)
+            self._unregister()
             self._store.orphans.discard(self)
             for entry in filter(None, (self._stored, self.entry)):
                 self._store.let_go(entry.content)

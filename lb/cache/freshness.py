@@ -178,8 +178,10 @@ def _guessed_lifetime(head: ResponseHead, date: int) -> float:
 def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bool:
     """Return whether the backend asks for a response to be cached.  `freshness` must hold no guess.
 
-    It would not be safe to store the others and validate them each time.  The pages of two users may have the same
-    Last-Modified, so a 304 could confirm the wrong user's page.  Therefore only an ETag counts as a validator here.
+    A cache that guesses no lifetimes demands this in addition to `may_store`.
+
+    An explicit lifetime of 0 asks for a validation before each use, but here only with an ETag.  The pages of two users may
+    have the same Last-Modified, so a 304 could confirm the wrong user's page.
     """
     asks_for_validation = not freshness.is_heuristic and b"etag" in head.values
     has_window = freshness.while_revalidating or freshness.if_error

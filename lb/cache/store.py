@@ -43,10 +43,10 @@ class Content:
 
 
 class Hit(NamedTuple):
-    """The last plain hit of an entry: see fast/repeated_hits.py."""
+    """The head that an entry was last served with.  fast/repeated_hits.py reuses it for like requests at the same age."""
 
     age: int
-    names: re.Pattern[bytes]
+    names: re.Pattern[bytes]  # finds the fields of a request that the cache reads
     sample: list[tuple[bytes, bytes]]  # what `names` has found in the request
     head: ResponseHead
 
@@ -56,7 +56,7 @@ class Entry:
     """One response, and the requests that it belongs to.  variants.py explains the first four attributes."""
 
     url: bytes
-    scope: Hashable
+    scope: Hashable  # the rest of the cache key, such as the route and the pool
     varies_by: Names
     variant: dict[bytes, bytes]
     head: ResponseHead

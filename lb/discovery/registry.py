@@ -115,7 +115,8 @@ class InRedis(Registry):
         await self._call("HSET", self.key, address, str(entry))
 
     async def delete(self, addresses: Sequence[str]) -> None:
-        await self._call("SET", f"{self.key}:writable", "yes", "EX", "60")  # a full Redis still allows HDEL
+        # The SET only tests whether a heartbeat could be written.  HDEL cannot tell, since a full Redis still allows it.
+        await self._call("SET", f"{self.key}:writable", "yes", "EX", "60")
         if addresses:
             await self._call("HDEL", self.key, *addresses)
 
@@ -123,8 +124,8 @@ class InRedis(Registry):
 class InKeyValueStore(Registry):
     """A registry in one key of the key-value store.
 
-    It asks for a majority of the key's owners.  Otherwise both sides of a split would go on with lists of their own, and
-    the balancer would take the backends of the other side for dead.
+    It asks for a majority of the key's owners, with PR and PW (primary reads and writes).  Otherwise both sides of a split
+    would go on with lists of their own, and the balancer would take the backends of the other side for dead.
     """
 
     async def read(self) -> dict[str, Entry]:

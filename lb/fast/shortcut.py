@@ -1,17 +1,21 @@
 """A fast path for the most common request.  A reader may skip this file.
 
-On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing to decide about a usual request that has
-arrived whole.  So such a request begins as a Forward alone, which sends it on an idle connection and passes a whole, usual
-response back.  If anything else happens, `exchange` makes the Exchange, and from then on the request is like every other.
+    the plain path    client's connection ──▶ Exchange ──▶ Forward ──▶ backend's connection
+    the shortcut      client's connection ──▶ Shortcut ──────────────▶ backend's connection
 
-A Forward cannot work without its Exchange.  So each of its methods that may be called before there is one, and that uses
-`_exchange` or `asker`, is overridden here.
+An Exchange (l7/exchange.py) applies the listener's rules to a request, and logs it.  A Forward (l7/forward.py) tries one
+backend after another.  A head is *usual* if its field lines can be passed on unparsed, as its `block` (usual_heads.py).
+
+On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing to decide about a usual request that has
+arrived whole.  So a Shortcut is a Forward that begins without one.  It sends the request on an idle connection, and passes a
+whole, usual response back.  If anything else happens, it makes the Exchange, and the request goes on along the plain path.
 """
 
 from __future__ import annotations
 
 from math import inf
 
+from ..admin import access_log
 from ..backend import Backend
 from ..config.values import KeySource
 from ..dispatch import Dispatch
@@ -22,55 +26,62 @@ from ..l7.forward import RECENT_SECONDS, Forward
 from ..l7.forwarding_fields import Caller
 from ..l7.interfaces import ClientSide, Failure
 from ..retries import is_repeatable
-from ..wire.heads import Body, RequestHead, ResponseHead
+from ..wire.heads import Body, Fields, RequestHead, ResponseHead
 from .exchange import FastExchange
+
+_NO_PARSED_FIELDS: Fields = ()
+_NO_ERROR = ""
 
 
 class Shortcut(Forward):
     """The attempts of a usual request that has arrived whole, whose Exchange is made only if it is needed."""
 
-    __slots__ = ("_arrived", "_body", "_caller", "_downstream", "_head", "_id", "_is_alone")
+    __slots__ = ("_arrived", "_body", "_caller", "_client_side", "_has_exchange", "_head", "_request_id")
 
     def __init__(
         self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes = b""
     ) -> None:
-        Dispatch.__init__(self, frontend, frontend.settings.pool or "")  # Forward's constructor needs an Exchange
+        # Set what Forward's constructor would.  It cannot be called without an Exchange.
+        Dispatch.__init__(self, frontend, frontend.settings.pool or "")
         self.deadline = now + self.settings.timeouts.total
         self.repeatable = is_repeatable(head.method, len(body))
         self.sent = False
         self._connection = None
-        self._kept = b""
+        self._kept = b""  # only a streamed body is kept here for a retry
         self._trailers = None
-        self._downstream = face
+
+        # Keep what an Exchange would be made of.
+        self._client_side = face
         self._caller = caller
         self._head = head
         self._body = body
         self._arrived = now
-        self._id = next(frontend.shared.request_ids)
-        self._is_alone = True  # there is no Exchange yet
+        self._request_id = next(frontend.shared.request_ids)
+        self._has_exchange = False
 
     def exchange(self) -> Exchange:
         """Return the request's Exchange.  The first call makes it."""
-        if self._is_alone:
-            self._is_alone = False
+        if not self._has_exchange:
+            self._has_exchange = True
             self._exchange = FastExchange(
-                self._downstream, self.frontend, self._caller, self._head, self._body, self._id
+                self._client_side, self.frontend, self._caller, self._head, self._body, self._request_id
             )
             self._exchange.adopt(self, self._arrived)
-            self.asker = self._exchange
+            self.asker = self._exchange  # a Forward hands the response to its asker
         return self._exchange
 
     # The usual course
 
     def use(self, backend: Backend, now: float) -> None:
         """Send the request on an idle connection.  Sticky sessions, a PROXY header and a connect need the Exchange."""
-        if not self._is_alone or self.pool.sessions is not None or self.settings.send_proxy is not None:
+        if self._has_exchange or self.pool.sessions is not None or self.settings.send_proxy is not None:
             self.exchange()
             Forward.use(self, backend, now)
             return
 
         head = self._head
         caller = self._caller
+        # The backend may be closing an old connection just now.  A request that cannot be repeated must not risk that.
         used_since = -inf if self.repeatable else now - RECENT_SECONDS
         connection = take_idle(backend, used_since, caller)
         if connection is None:
@@ -80,14 +91,20 @@ class Shortcut(Forward):
 
         self._connection = connection
         self.sent = True
-        lines = (head.block or b"", caller.block(head, self.frontend), b"X-Request-Id: ", self._id, b"\r\n")
-        connection.request_head(self, head, (), self._body, now, b"".join(lines))
+        forwarding_lines = caller.block(head, self.frontend)  # such as X-Forwarded-For
+        lines = (head.block or b"", forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n")
+        connection.request_head(self, head, _NO_PARSED_FIELDS, self._body, now, b"".join(lines))
 
     def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass a whole, usual response to the client.  Any other one, or one that may be retried, needs the Exchange."""
         status = head.status
         backend = self.backend
-        if not self._is_alone or body is None or head.block is None or status in self.settings.retry.status:
+        if (
+            self._has_exchange
+            or body is None  # it is still arriving
+            or head.block is None  # the head is not usual
+            or status in self.settings.retry.status
+        ):
             self.exchange()
             Forward.answer_head(self, head, body, now)
             return
@@ -101,13 +118,16 @@ class Shortcut(Forward):
         # Log the request and send the response, as an Exchange does.
         shared = self.frontend.shared
         shared.statuses[status] += 1
-        shared.log.add(
-            (self._caller.address, self._head.line, status, len(body), self._arrived, now, self.tried, self._id, "")
-        )
-        block = b"".join((head.block, b"X-Request-Id: ", self._id, b"\r\n"))
-        self._downstream.send_head(head, (), body, block)
+        client = self._caller.address
+        request_id = self._request_id
+        entry: access_log.Entry
+        entry = (client, self._head.line, status, len(body), self._arrived, now, self.tried, request_id, _NO_ERROR)
+        shared.log.add(entry)
 
-    # All else is left to the plain path
+        lines = b"".join((head.block, b"X-Request-Id: ", request_id, b"\r\n"))
+        self._client_side.send_head(head, _NO_PARSED_FIELDS, body, lines)
+
+    # The other methods of a Forward that need its Exchange, and may be called before there is one
 
     def value_of(self, source: KeySource) -> bytes | None:
         return self.exchange().value_of(source)

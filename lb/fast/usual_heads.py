@@ -23,60 +23,83 @@ from mini_former import keep_former_names
 
 from ..wire.heads import HOP_BY_HOP, Fields, RequestHead, ResponseHead, fields_in
 
-SPECIAL = [
-    *sorted(HOP_BY_HOP), b"close", b"content-length", b"host", b"max-forwards", b"x-request-id",
-    b"forwarded", b"x-forwarded-[^:]*", b"x-real-ip",
-    b"proxy-authorization", rb"authorization(?!: (?:basic|bearer) [^,\r]*\r)",
-]  # fmt: skip
-"""A pattern for the name of each field that the balancer acts on.  A block has none of them, except one Content-Length.
-
-Close is here because a proxy drops each field that Connection names, and `Connection: close` names that one.
-
-Authorization is ordinary if it holds one Basic or Bearer credential, which the look-ahead tests.  Any other value may be
-a scheme such as NTLM, which authenticates the whole connection, so that it cannot be shared (l7/forward.py).
-"""
+# The parts of a pattern.  `*+` and `++` never give back what they have matched.
+# The bounds on repetitions are no rules of HTTP.  A head that exceeds one of them just takes the plain path.
 
 
-def _first_letter_pattern() -> bytes:
-    """Return a pattern for the first letter of a name that is not special.  Most names need no further comparison.
-
-    If only "host" and "te" were special, the choices would be these:
-
-        [a-gi-su-zA-GI-SU-Z]   h(?!(?i:ost):)   H(?!(?i:ost):)   t(?!(?i:e):)   T(?!(?i:e):)
-    """
-    initials = bytes(sorted({name[0] for name in SPECIAL}))
-    other_letters = ascii_letters.encode().translate(None, delete=initials + initials.upper())
-    choices = [b"[%b]" % other_letters]
-
-    # The initial of a special name matches only if the rest of that name does not follow.
-    for initial in initials:
-        rests = b"|".join(name[1:] for name in SPECIAL if name[0] == initial)
-        lower_case = bytes([initial])
-        for letter in lower_case, lower_case.upper():  # `re` rejects the choices `h` and `H` quicker than one `[hH]`
-            choices.append(b"%b(?!(?i:%b):)" % (letter, rests))
+def _either(*choices: bytes) -> bytes:
     return b"(?:%b)" % b"|".join(choices)
 
 
-# In these patterns, `(?:x|)` means `x?`, and is quicker.  `*+` never gives back what it has matched.
-# The bounds on repetitions are no rules of HTTP.  A head that exceeds one of them just takes the plain path.
+def _optional(pattern: bytes) -> bytes:
+    return _either(pattern, b"")  # this is quicker than `?`
 
-_NAME = _first_letter_pattern() + rb"[-0-9A-Za-z]*+"
+
+def _up_to(times: int, pattern: bytes) -> bytes:
+    return b"(?:%b){0,%d}" % (pattern, times)
+
+
+def _captured(pattern: bytes) -> bytes:
+    return b"(%b)" % pattern
+
+
+# The names of fields
+
+_CLOSE = b"close"  # a proxy drops each field that Connection names, and `Connection: close` names this one
+_ANY_X_FORWARDED = b"x-forwarded-[^:]*"
+_UNUSUAL_AUTHORIZATION = rb"authorization(?!: (?:basic|bearer) [^,\r]*\r)"
+"""All but one Basic or Bearer credential.  It may be NTLM, after which a connection cannot be shared (l7/forward.py)."""
+
+SPECIAL = [
+    *sorted(HOP_BY_HOP), _CLOSE, b"content-length", b"host", b"max-forwards", b"x-request-id",
+    b"forwarded", _ANY_X_FORWARDED, b"x-real-ip",
+    b"proxy-authorization", _UNUSUAL_AUTHORIZATION,
+]  # fmt: skip
+"""A pattern for the name of each field that the balancer acts on.  A block has none of them, except one Content-Length."""
+
+
+def _any_name_except(excluded: list[bytes]) -> bytes:
+    """Return a pattern for the name of a field that is none of the `excluded`.
+
+    To be quick, it compares a name only with those that have the same initial.  If just "host" is excluded, a name begins
+    with a letter other than h, or with an h that is not followed by "ost:".
+    """
+    initials = sorted({name[:1] for name in excluded})
+    taken_letters = b"".join(initials)
+    free_letters = ascii_letters.encode().translate(None, delete=taken_letters + taken_letters.upper())
+
+    beginnings = [b"[%b]" % free_letters]
+    for initial in initials:
+        endings = [name.removeprefix(initial) for name in excluded if name.startswith(initial)]
+        no_ending_follows = b"(?!(?i:%b):)" % b"|".join(endings)
+        for letter in initial, initial.upper():  # `re` rejects the choices `h` and `H` quicker than one `[hH]`
+            beginnings.append(letter + no_ending_follows)
+    return _either(*beginnings) + rb"[-0-9A-Za-z]*+"
+
+
+# The lines that are passed on
+
+_CRLF = rb"\r\n"
 _VALUE = rb"[!-~][ -~]*+(?<! )"  # printable, and without a space at either end
-ORDINARY = rb"(?:%b: %b\r\n){0,64}" % (_NAME, _VALUE)
-"""Up to 64 lines whose names are not special."""
-
+_ORDINARY_LINE = _any_name_except(SPECIAL) + b": " + _VALUE + _CRLF
 _LENGTH_LINE = rb"(?i:content-length): ([0-9]{1,18}+)\r\n"  # wire/http1.py refuses more digits
-LINES = rb"(%b(?:%b%b|))" % (ORDINARY, _LENGTH_LINE, ORDINARY)
-"""Ordinary lines, with at most one Content-Length among them.  The groups are all these lines, and the length."""
+ORDINARY = _up_to(64, _ORDINARY_LINE)
+LINES = _captured(ORDINARY + _optional(_LENGTH_LINE + ORDINARY))
 
-KEEP_ALIVE = rb"(?:(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n){0,2}"  # a head may have both lines
-_CLOSE_OR_CHUNKED = rb"(?i:connection: (close)|transfer-encoding: (chunked))\r\n"
-HOPS = rb"%b(?:%b%b|)" % (KEEP_ALIVE, _CLOSE_OR_CHUNKED, KEEP_ALIVE)
-"""The hop-by-hop lines, which are not passed on.  The groups are "close" and "chunked"."""
+# The hop-by-hop lines, which are dropped
+
+_KEEP_ALIVE_LINE = rb"(?i:connection: keep-alive|keep-alive: [ -~]*+)\r\n"
+_CLOSE_OR_CHUNKED_LINE = rb"(?i:connection: (close)|transfer-encoding: (chunked))\r\n"
+KEEP_ALIVE = _up_to(2, _KEEP_ALIVE_LINE)  # a head may have both kinds
+HOPS = KEEP_ALIVE + _optional(_CLOSE_OR_CHUNKED_LINE + KEEP_ALIVE)
+
+# The whole head
 
 # The look-ahead leaves only one way to divide the lines.  Without it, a mismatch would take quadratic time.
 _HOP_IS_NEXT = rb"(?=(?i:connection|keep-alive|transfer-encoding):)"
-FIELDS = rb"%b(?:\r\n|%b%b(?:\r\n|%b\r\n))" % (LINES, _HOP_IS_NEXT, HOPS, LINES)
+_EMPTY_LINE = _CRLF
+_AFTER_HOPS = _either(_EMPTY_LINE, LINES + _EMPTY_LINE)
+FIELDS = LINES + _either(_EMPTY_LINE, _HOP_IS_NEXT + HOPS + _AFTER_HOPS)
 """LINES, perhaps followed by HOPS and further LINES, and then the empty line.  The code below names its six groups:
 
     LINES                   HOPS              LINES
@@ -93,7 +116,7 @@ _STATUS_LINE = rb"HTTP/1\.1 (?P<digits>[2-5][0-9][0-9]) (?P<reason>[ -~]*+)\r\n"
 _HAS_DATE = rb"(?=(?:[^\r]++\r\n){0,64}?[Dd]ate: )"  # otherwise the balancer would have to add one
 USUAL_RESPONSE = re.compile(_STATUS_LINE + _HAS_DATE + FIELDS)
 
-STATUSES = {b"%d" % status: status for status in range(200, 600)}
+STATUSES = {b"%d" % status: status for status in range(200, 600)}  # a look-up is quicker than `int`
 _uninitialised = object.__new__  # the constructor of a head would ask for `fields` and `values`
 
 
@@ -133,7 +156,9 @@ def usual_request(data: bytes) -> RequestHead | None:
     if match is None:
         return None
     line, method, target, authority, before, early_length, close, chunked, after, late_length = match.groups(b"")
-    if chunked or (early_length and late_length):
+    if chunked:  # the fast path takes only whole requests, which it recognises by their length
+        return None
+    if early_length and late_length:
         return None
     length = early_length or late_length  # it may stand before the hop-by-hop lines, or after them
 

@@ -52,7 +52,7 @@ class Health:
 
     @contrary.setter
     def contrary(self, count: int) -> None:
-        """Replace the results by `count` of them that contradict `up`."""
+        """Replace the results by `count` of them that contradict `up`.  The balancer itself never does this."""
         self.results = [not self.up] * count
 
     def record(self, passed: bool, check: Check) -> bool:

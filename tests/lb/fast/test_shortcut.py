@@ -104,7 +104,7 @@ def taken(monkeypatch):
     methods, send = [], BackendConnection.request_head
 
     def request_head(self, forward, head, *more):
-        if isinstance(forward, Shortcut) and forward._is_alone:
+        if isinstance(forward, Shortcut) and not forward._has_exchange:
             methods.append(head.method.decode())
         send(self, forward, head, *more)
 
