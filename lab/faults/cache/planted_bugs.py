@@ -113,7 +113,7 @@ BUGS = [
         Change(Fetch._pass_on, "self._wake(None)", "pass"),
         verdict="no progress during a quiet time", needs=under("private", "reload"), seed=1),
     Bug("poll-outlives-client", "A fetch goes on for its waiters, although its response may be its leader's alone.",
-        Change(Fetch._check_clients, "(self.waiters and self.evidence)", "self.waiters"),
+        Change(Fetch._check_clients, "self.waiters and self.evidence", "self.waiters"),
         verdict="has outlived its visitor", needs=under("private", "reload"), seed=1),
     Bug("personal-requests-wait", "Requests with cookies wait for each other at a URL of which nothing is known.",
         Change(CachedRequest._is_worth_waiting, "not self.is_personal() and not fetch.request.is_personal()", "True"),

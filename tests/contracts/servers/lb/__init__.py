@@ -8,7 +8,7 @@ from lb.health.probes import probe
 from lb.l7.stores import Stores
 from lb.legs.dialling import dial
 from lb.legs.leg import Leg
-from lb.server import Server
+from lb.server import Server, _clock_for_stores
 from ratelimit.idempotency.memory_store import MemoryStore
 from tests.contracts.cases import Exempt
 from tests.contracts.servers.lb import fairness, lifecycle
@@ -28,7 +28,7 @@ PLANTED_BUGS = {
         Change(MemoryStore._sweep, "range(SWEPT_AT_ONCE)", "range(len(records))"),
     ),
     "STOPS": ("a key whose client has left", Change(Stores.finish, "handler.finish(seconds)", "handler.finish(0)")),
-    "CLOCKS": ("a night", Change(Server.__init__, "machine.steady_ms or ", "")),
+    "CLOCKS": ("a night", Change(_clock_for_stores, "machine.steady_ms or ", "")),
     "CLOCKS, leases": ("pauses with leases", Change(Discovery.__init__, "PAUSE_SECONDS_MAX", "3600")),
     "CLOCKS, cache": ("the cache", Change(Entry.age, "steady > by_wall", "False")),
     "CLOCKS, checks": ("pauses", Change(probe, "with PauseAwareTimeout(", "async with asyncio.timeout(")),
