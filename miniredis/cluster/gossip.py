@@ -178,7 +178,7 @@ class Gossiping:
         if sender is None or sender is view.myself or sender.in_handshake:
             return None
 
-        if link.node is None:  # the sender has dialled us anew, so its earlier inbound links are dead
+        if link.node is None:  # the sender has connected again, so its earlier inbound links are dead
             for old in [old for old in self.cluster.links if old.is_inbound and old.node is sender]:
                 old.close()
             link.node = sender
