@@ -141,7 +141,7 @@ def completed(
 
     expects_zookeeper = "zookeeper.connect" in given and "process.roles" not in given
     if expects_zookeeper:
-        by_name = {each.name.lower(): each for each in from_files + settings}
+        by_name = {dotted(each.name): each for each in from_files + settings}
         settings += own_controller(by_name, refusals)
     return settings
 

@@ -104,6 +104,12 @@ def test_a_single_broker_of_zookeeper_gets_a_controller_of_its_own(set_variables
     assert "a cluster of one" in caplog.text
 
 
+def test_a_doubled_underscore_in_the_variable_for_zookeeper_is_no_crash(set_variables, caplog):
+    set_variables("KAFKA_ZOOKEEPER__CONNECT=zookeeper:2181")
+    loaded()
+    assert "a cluster of one" in caplog.text
+
+
 WITH_ZOOKEEPER = f"""
     KAFKA_ZOOKEEPER_CONNECT=zookeeper:2181
     KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:1
