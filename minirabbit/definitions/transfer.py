@@ -143,10 +143,11 @@ def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
 def check_policy_patterns(items: list[Item]) -> None:
     """Raise BadDefinitions if `check_matchable` refuses a policy or an operator policy of a new import."""
     for section, where, value in items:
+        is_operator_policy = section == "parameters" and value["component"] == OPERATOR_POLICY
         try:
             if section == "policies":
                 check_matchable(value["pattern"])
-            elif value.get("component") == OPERATOR_POLICY and isinstance(value["value"], Mapping):
+            elif is_operator_policy and isinstance(value["value"], Mapping):
                 check_matchable(value["value"].get("pattern"))
         except BadPolicy as error:
             raise BadDefinitions(f"{where}: {error}") from error
