@@ -27,7 +27,7 @@ MAGIC = b"k1"
 FIELDS = Struct(">2sBHIQ")  # the header of a record without its CRC
 HEADER = Struct(">2sBHIQI")
 HEADER_BYTES = HEADER.size
-_CRC_BYTES = 4
+_CRC = Struct(">I")
 
 ENTRY = Struct(">BIIIQ")
 """An entry says where a record is.  The keydir and the hint files consist of entries."""
@@ -51,7 +51,7 @@ def digest_of(key: bytes, value: bytes) -> int:
 def encode(kind: int, key: bytes, value: bytes, digest: int, position: int) -> bytes:
     """Return the record to be written at `position` of a data file."""
     fields = FIELDS.pack(MAGIC, kind, len(key), len(value), digest)
-    crc = crc32(fields, position).to_bytes(_CRC_BYTES)
+    crc = _CRC.pack(crc32(fields, position))
     return b"".join((fields, crc, key, value))
 
 
@@ -141,29 +141,29 @@ class GrowingHint:
         checksum = 0
         for piece in body:
             checksum = crc32(piece, checksum)
-        return [checksum.to_bytes(_CRC_BYTES), *body]
+        return [_CRC.pack(checksum), *body]
 
 
 def size_in_hint_file(content: bytes) -> int:
     """Return the size that the data file had when its hint file was written, or 0 if the hint file is torn."""
     if not _is_whole(content):
         return 0
-    data_size, _keys, _entries = msgpack.unpackb(content[_CRC_BYTES:])
+    data_size, _keys, _entries = msgpack.unpackb(content[_CRC.size :])
     return int(data_size)
 
 
 def _is_whole(hint_file: bytes) -> bool:
     """Return whether a hint file matches its checksum."""
-    checksum = hint_file[:_CRC_BYTES]
-    body = memoryview(hint_file)[_CRC_BYTES:]
-    return len(body) > 0 and crc32(body).to_bytes(_CRC_BYTES) == checksum
+    checksum = hint_file[: _CRC.size]
+    body = memoryview(hint_file)[_CRC.size :]
+    return len(body) > 0 and _CRC.pack(crc32(body)) == checksum
 
 
 def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[bytes]] | None:
     """Return the keys and the entries of a hint file, or None if it is torn or does not fit its data file."""
     if not _is_whole(content):
         return None
-    size, keys, entries = msgpack.unpackb(memoryview(content)[_CRC_BYTES:])
+    size, keys, entries = msgpack.unpackb(memoryview(content)[_CRC.size :])
     return (keys, entries) if size == data_size else None
 
 
