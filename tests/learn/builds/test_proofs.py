@@ -27,7 +27,8 @@ def test_a_full_server_passes(server, stage):
 def test_a_planted_bug_fails_its_stage(bug, tmp_path, monkeypatch):
     monkeypatch.setattr(cluster, "EVENTUALLY_S", bug.eventually_s)
     (file := tmp_path / "mine.py").write_text(bug.planted())
-    code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=5 if bug.stage < 3 or bug.is_quick else 1)
+    factor = 5 if bug.stage in (1, 2) or bug.is_quick else 1  # a later stage may have a name such as "5a"
+    code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=factor)
     print(output)
     assert code == 1 and bug.rule in " ".join(output.splitlines()[1:3]), output
 
