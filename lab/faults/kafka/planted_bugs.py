@@ -300,7 +300,7 @@ BUGS = [
                "def later():\n"
                "    for group in list(self.by_group):\n"
                "        if partitions := [each for each in self.by_group.get(group, ()) if each[0] == topic]:\n"
-               "            self._forget(group, partitions, lambda error: None)\n"
+               "            self._write_tombstones(group, partitions, lambda error: None)\n"
                "        yield\n"
                "return later()"),
         verdict="the commit is lost", needs=after("made_again"), seed=6),
