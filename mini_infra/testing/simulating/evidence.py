@@ -3,7 +3,6 @@
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from lab.plurals import words_for
 from mini_infra.testing.simulating.runs import Outcome
 
 
@@ -37,7 +36,7 @@ def doubts(outcomes: Sequence[Outcome], run_without_faults: Callable[[], Outcome
 
 
 def _seeds(outcomes: Sequence[Outcome]) -> str:
-    return f"{len(outcomes)} {words_for(len(outcomes), 'seeds')}"
+    return "1 seed" if len(outcomes) == 1 else f"{len(outcomes)} seeds"
 
 
 def _listed(counts: Mapping[str, int]) -> str:
