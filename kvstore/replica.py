@@ -267,13 +267,16 @@ class Replica:
                 return
             if old_n_of is new_n_of:  # an earlier slice has done this partition
                 continue
+
             entries = self.store.keydir[partition]
-            moving = [key for key in entries if key.startswith(self._regrouped_prefixes)]
-            for key in moving:
-                position = position_of(key)
-                digest = digest_in(entries[key])
-                self.trees[partition, old_n_of(key)].replace(position, old=digest, new=0)
-                self.trees[partition, new_n_of(key)].replace(position, old=0, new=digest)
+            moves = defaultdict(list)  # (old N, new N) -> the position and the digest of each key
+            for key, entry in entries.items():
+                if key.startswith(self._regrouped_prefixes):
+                    moves[old_n_of(key), new_n_of(key)].append((position_of(key), digest_in(entry)))
+            for (old_n, new_n), copies in moves.items():
+                self.trees[partition, old_n].remove_all(copies)
+                self.trees[partition, new_n].add_all(copies)
+
             self._n_of_by_partition[partition] = new_n_of
             keys_seen += len(entries)
         self._regrouped_prefixes = ()

@@ -76,6 +76,13 @@ class Tree:
         self.root = reduce(xor, leaves)
         self.keys = count
 
+    def remove_all(self, copies: Iterable[tuple[int, int]]) -> None:
+        """Take many keys out.  A second XOR with a digest undoes the first."""
+        for position, digest in copies:
+            self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
+            self.keys -= 1
+        self.root = reduce(xor, self.leaves)
+
 
 def _shift_between(depth: int, ancestor_depth: int) -> int:
     """Return the shift that turns the number of a branch at `depth` into that of its ancestor at `ancestor_depth`."""
