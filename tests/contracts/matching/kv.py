@@ -13,7 +13,7 @@ from tests.contracts.matching.cases import Matcher, backtracks, filled
 
 
 def keys(name):
-    async def pages(*_):
+    async def pages(prefix, local, within):
         yield [name]
 
     session = SimpleNamespace(node=SimpleNamespace(listing=SimpleNamespace(pages=pages)), prefix=b"", protocol=2)
