@@ -272,7 +272,9 @@ class Replica:
             moves = defaultdict(list)  # (old N, new N) -> the position and the digest of each key
             for key, entry in entries.items():
                 if key.startswith(self._regrouped_prefixes):
-                    moves[old_n_of(key), new_n_of(key)].append((position_of(key), digest_in(entry)))
+                    old_n = old_n_of(key)
+                    new_n = new_n_of(key)
+                    moves[old_n, new_n].append((position_of(key), digest_in(entry)))
             for (old_n, new_n), copies in moves.items():
                 self.trees[partition, old_n].remove_all(copies)
                 self.trees[partition, new_n].add_all(copies)

@@ -77,9 +77,10 @@ class Tree:
         self.keys = count
 
     def remove_all(self, copies: Iterable[tuple[int, int]]) -> None:
-        """Take many keys out.  A second XOR with a digest undoes the first."""
+        """Remove many keys, each given by its position and digest."""
         for position, digest in copies:
-            self.leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
+            leaf = (position >> LEAF_SHIFT) % LEAVES
+            self.leaves[leaf] ^= digest  # a second XOR with the same digest undoes the first
             self.keys -= 1
         self.root = reduce(xor, self.leaves)
 

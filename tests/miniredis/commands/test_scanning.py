@@ -125,7 +125,7 @@ def test_what_is_no_cursor_is_refused(text):
 
 
 def test_a_cursor_of_thousands_of_digits_is_judged_by_its_value():
-    """These are the replies of redis-server 7.0.15."""
+    """As in redis-server 7.0.15, a huge cursor is invalid, but leading zeros do not count."""
     redis = Redis()
     assert redis("SCAN", "1" * 5000) == b"-ERR invalid cursor\r\n"
     assert redis("SCAN", "0" * 5000) == b"*2\r\n$1\r\n0\r\n*0\r\n"
