@@ -401,7 +401,7 @@ class Link(asyncio.BaseProtocol):
             elif not self.closing and self._fits(len(data)):
                 self.transport.write(data)
                 self._check_output()
-        except RuntimeError:  # uvloop raises this between a reset and its call of `connection_lost`
+        except RuntimeError:  # uvloop raises this once it has closed the transport, where asyncio drops the data
             if not self.transport.is_closing():
                 raise
 

@@ -1,13 +1,19 @@
 """The shop on mini's fixtures.  Copy this for an application of your own."""
 
+import asyncio
 from contextlib import closing
 from uuid import uuid4
 
 import pytest
+import uvicorn
+from aiokafka.conn import create_conn
+from aiokafka.errors import KafkaConnectionError
+from aiokafka.protocol.metadata import MetadataRequest
+from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from kafka import KafkaConsumer, KafkaProducer
 
-from examples.orders import orders, payments, stock, view
+from examples.orders import orders, payments, process, stock, view
 from examples.orders.messages import Message, Order
 from tests.waiting import until
 
@@ -128,3 +134,30 @@ def test_a_bad_order_is_refused(shop):
         assert (response.status_code, response.json()["detail"].split(":")[0]) == (400, "body." + next(iter(wrong)))
     keyless = shop.running[orders].post("/orders", json={"customer": "ada", "item": "pen", "quantity": 1})
     assert (keyless.status_code, keyless.json()) == (400, {"detail": "header.idempotency-key: Field required"})
+
+
+def test_on_the_loop_of_a_service_aiokafka_recognises_a_lost_connection(kafka_bootstrap, tmp_path, monkeypatch):
+    """On uvloop it gets a RuntimeError instead, which ends its task that refreshes the metadata."""
+    errors = []
+
+    async def send_after_the_loss():
+        host, port = kafka_bootstrap.split(":")
+        connection = await create_conn(host, int(port))
+        connection._writer.transport.abort()
+        await asyncio.sleep(0)  # now the loop has closed the transport, but aiokafka has not noticed that yet
+        try:
+            await connection.send(MetadataRequest([]))
+        except Exception as error:
+            errors.append(type(error))
+        connection.close()
+
+    def run(app, loop="auto", **_):
+        new_loop = uvicorn.Config(app, log_config=None, loop=loop).get_loop_factory()
+        with asyncio.Runner(loop_factory=new_loop) as runner:
+            runner.run(send_after_the_loss())
+
+    monkeypatch.setattr(uvicorn, "run", run)
+    for name, value in {"KAFKA_SERVERS": kafka_bootstrap, "DATA_DIR": str(tmp_path), "PORT": "0"}.items():
+        monkeypatch.setenv(name, value)
+    process.serve(lambda *_: FastAPI())
+    assert errors == [KafkaConnectionError]
