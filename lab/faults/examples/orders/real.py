@@ -178,6 +178,9 @@ async def play(
     """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
     report = Report()
     faults = random.sample(FAULTS, len(FAULTS))
+    if without == "compensation":
+        # Bob never gets his money back, so his payments are soon declined, and no saga reaches this point any more.
+        faults.remove("refund-not-committed")
     stop = asyncio.Event()
     edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
     async with staged(EXAMPLE, folder, edits, brokers) as stage:

@@ -37,10 +37,12 @@ def failing(drill, patterns, verdicts, rounds=None, **options):
     @pytest.mark.slow
     @pytest.mark.parametrize("pattern", patterns)
     def test(pattern):
+        misses = []
         for seed in 1, 2, 3:  # with real processes, a fault may miss the moment at which it does harm
             report = run(drill, seed=seed, note=print, rounds=rounds, without=pattern, **options)
             if verdicts[pattern] in "\n".join(report.violations):
                 return
-        pytest.fail("\n".join(report_lines(report)))
+            misses += [f"seed {seed}:", *report_lines(report)]
+        pytest.fail("\n".join(misses))
 
     return test
