@@ -38,6 +38,10 @@ class Connection(asyncio.Protocol):
 
         probes  further commands, which may fail.  A cluster redirects them, and so reveals its other nodes
         """
+        # The connection may have ended while the caller awaited it.  uvloop would then refuse the write with a RuntimeError.
+        if self.transport.is_closing():
+            raise ConnectionError("the server hung up")
+
         self._unanswered = len(commands) + len(probes)
         self._probes = len(probes)
         self._greeting = asyncio.get_running_loop().create_future()

@@ -295,3 +295,25 @@ def test_starlettes_test_client_makes_a_loop_for_each_request(link):
     answers = [client.post("/", headers={"idempotency-key": "k", "authorization": "anna"}) for _ in range(3)]
     assert [answer.status_code for answer in answers] == [201, 201, 429]
     assert "idempotent-replayed" in answers[1].headers
+
+
+@on_each_kind_of_loop
+def test_a_connection_that_ends_before_its_greeting_is_dialled_again_at_once(new_loop, redis_port):
+    """If a name has several addresses, our resolver returns a connection some turns of the loop after it was made."""
+    transports = []
+
+    async def dial(*arguments, **options):
+        transport, protocol = await asyncio.get_running_loop().create_connection(*arguments, **options)
+        transports.append(transport)
+        if len(transports) == 1:
+            transport.abort()
+            await asyncio.sleep(0)
+        return transport, protocol
+
+    link = RedisLink(f"redis://127.0.0.1:{redis_port}", timeout_ms=TIMEOUT_MS, dial=dial)
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        try:
+            runner.run(link.connect())
+            assert (len(transports), link.last_error) == (2, "the server hung up")
+        finally:
+            runner.run(link.close())
