@@ -56,7 +56,11 @@ class Reply(Generic[T]):
 
 
 class RecordingReader(asyncio.StreamReader):
-    recorded = b""
+    """A reader that keeps a copy of what it receives, up to REPLY_BYTES_MAX."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.recorded = bytearray()  # it grows in place, while `bytes` would be copied whole for each piece
 
     def feed_data(self, data: Any) -> None:
         if len(self.recorded) > REPLY_BYTES_MAX:
@@ -106,15 +110,15 @@ class Connection:
         except (ValueError, RecursionError, asyncio.LimitOverrunError) as error:
             kind, problem = Failure, f"The reply is malformed: {error}."
         else:
-            raw = self._reader.recorded
-            self._reader.recorded = b""
+            raw = bytes(self._reader.recorded)
+            self._reader.recorded.clear()
             reply = Reply(self.node, sent, self._show(raw), raw, value)
             entry.reply_time_s = self.cluster.log.now_s()
             entry.is_answered = True
             # The reply is logged in the next turn, because the caller first puts it into better words.
             asyncio.get_running_loop().call_soon(record, reply)
             return reply
-        received = self._show(self._reader.recorded) or "nothing"
+        received = self._show(bytes(self._reader.recorded)) or "nothing"
         entry.reply_time_s, entry.reply = self.cluster.log.now_s(), problem[:TEXT_MAX]
         self.close()
         raise kind(self.node, sent=sent, expected=expected, received=received, problem=problem)
