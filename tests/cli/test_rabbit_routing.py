@@ -20,7 +20,7 @@ COMMANDS = {"rabbit": rabbit} | {name: word.load() for name, word in WORDS.items
 def run():
     """Types a line beside a new broker, and returns its output."""
     management = free_port()
-    with mini_rabbit("--management-port", str(management)) as broker:
+    with mini_rabbit("--management-port", str(management), "--prometheus.tcp.port", "0") as broker:
         addresses = {"AMQP_URL": f"amqp://127.0.0.1:{broker.port}", "RABBITMQ_API": f"http://127.0.0.1:{management}"}
 
         def run(line, exit_code=0):
