@@ -191,7 +191,7 @@ class Node:
         quorum.host.transport.connect = self.security.to_controllers.connect
         for listener in self.listeners:
             if listener.role == "controller":
-                tcp = Tcp(listener.host, listener.port)
+                tcp = Tcp(listener.host, listener.port, purpose="controller")
                 self._ports[listener.name] = await self.server.listen(
                     listener.name, tcp, self.quorum, "controller", peers=self.quorum.host.transport.accept
                 )

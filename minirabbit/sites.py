@@ -75,7 +75,7 @@ class Site:
             check_port(place.host, place.port)
             self._socket = socket.create_server((place.host, place.port), family=family, backlog=BACKLOG)
         except OSError as error:
-            raise listen_error(error, shown((place.host, place.port))) from None
+            raise listen_error(error, shown((place.host, place.port)), place.name.lower()) from None
         self._socket.setblocking(False)
         host, port = self._socket.getsockname()[:2]
         self.address: tuple[str, int] = (host, port)

@@ -141,7 +141,7 @@ class Server:
             listening = socket.create_server((bind, port), family=family)
             await self._grpc.start(sock=listening)
         except OSError as error:
-            raise listen_error(error, f"{bind}:{port} (gRPC)") from None
+            raise listen_error(error, f"{bind}:{port}", "gRPC") from None
         self._addresses.append(listening.getsockname()[:2])
 
     async def stop(self) -> None:

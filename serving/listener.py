@@ -46,6 +46,7 @@ class Tcp:
     port: int
     tls: ssl.SSLContext | None = None
     handshake_seconds: float | None = None  # how long the handshake of TLS may take; None: the loop's 60 seconds
+    purpose: str = ""  # what an error calls the port, such as "cluster bus"
 
 
 @dataclass(frozen=True)
@@ -235,7 +236,7 @@ class Listener:
             binding.close()
             if endpoint.host.startswith("-") and error.errno in OPTIONAL_ERRORS:
                 return binding
-            raise listen_error(error, f"{host}:{endpoint.port}") from None
+            raise listen_error(error, f"{host}:{endpoint.port}", endpoint.purpose) from None
         binding.address = (name, endpoint.port)
         return binding
 
@@ -275,7 +276,7 @@ class Listener:
             if optional and error.errno in OPTIONAL_ERRORS:
                 self.skipped.append(host)
                 return 0
-            raise listen_error(error, f"{host}:{port}") from None
+            raise listen_error(error, f"{host}:{port}", endpoint.purpose) from None
         port = _port_of(server) or port
         self._add(endpoint, server, (EVERYWHERE.get(host, host), port))
         return port
@@ -344,8 +345,13 @@ def shown(address: tuple[str, int] | str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def listen_error(error: OSError, address: str) -> ListenError:
-    """Return the exception to raise when listening on `address` has failed."""
+def listen_error(error: OSError, address: str, purpose: str = "") -> ListenError:
+    """Return the exception to raise when listening on `address` has failed.
+
+    `purpose` says what the port is for, since the user may never have typed its number.
+    """
+    if purpose:
+        address = f"{address} ({purpose})"
     if error.errno == errno.EADDRINUSE:
         return AddressInUse(f"{address} is taken: another process listens there")
     if error.errno and error.errno > 0:

@@ -160,7 +160,7 @@ class Site:
             await self._start(lambda runner: web.TCPSite(runner, host, port, backlog=BACKLOG))
         except OSError as error:
             await self.stop()
-            raise listen_error(error, shown((host, port)) + (f" ({purpose})" if purpose else "")) from None
+            raise listen_error(error, shown((host, port)), purpose) from None
 
     async def start_on(self, listening: socket.socket, tls: SSLContext | None = None) -> None:
         """Accept connections from a socket that listens already.  `stop` closes it."""

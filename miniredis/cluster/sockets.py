@@ -100,7 +100,7 @@ class Bus:
             stopping.fail(self.server, f"cannot write the cluster config file {self.path} ({error})")
 
     def _endpoints(self) -> list[Tcp]:
-        return [Tcp(host, self.port) for host in self.settings.bind]
+        return [Tcp(host, self.port, purpose="cluster bus") for host in self.settings.bind]
 
     def _follow_bind(self) -> None:
         try:

@@ -78,11 +78,14 @@ def run(tmp_path, *words):
 def test_a_taken_port_ends_with_exit_code_2(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
-        for option, other in (("--port", "--management-port"), ("--management-port", "--port")):
+        for option, other, purpose in (
+            ("--port", "--management-port", ""),
+            ("--management-port", "--port", " (management)"),
+        ):
             code, said = run(tmp_path, "--dir", "", option, port, other, "0")
             assert (code, said.partition("error   ")[2].partition(".  If")[0]) == (
                 2,
-                f"minirabbit: 127.0.0.1:{port} is taken: another process listens there",
+                f"minirabbit: 127.0.0.1:{port}{purpose} is taken: another process listens there",
             )
 
 
