@@ -35,7 +35,8 @@ from serving.taken_ports import is_answered
 
 PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02
-BELOW_EPHEMERAL_PORTS = range(20_000, 32_768)  # by default, Linux gives clients the ports from 32768 on
+FIRST_EPHEMERAL_PORT = 32_768  # by default, Linux gives clients the ports from this one on
+BELOW_EPHEMERAL_PORTS = range(20_000, FIRST_EPHEMERAL_PORT)
 KERNEL_TRIES = 10
 ROOT = Path(__file__).resolve().parents[2]  # the folder of our packages
 SUPERVISED = {SUPERVISED_VARIABLE: "1"}  # in the environment of a lab's servers

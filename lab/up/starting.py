@@ -16,7 +16,15 @@ from typing import Any
 
 from lab.plurals import listed, words_for
 from lab.processes import demo
-from lab.processes.child import PORT_TAKEN, SUPERVISED, Child, ChildError, free_ports, kept_for_a_server
+from lab.processes.child import (
+    FIRST_EPHEMERAL_PORT,
+    PORT_TAKEN,
+    SUPERVISED,
+    Child,
+    ChildError,
+    free_ports,
+    kept_for_a_server,
+)
 from lab.processes.forker import ForkedChild
 from lab.processes.holders import holders_of
 from lab.processes.links import Links
@@ -194,9 +202,15 @@ class Start:
         port = free_ports(wanted, size)
         while not self._lock(set(range(port, port + size))):
             port = free_ports(port + 1 if wanted else 0, size)
+        ports = range(port, port + size)
+
+        # The kernel could give an ephemeral port to any client while the node is starting or dead.
+        if not wanted or port >= FIRST_EPHEMERAL_PORT:
+            self.lab.kept_ports.enter_context(kept_for_a_server(ports))
         if not wanted:
-            self.lab.kept_ports.enter_context(kept_for_a_server(range(port, port + size)))
-        elif port != wanted or (exact and any(map(is_listened_on, range(port, port + size)))):
+            return port
+
+        if port != wanted or (exact and any(map(is_listened_on, ports))):
             which = f"port {wanted}" if size == 1 else f"a port from {wanted} to {wanted + size - 1}"
             if exact:
                 raise ChildError(f"{name}: {which} is taken; end the program that has it, or write another port")

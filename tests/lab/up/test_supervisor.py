@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import errno
 import os
 import signal
 import socket
@@ -20,6 +21,7 @@ from lab.up.overview import table
 from lab.up.servers import SERVERS, Server
 from lab.up.supervisor import Supervisor
 from serving.system import LINUX
+from tests.systems import only_linux
 from tests.waiting import eventually, until
 
 
@@ -166,6 +168,26 @@ async def test_a_lab_leaves_the_port_of_another_lab_alone_while_nothing_listens_
         async with lab(tmp_path / "b", entry(port=port)) as (second, _):
             assert second.members["redis"].port != port
             assert (await asked(first.data, "start", "redis"))["text"] == "redis: started"
+
+
+@only_linux
+@pytest.mark.slow
+async def test_an_ephemeral_port_is_reserved_before_its_node_starts_even_if_it_was_asked_for(tmp_path, monkeypatch):
+    """A node that is added to a cluster asks for the port after the others, which the kernel may have chosen."""
+    monkeypatch.setattr("lab.processes.child._hold_back", lambda probe: None)
+    refusals = []
+
+    def command(port, directory):
+        with socket.socket() as client:
+            try:
+                client.bind(("127.0.0.1", port))
+            except OSError as error:
+                refusals.append(error.errno)
+        return redis(port, directory)
+
+    async with lab(tmp_path, entry(command=command, port=free_port())) as (supervisor, _):
+        assert supervisor.members["redis"].ready
+    assert refusals == [errno.EADDRINUSE]
 
 
 @pytest.mark.slow
