@@ -10,7 +10,7 @@ from pathlib import Path
 from lab.processes.child import ROOT, Child
 from mini_infra.our_packages import NAMES
 
-RELEASES = {"0.4.0": "134e189d", "0.5.0": "81948547", "0.6.0": "b0b47ef8", "0.7.0": "83a59e2b"}
+RELEASES = {"0.4.0": "134e189d", "0.5.0": "81948547", "0.6.0": "b0b47ef8", "0.7.0": "83a59e2b", "0.8.0": "c2b1cf31"}
 """The releases whose nodes must run beside those of this tree."""
 
 RUN_FROM = """

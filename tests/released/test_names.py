@@ -14,7 +14,7 @@ from tests.released.names import broken, parsed, takes_every_call
 HERE = Path(__file__).parent
 RELEASES = [
     str(HERE / f"names_{commit}")
-    for commit in ("b335aec", "4cbee93", "9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b")
+    for commit in ("b335aec", "4cbee93", "9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b", "c2b1cf31")
 ]
 
 
