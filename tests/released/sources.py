@@ -10,7 +10,26 @@ from pathlib import Path
 from lab.processes.child import ROOT, Child
 from mini_infra.our_packages import NAMES
 
-RELEASES = {"0.4.0": "134e189d", "0.5.0": "81948547", "0.6.0": "b0b47ef8", "0.7.0": "83a59e2b", "0.8.0": "c2b1cf31"}
+COMMITS = {
+    "0.1.0": "b335aec",
+    "0.2.0": "4cbee93",
+    "0.3.0": "9f6d6358",
+    "0.4.0": "134e189d",
+    "0.5.0": "81948547",
+    "0.6.0": "b0b47ef8",
+    "0.7.0": "83a59e2b",
+    "0.8.0": "c2b1cf31",
+}
+"""All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
+
+
+def since(first):
+    """Return the commits of the release `first` and of all later ones."""
+    commits = list(COMMITS.values())
+    return commits[commits.index(COMMITS[first]) :]
+
+
+RELEASES = {release: commit for release, commit in COMMITS.items() if commit in since("0.4.0")}
 """The releases whose nodes must run beside those of this tree."""
 
 RUN_FROM = """

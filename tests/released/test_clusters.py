@@ -20,13 +20,14 @@ from tests.released.clusters import (
     placement,
     redis_nodes_in,
 )
+from tests.released.sources import since
 from tests.released.stores import IN_REDIS, TIMEOUT_S, read_redis
 from tests.released.test_folders import unpack
 from tests.waiting import until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.parametrize("release", ["9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b"]),
+    pytest.mark.parametrize("release", since("0.3.0")),
 ]
 
 

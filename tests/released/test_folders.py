@@ -11,6 +11,7 @@ import pytest
 import redis
 
 from mini_infra.testing import Rabbit, Redis
+from tests.released.sources import since
 from tests.released.stores import FIELD_DEADLINES, PRIORITIES_DELIVERED, STORES, lab_in, ports_of, read_priorities
 
 
@@ -22,7 +23,7 @@ def unpack(release, name, folder):
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("name", STORES)
-@pytest.mark.parametrize("release", ["4cbee93", "9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.2.0"))
 def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
     kind, _, read, content = STORES[name]
     unpack(release, f"{name}-{end}", tmp_path)
@@ -37,7 +38,7 @@ def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
-@pytest.mark.parametrize("release", ["134e189d", "81948547", "b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.4.0"))
 def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):
     unpack(release, "redis-fields", tmp_path)
     for _ in range(2):
@@ -51,7 +52,7 @@ def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.3.0"))
 def test_the_folder_of_a_lab_opens_whole(release, tmp_path):
     unpack(release, "up", tmp_path)
     with lab_in(tmp_path) as ports:
@@ -61,7 +62,7 @@ def test_the_folder_of_a_lab_opens_whole(release, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.13", "4.2"])
-@pytest.mark.parametrize("release", ["b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_rabbit_that_ran_as_4_2_keeps_its_priorities(release, version, tmp_path):
     unpack(release, "rabbit-4.2", tmp_path)
     with Rabbit({"dir": tmp_path / "data", "rabbitmq_version": version}) as server:

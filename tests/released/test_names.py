@@ -10,12 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.released.names import broken, parsed, takes_every_call
+from tests.released.sources import COMMITS
 
 HERE = Path(__file__).parent
-RELEASES = [
-    str(HERE / f"names_{commit}")
-    for commit in ("b335aec", "4cbee93", "9f6d6358", "134e189d", "81948547", "b0b47ef8", "83a59e2b", "c2b1cf31")
-]
+RELEASES = [str(HERE / f"names_{commit}") for commit in COMMITS.values()]
 
 
 @pytest.mark.smoke

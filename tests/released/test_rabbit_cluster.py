@@ -1,4 +1,4 @@
-"""The folders of a minirabbit cluster in formats 1 to 3 open whole.  Each has a snapshot, and a log that goes on after it.
+"""The folders of a minirabbit cluster in every format open whole.  Each has a snapshot, and a log that goes on after it.
 
 clusters.py says how they were written.  minirabbit_cluster_1.tar.xz is from 025d984f, shortly before the release 9f6d6358.
 """
@@ -10,6 +10,7 @@ import pytest
 
 from lab.processes.rabbit_cluster import Cluster
 from tests.released.clusters import BATCHED
+from tests.released.sources import since
 from tests.released.stores import (
     IN_RABBIT,
     PRIORITIES_DELIVERED,
@@ -26,11 +27,7 @@ from tests.released.test_folders import unpack
     ("archive", "home"),
     [
         ("minirabbit_cluster_1.tar.xz", "."),
-        ("folders_9f6d6358/rabbit-cluster.tar.xz", "data"),
-        ("folders_134e189d/rabbit-cluster.tar.xz", "data"),
-        ("folders_81948547/rabbit-cluster.tar.xz", "data"),
-        ("folders_b0b47ef8/rabbit-cluster.tar.xz", "data"),
-        ("folders_83a59e2b/rabbit-cluster.tar.xz", "data"),
+        *((f"folders_{release}/rabbit-cluster.tar.xz", "data") for release in since("0.3.0")),
     ],
 )
 def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
@@ -48,13 +45,13 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
             (False, b"ready"),
             (None, None),
         ]
-        if any(release in archive for release in ("81948547", "b0b47ef8", "83a59e2b")):
+        if any(release in archive for release in since("0.5.0")):
             channel = guest_channel(port)
             assert {queue: [channel.basic_get(queue)[2] for _ in range(3)] for queue in BATCHED} == BATCHED
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_cluster_that_ran_as_4_2_keeps_its_priorities(release, tmp_path):
     unpack(release, "rabbit-4.2-cluster", tmp_path)
     with Cluster(tmp_path / "data", options=["--rabbitmq_version", "4.2"]) as cluster:

@@ -9,13 +9,14 @@ from lab.processes.redis_cluster import update_addresses
 from mini_infra.testing import RedisCluster
 from miniredis.keyspace.slots import key_slot
 from tests.released.clusters import RESHARDED_KEYS, ask, follows
+from tests.released.sources import since
 from tests.released.test_folders import unpack
 from tests.resharding import finish_move
 from tests.waiting import until
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["b0b47ef8", "83a59e2b"])
+@pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_resharded_cluster_keeps_its_keys_its_roles_and_its_open_slot(release, tmp_path):
     unpack(release, "redis-resharded-cluster", tmp_path)
     with RedisCluster(settings={"cluster-node-timeout": 60_000}) as cluster:
