@@ -19,6 +19,7 @@ from ratelimit.limit import VARIANTS
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.releases.cases import Guard
+from tests.effort import THOROUGH
 from tests.released import kinds
 from tests.released.sources import RELEASES, Source, released, with_bug
 from tests.waiting import until
@@ -116,13 +117,42 @@ def play(history, old, new, folder):
     return set(seen or ())
 
 
+SHARED_PARTS = {"kafka": ["raft"], "rabbit": ["raft"], "lb": ["ratelimit"]}
+"""The other parts whose kinds a server's nodes exchange."""
+
+
+def distinct_releases(server, releases):
+    """Return the last of the releases, and the oldest one with each distinct set of the server's kinds."""
+    parts = [server, *SHARED_PARTS.get(server, ())]
+    known = [[kinds.recorded(part, RELEASES[release]) for part in parts] for release in releases]
+    oldest = [releases[known.index(each)] for each in known]
+    return [release for release in releases if release in oldest or release == releases[-1]]
+
+
+def releases_for(server, history):
+    """Return the releases with which a history runs.  A thorough run takes all that have its feature."""
+    releases = [release for release in RELEASES if release not in history.too_old]
+    return releases if THOROUGH else distinct_releases(server, releases)
+
+
 MIXED = {
     f"{row.name}: {title}-{release}": (row.name, case, release)
     for row in ROWS
     for title, case in of_part(row.name, "HISTORIES").items()
-    for release in RELEASES
-    if release not in case.too_old
+    for release in releases_for(row.name, case)
 }
+
+
+@pytest.mark.parametrize(
+    ("server", "chosen"),
+    [
+        ("kafka", ["0.4.0", "0.7.0"]),
+        ("redis", ["0.4.0", "0.6.0", "0.7.0"]),
+        ("rabbit", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]),
+    ],
+)
+def test_a_release_is_left_out_only_if_an_older_one_has_its_kinds_and_it_is_not_the_last(server, chosen):
+    assert distinct_releases(server, ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]) == chosen
 
 
 @pytest.mark.slow
