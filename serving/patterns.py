@@ -9,6 +9,14 @@ A pattern may match anywhere in a name: `^` and `$` must be written if they are 
 PCRE gives up on a name if a pattern such as `^([a-z]+-?)+$` has too many ways to match it.  Python does not, and the broker
 would freeze because a client chose a long name.  So patterns with many choices are matched in another way
 (position_sets.py).
+
+There are two ways to use a pattern.  In each, whatever passes the check can be matched:
+
+                    is checked by   is matched by   `\\u00e9`, which Python knows and PCRE does not
+    a permission    `compiled`      `is_found`      matches
+    a policy        `finder`        `finder`        is refused
+
+`finder` must go on refusing what it refuses.  Every member of a cluster applies a policy with it, whatever its release.
 """
 
 from __future__ import annotations
@@ -17,6 +25,7 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
+from serving.documents import reason_in
 from serving.position_sets import NotUnderstood, parse
 
 CHOICES_MAX = 3
@@ -37,6 +46,7 @@ POSIX_CLASSES = {
 DIALECT = re.compile(
     r"\[:(?P<posix>\w+):\]|(?P<end>\\z)|(?P<last>\\Z)|\(\?[<'](?P<group>\w+)[>']|\\k<(?P<again>\w+)>|\\.", re.DOTALL
 )
+ESCAPE = re.compile(r"(?P<only_python>\\u[0-9a-fA-F]{4}|\\U[0-9a-fA-F]{8}|\\N\{[^}]+\})|\\.", re.DOTALL)
 
 
 @lru_cache(maxsize=1_000)
@@ -56,10 +66,17 @@ def compiled(pattern: str) -> re.Pattern[str]:
             return r"(?=\n?\Z)"
         return found[0]
 
+    return checked_compile(DIALECT.sub(translate, pattern), re.ASCII)
+
+
+def checked_compile(pattern: str, flags: re.RegexFlag) -> re.Pattern[str]:
+    """Compile a pattern in Python's dialect.  Raises only re.error, where `re.compile` has three more exceptions."""
     try:
-        return re.compile(DIALECT.sub(translate, pattern), re.ASCII)
+        return re.compile(pattern, flags)
     except (OverflowError, RecursionError):
         raise re.error("too many repetitions or brackets") from None
+    except ValueError as error:  # for example, the flag (?u) contradicts re.ASCII
+        raise re.error(reason_in(error)) from None
 
 
 @lru_cache(maxsize=1_000)
@@ -70,12 +87,33 @@ def finder(pattern: str) -> Callable[[str], object]:
         part = parse(by_re.pattern)
     except NotUnderstood:
         return by_re.search
+    except RecursionError:
+        raise re.error("too many brackets") from None
+    except ValueError as error:
+        raise re.error(reason_in(error)) from None
     return by_re.search if part.weight <= CHOICES_MAX else part.is_found
 
 
 def is_found(pattern: str, name: str) -> bool:
-    """Whether the pattern matches somewhere in the name.  Raises re.error."""
-    return bool(finder(pattern)(name))
+    """Whether the pattern matches somewhere in the name.  Raises re.error only if `compiled` does."""
+    try:
+        return bool(finder(_without_python_escapes(pattern))(name))
+    except (re.error, UnicodeError, RecursionError):  # for example, its brackets are nested too deeply for `finder`
+        return bool(compiled(pattern).search(name))
+
+
+@lru_cache(maxsize=1_000)
+def _without_python_escapes(pattern: str) -> str:
+    """Return the pattern with `é` for each escape such as `\\u00e9`, so that `finder` can read it.  Raises UnicodeError."""
+
+    def spell(found: re.Match[str]) -> str:
+        if not found["only_python"]:
+            return found[0]
+        character = found[0].encode().decode("unicode_escape")
+        # A character of ASCII could be taken for an operator, so it stays escaped.
+        return rf"\x{ord(character):02x}" if character.isascii() else character
+
+    return ESCAPE.sub(spell, pattern)
 
 
 @lru_cache(maxsize=10_000)

@@ -161,7 +161,10 @@ class User:
         pattern = getattr(permission, right) or "^$"
         if "{" in pattern:  # escape the names: the user `a.b` must not get the keys of `a-b`
             pattern = pattern.replace("{username}", re.escape(self.name)).replace("{vhost}", re.escape(vhost))
-        return is_found(pattern, key)
+        try:
+            return is_found(pattern, key)
+        except re.error:  # a name can make a valid pattern invalid, as `Ann` does in `[a-{username}]`
+            return False
 
     def is_right(self, password: str) -> bool:
         """Whether this is the user's password.  The time that the check takes reveals nothing about the digest."""

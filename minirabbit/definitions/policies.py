@@ -256,8 +256,6 @@ def check_matchable(pattern: object) -> None:
         finder(pattern)
     except re.error as error:
         raise _bad_pattern(error) from None
-    except RecursionError:
-        raise _bad_pattern(re.error("too many brackets")) from None
 
 
 def _bad_pattern(error: re.error) -> BadPolicy:

@@ -22,6 +22,7 @@ from aiohttp import web
 from mini_former import keep_former_names
 from minirabbit.management.call import Refused, bad_request
 from minirabbit.management.views import View, as_json
+from serving.patterns import checked_compile
 
 SLICE_SECONDS = 0.002
 """How long a response is worked on before the event loop goes on."""
@@ -120,7 +121,7 @@ def is_named(view: View, wanted: str, is_pattern: bool) -> bool:
     if not is_pattern:
         return wanted.lower() in name.lower()
     try:
-        return re.search(wanted, name, re.IGNORECASE) is not None
+        return checked_compile(wanted, re.IGNORECASE).search(name) is not None
     except re.error as error:
         raise bad_request(f"name is not a regular expression: {error}") from None
 
