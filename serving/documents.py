@@ -1,4 +1,4 @@
-"""Parsing settings files in TOML and JSON, so that each mistake gets one clear message.
+"""Parsing settings files in TOML and JSON, so that each mistake gets one clear message, and writing valid JSON.
 
 Python's parsers raise RecursionError for deep nesting, and a ValueError about `sys` for a huge number.  What they just
 accept then fails in the code that walks or prints it.  So a document has limits, far beyond those of any real one.
@@ -44,6 +44,19 @@ def parse_json(content: bytes) -> Any:
         return _within_limits(lambda: json.loads(content))
     except json.JSONDecodeError as error:
         raise ValueError(f"{error}{_hint(error.doc, error.lineno, error.colno)}") from None
+
+
+def dump_json(value: object, default: Callable[[object], object], separators: tuple[str, str] | None = None) -> str:
+    """Return `value` as JSON.  That has no NaN and no infinity, so they become the texts "NaN", "Infinity" and "-Infinity".
+
+    default   converts a value for which JSON has no type
+    """
+    try:
+        return json.dumps(value, default=default, separators=separators, ensure_ascii=False, allow_nan=False)
+    except ValueError:
+        # Python writes these numbers as bare words, and hands each such word to `parse_constant` when it reads them.
+        with_texts = json.loads(json.dumps(value, default=default), parse_constant=str)
+        return json.dumps(with_texts, separators=separators, ensure_ascii=False)
 
 
 def _hint(text: str, line_number: int, column: int) -> str:

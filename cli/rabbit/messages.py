@@ -21,6 +21,7 @@ from minirabbit.client.channel import Channel, Message, PublishFailed, QueueGone
 from minirabbit.errors import AmqpError, NotFound
 from minirabbit.wire.methods import QueuePurge, QueuePurgeOk
 from minirabbit.wire.properties import PROPERTIES
+from serving.documents import dump_json
 
 T = TypeVar("T")
 Command = TypeVar("Command", bound=Callable[..., Any])
@@ -325,7 +326,7 @@ def show(message: Message, as_json: bool) -> None:
             "payload": payload,
             "payload_encoding": encoding,
         }
-        line = json.dumps(whole, ensure_ascii=False, default=plain).encode("utf-8", "replace")
+        line = dump_json(whole, plain).encode("utf-8", "replace")
     sys.stdout.buffer.write(line + b"\n")
     sys.stdout.buffer.flush()
 

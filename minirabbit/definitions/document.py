@@ -13,6 +13,9 @@ RabbitMQ has written some things in more than one way, and all of them are read 
 table as `[]`, a table as a list of pairs.  Unknown fields are ignored, as in RabbitMQ.  But where RabbitMQ says
 `function_clause`, our error names the entry: `queues[3] 'jobs': durable must be true or false`.
 
+An export holds whatever the management API has accepted, so the readers here accept that too.  They bring a value into its
+usual form before a cluster writes it into its log.  Members of earlier releases can then apply the entry.
+
 Source: https://www.rabbitmq.com/docs/definitions, and documents that RabbitMQ 3.10.8 exported.
 """
 
@@ -22,6 +25,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from minirabbit import PRODUCT, RABBIT_VERSION
+from minirabbit.definitions.policies import OPERATOR_POLICY
 
 
 class BadDefinitions(ValueError):
@@ -63,15 +67,39 @@ def text(value: Any) -> str:
     return value
 
 
+def text_or_nothing(value: Any) -> str:
+    """Read a text.  An empty value of any type, such as `false`, is the empty text."""
+    return text(value or "")
+
+
+def text_or_number(value: Any) -> str:
+    """Read a text, which may be written as a number.  `false` is refused, or it would become the password "False"."""
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    return str(value) if is_number else text(value)
+
+
+def unchanged(value: object) -> object:
+    """Read a value of any type, which the broker only keeps."""
+    return value
+
+
 def flag(value: Any) -> bool:
-    """Read a truth value."""
+    """Read a truth value, which may be written as a text."""
+    if value in ("true", "false"):
+        return bool(value == "true")
     if not isinstance(value, bool):
         raise ValueError("must be true or false")
     return value
 
 
+NOT_FINITE = ("NaN", "Infinity", "-Infinity")
+"""The texts that stand in an export for the numbers that JSON lacks."""
+
+
 def number(value: Any) -> float:
     """Read a number."""
+    if value in NOT_FINITE:
+        return float(value)
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise ValueError("must be a number")
     return value
@@ -84,7 +112,9 @@ def _is_list_of_pairs(value: Any) -> bool:
 
 
 def table(value: Any) -> dict[str, Any]:
-    """Read a table; `rabbitmqctl` writes some of them as lists of pairs."""
+    """Read a table; `rabbitmqctl` writes some of them as lists of pairs.  An empty value of any type is an empty table."""
+    if not value:
+        return {}
     if _is_list_of_pairs(value):
         value = {str(name): inner for name, inner in value}
     if not isinstance(value, dict):
@@ -93,7 +123,9 @@ def table(value: Any) -> dict[str, Any]:
 
 
 def tags(value: Any) -> list[str]:
-    """Read a list of tags, or one text with commas between them."""
+    """Read a list of tags, or one text with commas between them.  An empty value of any type is no tags."""
+    if not value:
+        return []
     if isinstance(value, str):
         value = value.split(",")
     if not isinstance(value, list) or not all(isinstance(tag, str) for tag in value):
@@ -119,21 +151,23 @@ def anything(value: Any) -> Any:
 
 REQUIRED = object()
 """Marks a field that has no default."""
+REQUIRED_OR_NULL = object()
+"""Marks a field that has no default, and for which `null` is a value."""
 
 SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
     "users": {
         "name": (text, REQUIRED),
         "password_hash": (text, ""),
         "hashing_algorithm": (text, ""),
-        "password": (text, None),
+        "password": (text_or_number, None),
         "tags": (tags, REQUIRED),
         "limits": (table, None),  # without this field, a user keeps its limits
     },
     "vhosts": {
         "name": (text, REQUIRED),
-        "description": (text, ""),
+        "description": (unchanged, ""),
         "tags": (tags, []),
-        "default_queue_type": (text, ""),
+        "default_queue_type": (text_or_nothing, ""),
         "metadata": (table, {}),
     },
     "permissions": {
@@ -161,7 +195,7 @@ SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
     },
     "global_parameters": {
         "name": (text, REQUIRED),
-        "value": (anything, REQUIRED),
+        "value": (anything, REQUIRED_OR_NULL),
     },
     "policies": {
         "name": (text, REQUIRED),
@@ -189,7 +223,7 @@ SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
         "vhost": (text, REQUIRED),
         "destination": (text, REQUIRED),
         "destination_type": (end, REQUIRED),
-        "routing_key": (text, ""),
+        "routing_key": (text_or_number, ""),
         "arguments": (table, {}),
     },
 }
@@ -224,7 +258,11 @@ def items_of(document: Any, vhost: str | None = None) -> list[Item]:
                 where += f" '{entry['name']}'"
             if vhost is not None:
                 entry = {**entry, "vhost": vhost}
+            if section == "vhosts":
+                entry = _without_copy_of_odd_tags(entry)
             value = {name: _read(where, entry, name, read, default) for name, (read, default) in fields.items()}
+            if value.get("component") == OPERATOR_POLICY:
+                _read_priority(value["value"])
             items.append(Item(section, where, value))
 
     if _is_older_than_3_6(document):
@@ -253,7 +291,9 @@ def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], An
     """Return one field of an entry, checked by `read`, or its default.  Raises BadDefinitions."""
     value = entry.get(name)
     if value is None:
-        if default is REQUIRED:
+        if default is REQUIRED_OR_NULL and name in entry:
+            return None
+        if default in (REQUIRED, REQUIRED_OR_NULL):
             hint = "; a document of one virtual host can only be imported into one" if name == "vhost" else ""
             raise BadDefinitions(f"{where} has no {name}{hint}")
         value = default
@@ -263,6 +303,26 @@ def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], An
         raise BadDefinitions(f"{where}: {name} {error}") from None
     except RecursionError:
         raise BadDefinitions(f"{where}: {name} is nested too deeply") from None
+
+
+def _without_copy_of_odd_tags(vhost: dict[str, Any]) -> dict[str, Any]:
+    """Return the entry of a virtual host without its field `tags`, if that is invalid and only repeats its `metadata`.
+
+    The metadata may hold anything, and an export repeats them as fields.
+    """
+    metadata = vhost.get("metadata")
+    try:
+        tags(vhost.get("tags"))
+    except ValueError:
+        if isinstance(metadata, dict) and metadata.get("tags") == vhost["tags"]:
+            return {**vhost, "tags": []}
+    return vhost
+
+
+def _read_priority(operator_policy: object) -> None:
+    """Turn the priority of an operator policy into a number, if an export has written it as a text."""
+    if isinstance(operator_policy, dict) and operator_policy.get("priority") in NOT_FINITE:
+        operator_policy["priority"] = number(operator_policy["priority"])
 
 
 def _is_older_than_3_6(document: dict[str, Any]) -> bool:

@@ -23,6 +23,7 @@ from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.routes import KINDS
 from minirabbit.versions import DEFAULT_VERSION, Version
+from minirabbit.wire.types import Timestamp
 
 if TYPE_CHECKING:
     from minirabbit.definitions.access import User
@@ -348,7 +349,9 @@ def _user(user: User) -> Value:
 
 
 def _vhost(host: VirtualHost) -> Value:
-    return {"name": host.name, **host.metadata, "metadata": dict(host.metadata)}
+    """Return the entry of a virtual host.  Its metadata are in it twice: as fields, and as one table."""
+    fields = {key: value for key, value in host.metadata.items() if key != "name"}
+    return {"name": host.name, **fields, "metadata": dict(host.metadata)}
 
 
 def _policy_entry(policy: Policy) -> Value:
@@ -365,12 +368,14 @@ def _policy_entry(policy: Policy) -> Value:
 def _queues(host: VirtualHost) -> Iterator[Value]:
     for queue in host.queues.values():
         if queue.owner is None:
+            # Without its type, a classic queue would get the default type that holds at the time of the import.
+            arguments = {**queue.arguments, "x-queue-type": queue.kind}
             yield {
                 "name": queue.name,
                 "vhost": host.name,
                 "durable": queue.durable,
                 "auto_delete": queue.auto_delete,
-                "arguments": as_json(queue.arguments),
+                "arguments": as_json(arguments),
             }
 
 
@@ -411,4 +416,6 @@ def as_json(value: Any) -> Any:
         return [as_json(inner) for inner in value]
     if isinstance(value, bytes):
         return value.decode("utf-8", "replace")
+    if isinstance(value, Timestamp) and value >= 2**63:  # an import would read an integer, which cannot be so large
+        return str(value)
     return float(value) if isinstance(value, Decimal) else value

@@ -11,7 +11,6 @@ A counter comes with its rate, as in
 
 from __future__ import annotations
 
-import json
 from base64 import urlsafe_b64encode
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -22,6 +21,7 @@ from urllib.parse import quote_plus
 
 from minirabbit.management.rates import Counters, Rates
 from minirabbit.wire.properties import properties_of
+from serving.documents import dump_json
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -92,7 +92,7 @@ DOWN = Tally()
 
 def as_json(value: object) -> str:
     """JSON as RabbitMQ writes it, without blanks.  Bytes that are not UTF-8 are shown by a replacement character."""
-    text = json.dumps(value, separators=(",", ":"), default=plain, ensure_ascii=False)
+    text = dump_json(value, plain, separators=(",", ":"))
     return text.encode("utf-8", "replace").decode() if not text.isascii() else text
 
 

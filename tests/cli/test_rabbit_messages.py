@@ -147,3 +147,10 @@ def test_an_unreachable_broker_gives_a_one_line_error():
         place = f"127.0.0.1:{taken.getsockname()[1]}"
         result = CliRunner().invoke(get, ["jobs", "--url", f"amqp://{place}/"])
     assert (result.exit_code, result.output) == (1, f"Error: cannot reach {place}: Connection refused\n")
+
+
+@pytest.mark.slow
+def test_json_shows_a_number_that_it_lacks_as_a_text(run):
+    assert run(publish, "--key", "jobs", "--header", "limit:=1e400", "one") == (0, "")
+    _, output = run(get, "jobs", "--json")
+    assert json.loads(output)["properties"]["headers"] == {"limit": "Infinity"}

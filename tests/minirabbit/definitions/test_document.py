@@ -80,6 +80,18 @@ def test_fields_that_are_absent_have_their_defaults():
     ]
 
 
+@pytest.mark.parametrize(
+    ("section", "entry", "spelled", "usual"),
+    [
+        ("queues", {"name": "q", "vhost": "/"}, {"durable": "false", "arguments": ""}, {"durable": False}),
+        ("users", {"name": "ann"}, {"password": 1234, "tags": False}, {"password": "1234", "tags": []}),
+        ("vhosts", {"name": "shop"}, {"default_queue_type": False}, {}),
+    ],
+)
+def test_the_spellings_that_a_put_accepts_are_read_as_the_usual_ones(section, entry, spelled, usual):
+    assert items_of({section: [entry | spelled]}) == items_of({section: [entry | usual]})
+
+
 @pytest.mark.parametrize(("version", "hashing"), [("3.5.7", "rabbit_password_hashing_md5"), ("3.6.0", ""), ("x", "")])
 def test_before_3_6_passwords_were_md5(version, hashing):
     document = {"rabbit_version": version, "users": [{"name": "ann", "tags": ""}]}
@@ -101,6 +113,9 @@ def test_before_3_6_passwords_were_md5(version, hashing):
             {"queues": [{"name": "jobs", "vhost": "/", "durable": "yes"}]},
             "queues[0] 'jobs': durable must be true or false",
         ),
+        ({"users": [{"name": "ann", "tags": [], "password": False}]}, "users[0] 'ann': password must be a text"),
+        ({"vhosts": [{"name": "shop", "tags": 5}]}, "vhosts[0] 'shop': tags must be a list of texts"),
+        ({"global_parameters": [{"name": "a"}]}, "global_parameters[0] 'a' has no value"),
         ({"users": [{"name": "ann", "tags": [5]}]}, "users[0] 'ann': tags must be a list of texts"),
         (
             {"bindings": [{"source": "a", "vhost": "/", "destination": "b", "destination_type": "topic"}]},
