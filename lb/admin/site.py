@@ -52,7 +52,8 @@ class AdminSite:
         routes: list[tuple[str, str, Handler]] = [
             *(("GET", path, self._get_page) for path in PAGE),
             ("GET", "/api/status", self._get_status),
-            ("POST", "/api/pools/{pool}/backends/{address}/{command:drain|disable|enable}", self._post_backend),
+            # The path of a Unix socket may have a brace, which aiohttp's own pattern for a variable would not match.
+            ("POST", "/api/pools/{pool}/backends/{address:[^/]+}/{command:drain|disable|enable}", self._post_backend),
             ("POST", "/api/pools/{pool}/{command:failover|failback}", self._post_pool),
             ("POST", "/api/cache/purge", self._post_purge),
             ("POST", "/api/reload", self._post_reload),

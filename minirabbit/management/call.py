@@ -18,6 +18,7 @@ import json
 from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from email import message_from_bytes
 from enum import IntEnum
 from functools import wraps
 from typing import TYPE_CHECKING, Any
@@ -255,11 +256,10 @@ class Call:
     def flag(self, name: str) -> bool:
         """Return a boolean of the body, or False if it is missing.  As in RabbitMQ, it may be given as a string."""
         value = self.body.get(name, False)
-        if value in ("true", "false"):
-            return bool(value == "true")
-        if not isinstance(value, bool):
-            raise bad_request(f"{{not_boolean,{json.dumps(value)}}}")
-        return value
+        try:
+            return document.flag(value)
+        except ValueError:
+            raise bad_request(f"{{not_boolean,{json.dumps(value)}}}") from None
 
     def count(self, name: str) -> int | None:
         """Return a non-negative integer of the body, or None if it is missing.  `rabbitmqadmin` sends numbers as strings."""
@@ -275,7 +275,7 @@ class Call:
     def tags(self) -> list[str]:
         """Return the tags of the body, which are a list or one string with commas."""
         try:
-            return document.tags(self.body.get("tags") or [])
+            return document.tags(self.body.get("tags"))
         except ValueError as error:
             raise bad_request(f"tags {error}") from None
 
@@ -304,9 +304,14 @@ def waits_in_a_cluster(steps: Callable[[Call], Coroutine[Any, Any, Any]]) -> Cal
     return answer
 
 
-async def body_of(request: web.Request) -> dict[str, Any]:
-    """The JSON object in the body of a request, whatever its Content-Type says.  Raises Refused."""
+async def body_of(request: web.Request, may_be_form: bool = False) -> dict[str, Any]:
+    """The JSON object in the body of a request, whatever its Content-Type says.  Raises Refused.
+
+    may_be_form   whether the object may also come as the field `file` of a form, as `curl -F file=@NAME` sends it
+    """
     text = await request.read()
+    if may_be_form and request.content_type == "multipart/form-data":
+        text = _file_in_form(request.headers["Content-Type"], text)
     if not text.strip():
         return {}
     try:
@@ -316,6 +321,26 @@ async def body_of(request: web.Request) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise bad_request("body must be a JSON object")
     return value
+
+
+def _file_in_form(content_type: str, body: bytes) -> bytes:
+    """Return the field `file` of a form, or the whole body if that is no form.  Raises Refused.
+
+    A form has the syntax of a mail with attachments (RFC 7578).  It is parsed after it has been read whole, so that
+    `management.http.max_body_size` limits it like any other body.
+    """
+    header = f"Content-Type: {content_type}\r\n\r\n".encode("utf-8", "surrogateescape")
+    try:
+        form = message_from_bytes(header + body)
+        fields = {part.get_param("name", header="Content-Disposition"): part for part in form.walk()}
+    except (ValueError, TypeError, RecursionError):  # `email` raises TypeError for some malformed parameters
+        raise bad_request("the form cannot be read") from None
+    if not form.is_multipart():
+        return body
+    content = fields["file"].get_payload(decode=True) if "file" in fields else None
+    if not isinstance(content, bytes):
+        raise bad_request("the form has no field 'file'")
+    return content
 
 
 def login_of(request: web.Request) -> tuple[str, str] | None:

@@ -82,7 +82,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("DELETE", "/exchanges/{vhost}/{name}", ANY, objects.delete_exchange),
     ("GET", "/exchanges/{vhost}/{name}/bindings/source", ANY, objects.bindings_from),
     ("GET", "/exchanges/{vhost}/{name}/bindings/destination", ANY, objects.bindings_to),
-    ("POST", "/exchanges/{vhost}/{name}/publish", ANY, messages.publish),
+    ("POST", "/exchanges/{vhost}/{name:[^/]*}/publish", ANY, messages.publish),  # the default exchange has no name
     ("GET", "/queues", ANY, objects.queues),
     ("GET", "/queues/detailed", ANY, objects.queues),
     ("GET", "/queues/{vhost}", ANY, objects.queues),

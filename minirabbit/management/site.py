@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from importlib import resources
@@ -62,6 +63,10 @@ PROTECTIVE_HEADERS = {
 }
 """Header fields of every response, each with the setting that gives its value."""
 
+PLAIN_VARIABLE = re.compile(r"\{(\w+)\}")
+ANY_SEGMENT = r"{\1:[^/]+}"
+"""What a variable such as `{name}` becomes.  aiohttp's own pattern for it would not match a name with a brace."""
+
 PAGE_POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'"
 
 
@@ -71,14 +76,15 @@ def make_application(server: Server) -> web.Application:
     rates = Rates(lambda: counted(server), lambda: server.broker.now_ms)
 
     for method, path, needs, function in ROUTES:
+        pattern = PLAIN_VARIABLE.sub(ANY_SEGMENT, path)
         for ending in ("", "/"):  # RabbitMQ takes a path with a slash after it, too
-            application.router.add_route(method, f"/api{path}{ending}", handler(server, rates, needs, function))
+            application.router.add_route(method, f"/api{pattern}{ending}", handler(server, rates, needs, function))
     for name, check in readiness.WITHOUT_LOGIN.items():
         for ending in ("", "/"):
             application.router.add_route("GET", f"/api/health/checks/{name}{ending}", open_check(server, check))
     application.router.add_route("GET", "/api/auth", open_answer)
-    application.router.add_route("GET", "/api/health/checks/{rest:.*}", unknown_check)
-    application.router.add_route("*", "/api/{rest:.*}", unknown)
+    application.router.add_route("GET", "/api/health/checks/{rest:(?s:.*)}", unknown_check)
+    application.router.add_route("*", "/api/{rest:(?s:.*)}", unknown)
 
     for name, kind in PAGE.items():
         application.router.add_get(f"/{name}", file_of_page(name, kind))
@@ -156,7 +162,7 @@ async def respond(
 
     # Collect what the function needs: the body, and the reports of other nodes.
     changes = request.method in CHANGING
-    body = await body_of(request) if changes else {}
+    body = await body_of(request, may_be_form=answer is node.put_definitions) if changes else {}
     reports = await reports_for(server, answer, request)
     user = authorised_user(server, request, needs)  # it may have lost its rights meanwhile
     if user is None:

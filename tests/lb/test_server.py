@@ -123,6 +123,14 @@ async def test_the_commands_steer_a_running_balancer(rig):
 
 
 @on_sockets
+async def test_the_admin_port_reaches_a_backend_with_braces_in_its_address(rig):
+    await rig.start(backends='["unix:/missing/${name}.sock"]')
+    async with httpx.AsyncClient(base_url=await admin_of(rig), trust_env=False) as http:
+        response = await http.post("/api/pools/web/backends/unix%3A%2Fmissing%2F%24%7Bname%7D.sock/disable")
+        assert (response.status_code, [each.mode for each in rig.pool.backends.values()]) == (200, ["disabled"])
+
+
+@on_sockets
 async def test_the_admin_port_has_metrics_and_refuses_unauthorized_requests(rig):
     await rig.origin()
     await rig.start()
