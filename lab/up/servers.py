@@ -44,7 +44,8 @@ class Server:
     modules: tuple[str, ...] = ()
     options: tuple[str, ...] = ()  # the user's words, which follow each command
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
-    prepare: Callable[[Mapping[str, int]], Awaitable[None]] = _nothing  # gets the first node's ports once all answer
+    prepare: Callable[[Mapping[str, int]], Awaitable[str | None]] = _nothing
+    """Gets the first node's ports once all answer.  It may return a warning for the user."""
     beside_by_name: bool = False
     """Whether `command` gets the ports of each of `beside` as a list, under the name of that server."""
     needs_majority: bool = False

@@ -69,9 +69,10 @@ class Start:
                 members = lab.members_of(server.name)
                 await self.until_ready([lab.members[name] for name in server.peers if name not in later])
                 await self.form(members[0])
-                await server.prepare(members[0].ports())
                 for text in dict.fromkeys(IGNORED_SETTING.findall(members[0].child.last_lines(100))):
                     self.say(f"{server.name}: {text}")
+                if warning := await server.prepare(members[0].ports()):
+                    self.say(f"{server.name}: {warning}")
                 ports = ", ".join(str(member.port) for member in members)
                 noun = words_for(len(members), "ports")
                 self.say(f"{server.name}: ready on {noun} {ports} after {now() - since:.1f} s")

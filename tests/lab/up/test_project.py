@@ -101,6 +101,13 @@ def test_mini_toml_names_servers_settings_topics_and_queues(mini):
     Path("mini.toml").write_text(PROJECT.replace("\n\n[rabbit]", "\ntopics.more = { replicas = 2 }\n[rabbit]"))
     assert "mini.toml, line 10: kafka.topics.more: " in mini.refusal("up -d kafka")
 
+    # The broker creates its default user only at its first start.
+    Path("mini.toml").write_text(PROJECT + 'settings = { default_user = "ann", default_pass = "secret" }')
+    started = mini.run("up -d rabbit")
+    assert started.exit_code == 0
+    assert "rabbit: Not applied, because the folder has its users already" in started.stderr
+    assert "rabbit: WARNING: no exchange or queue was declared, because the user 'ann'" in started.stderr
+
 
 @pytest.mark.parametrize(
     ("content", "message"),
