@@ -81,6 +81,8 @@ class Mixed(Cluster):
         for name in self.names:
             with self.api(name) as ask:
                 export = ask("GET", "definitions").json()
+            for queue in export["queues"]:  # up to 0.8.0, an export leaves out the type of a classic queue
+                queue["arguments"].setdefault("x-queue-type", "classic")
             lists = {section: each for section, each in export.items() if isinstance(each, list)}
             exports.append({section: sorted(map(json.dumps, each)) for section, each in lists.items()})
         assert exports == [exports[0]] * 3, "the members have different definitions"
