@@ -152,8 +152,8 @@ async def test_numbers_that_json_lacks_are_shown_as_texts():
         assert shown["properties"] == {"headers": {"a": "Infinity"}}
 
 
-async def test_the_export_of_the_largest_timestamp_can_be_imported():
-    async with site() as (live, ask, _):
+async def test_the_export_of_the_largest_timestamp_can_be_imported(tmp_path):
+    async with site(dir=str(tmp_path)) as (live, ask, _):
         client = await live.client()
         await client.call(QueueDeclare(queue="jobs", durable=True, arguments={"until": Timestamp(2**64 - 1)}))
         _, document = await ask("GET", "/definitions")
