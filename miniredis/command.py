@@ -27,6 +27,7 @@ USAGE_TOKEN = re.compile(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+")  # a bracket, a b
 OPTIONAL_PART = re.compile(r"\[[^\[\]]*\]")  # [GET], without brackets inside
 REPEATED_PART = re.compile(r"\[[^\[\]]*\.\.\.\s*\]")  # [key value ...]
 REPEATED_WORDS = re.compile(r"\[\s*(?P<words>(?:[^\[\]]*\s)?)\.\.\.\s*\]")  # finds `key value` in such a part
+CHOICE_OF_WORDS = re.compile(r"<\w+(?: \| \w+)+>")  # <AND | OR>, which is one word of a request
 
 
 class Flag(enum.IntFlag):
@@ -343,7 +344,7 @@ def key_range_of(usage: str) -> tuple[int, int, int]:
     plain = REPEATED_PART.sub(" ... ", usage)
     while "[" in plain:
         plain = OPTIONAL_PART.sub(" ", plain)
-    words = plain.split()
+    words = CHOICE_OF_WORDS.sub("choice", plain).split()
     positions = [index for index, word in enumerate(words) if word in KEY_NAMES]
     if not positions:
         return 0, 0, 0

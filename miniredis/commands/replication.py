@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 COPYING = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
 
 
-@command("SLAVEOF host port", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, group="server")
-@command("REPLICAOF host port", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, since="5.0.0", group="server")
+@command("SLAVEOF <host port | NO ONE>", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, group="server")
+@command("REPLICAOF <host port | NO ONE>", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, since="5.0.0", group="server")
 def replicaof(session: Session, host: bytes, port: bytes) -> Status:
     """Make this server a replica of another one, or with NO ONE a master.  O(1)."""
     replication = session.engine.replication

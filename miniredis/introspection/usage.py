@@ -5,6 +5,9 @@
 becomes, in the order of the line, a key, a string, an optional choice between two tokens, and an optional choice
 between a token with an integer behind it and a token alone.  A word in capitals is a token; lower case is something to
 fill in, and its name tells its type.  `key [key ...]` is one argument that may be repeated.
+
+Dots at the end of brackets repeat all that is in them.  So `[GET pattern ...]` repeats the token too, and `[A | B ...]`
+repeats the choice.
 """
 
 from __future__ import annotations
@@ -23,6 +26,9 @@ INTEGERS = {
 DOUBLES = {"score", "longitude", "latitude", "radius", "width", "height", "min-score", "max-score"}
 KEYS = {"key", "key1", "key2", "newkey", "source", "destination", "destkey", "sourcekey"}
 
+ONCE_OR_MORE = re.compile(r"(?<=[ \[<])(?P<words>[^\[\]]+) \[(?P=words) \.\.\.\]")
+"""Words that are followed by their own repetition, as in `key value [key value ...]`."""
+
 
 @dataclass
 class Argument:
@@ -33,13 +39,15 @@ class Argument:
     token: str = ""
     optional: bool = False
     multiple: bool = False
-    multiple_token: bool = False
+    multiple_token: bool = False  # each repetition begins with the token
     parts: list[Argument] = field(default_factory=list)
 
     def is_one_word(self) -> bool:
         """Return whether this argument is exactly one word in every request."""
-        if self.optional or self.multiple or self.parts:
+        if self.optional or self.multiple or self.kind == "block":
             return False
+        if self.kind == "oneof":
+            return not self.token and all(part.is_one_word() for part in self.parts)
         return self.kind == "pure-token" or not self.token
 
     def has_key(self) -> bool:
@@ -66,7 +74,8 @@ class Argument:
 
 def arguments_of(usage: str, words_of_name: int) -> list[Argument]:
     """Return the arguments of a usage line whose first `words_of_name` words are the command."""
-    tokens = re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", usage)[words_of_name:]
+    line = ONCE_OR_MORE.sub(r"<\g<words> ...>", usage)  # `<key ...>` means the same, and names its words only once
+    tokens = re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", line)[words_of_name:]
     return _Reader(tokens).sequence()
 
 
@@ -85,26 +94,32 @@ class _Reader:
         return self.tokens[self.at - 1]
 
     def sequence(self) -> list[Argument]:
-        """Read arguments up to a closing bracket, a `|`, or the end."""
+        """Read arguments up to the end of their group, a `|`, or the end of the line."""
         found: list[Argument] = []
         while self.peek() and self.peek() not in ("]", ">", "|"):
-            if self.peek() == "...":
+            if self.peek() != "...":
+                found.append(self._argument())
+            elif self._is_before_closing_bracket():
+                break
+            else:  # other dots repeat only the argument before them, as in `key ... timeout`
                 self.take()
                 if found:
                     found[-1].multiple = True
-                continue
-            argument = self._argument()
-            if not _repeats(found, argument):
-                found.append(argument)
         return found
+
+    def _is_before_closing_bracket(self) -> bool:
+        return self.tokens[self.at + 1 : self.at + 2] in (["]"], [">"])
 
     def _argument(self) -> Argument:
         """Read one argument: a group in brackets, a name, or a token with what belongs to it."""
         word = self.take()
         if word in ("[", "<"):
-            group = self._alternatives()
+            argument = _as_one(self._alternatives())
+            if self.peek() == "...":
+                self.take()
+                argument.multiple = True
+                argument.multiple_token = bool(argument.token)
             self.take()  # the closing bracket
-            argument = _as_one(group)
             if word == "[":
                 argument.optional = True
             return argument
@@ -151,25 +166,7 @@ def _joined(parts: list[Argument]) -> Argument:
     """Return a sequence as one argument: its only part, or a block of its parts."""
     if len(parts) == 1:
         return parts[0]
-    block = Argument("_".join(part.name for part in parts), "block", parts=parts)
-    if parts and parts[-1].multiple:  # in `key value ...`, the dots repeat the whole block
-        parts[-1].multiple = False
-        block.multiple = True
-    return block
-
-
-def _repeats(found: list[Argument], argument: Argument) -> bool:
-    """Merge `argument` into the end of `found` if it repeats that end, as in `key [key ...]`.  Return whether it did."""
-    parts = argument.parts if argument.kind == "block" else [argument]
-    names = [part.name for part in parts]
-    previous_names = [part.name for part in found[-len(parts) :]]
-    if not argument.multiple or names != previous_names:
-        return False
-    if len(parts) == 1:
-        found[-1].multiple = True
-    else:
-        found[-len(parts) :] = [Argument(argument.name, "block", parts=parts, multiple=True)]
-    return True
+    return Argument("_".join(part.name for part in parts), "block", parts=parts)
 
 
 def _named(word: str) -> Argument:

@@ -2,7 +2,9 @@
 
 import pytest
 
+from miniredis.commands.command_docs import all_commands, subcommands
 from miniredis.introspection.usage import Argument, arguments_of
+from tests.miniredis.engine_fixtures import Redis
 
 
 def shape(arguments):
@@ -29,6 +31,7 @@ def shape(arguments):
         ("ZINTER numkeys key [key ...] [WEIGHTS weight [weight ...]]",
          "numkeys:integer key:key* WEIGHTS=weight:integer?*"),
         ("LIST [TYPE <A | B>]", "TYPE=a_b:oneof?(a:pure-token b:pure-token)"),
+        ("NEW key ... timeout", "key:key* timeout:integer"),
         ("PING", ""),
     ],
 )  # fmt: skip
@@ -49,3 +52,46 @@ def test_tokens_are_not_filled_in():
     assert arguments_of("CLIENT REPLY <ON | OFF>", 2) == [
         Argument("on_off", "oneof", parts=[Argument("on", "pure-token", "ON"), Argument("off", "pure-token", "OFF")])
     ]
+
+
+def hint(argument):
+    """Write an argument as a usage line does.  A repeated choice gets the short form, with the dots inside its brackets."""
+    token = [argument.token] if argument.token else []
+    is_choice = argument.kind == "oneof"
+    if is_choice:
+        choices = " | ".join(map(hint, argument.parts)) + (" ..." if argument.multiple else "")
+        words = [choices if argument.optional and not token else f"<{choices}>"]
+    elif argument.kind == "block":
+        words = [hint(part) for part in argument.parts]
+    else:
+        words = [] if argument.kind == "pure-token" else [argument.name]
+
+    text = " ".join(token + words)
+    if argument.multiple and not is_choice:
+        again = text if argument.multiple_token else " ".join(words)
+        text += f" [{again} ...]"
+    return f"[{text}]" if argument.optional else text
+
+
+SPELLED_OTHERWISE = {
+    "destkey [sourcekey ...]": "destkey [sourcekey [sourcekey ...]]",
+    "[option value ...]": "[option value [option value ...]]",
+    "<GROUP group consumer>": "GROUP group consumer",
+}
+"""Parts of usage lines, and how `hint` writes the same."""
+
+
+def test_the_tree_of_every_command_says_what_its_usage_line_says():
+    lines = {}
+    hints = {}
+    for row in (row for parent in all_commands() for row in (parent, *subcommands(parent)) if row.handler):
+        name = row.name.upper().split("|")
+        hints[row.name] = " ".join([*name, *map(hint, arguments_of(row.usage, len(name)))])
+        lines[row.name] = row.usage
+        for ours, other in SPELLED_OTHERWISE.items():
+            lines[row.name] = lines[row.name].replace(ours, other)
+    assert hints == lines
+
+
+def test_a_choice_of_words_before_the_keys_counts_as_one_word():
+    assert Redis().ask("COMMAND GETKEYS BITOP AND result a b") == ["result", "a", "b"]

@@ -89,8 +89,10 @@ def _filled(random: Random, argument: Argument) -> list[bytes]:
     if argument.optional and random.random() < 0.6:
         return []
     times = random.choice([1, 1, 2]) if argument.multiple else 1
-    words = [argument.token.encode()] if argument.token else []
-    for _ in range(times):
+    words = []
+    for repetition in range(times):
+        if argument.token and (repetition == 0 or argument.multiple_token):
+            words.append(argument.token.encode())
         if argument.kind == "oneof":
             words += _filled(random, random.choice(argument.parts))
         elif argument.kind == "block":
