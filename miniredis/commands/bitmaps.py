@@ -38,7 +38,7 @@ def _offset(db: Database, text: bytes, width: int = 0) -> int:
     if offset is None or offset < 0:
         raise RedisError(error)
     is_too_far = offset // 8 >= db.engine.settings.proto_max_bulk_len
-    if is_too_far and not db.engine.obeying:  # a replica accepts whatever its master has accepted
+    if is_too_far and not db.engine.replaying:  # the limit may have been higher when the command was accepted
         raise RedisError(error)
     return offset
 
@@ -212,7 +212,7 @@ def bitpos(db: Database, key: bytes, bit: bytes, *options: bytes) -> int:
 # -- logical operations -----------------------------------------------------------------------------------------------
 
 
-@command("BITOP operation destkey key [key ...]", WRITE | DENYOOM, since="2.6.0")
+@command("BITOP <AND | OR | XOR | NOT> destkey key [key ...]", WRITE | DENYOOM, since="2.6.0")
 def bitop(db: Database, operation: bytes, destination: bytes, *keys: bytes) -> int:
     """Store the AND, OR or XOR of strings, or the NOT of one, and return the length of the result.  O(N)."""
     name = operation.upper()

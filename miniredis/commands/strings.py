@@ -301,8 +301,8 @@ def changeable(db: Database, key: bytes, value: bytes | bytearray) -> bytearray:
 
 
 def check_length(db: Database, size: int) -> None:
-    """Raise StringTooLong if a string may not grow to `size` bytes.  A replica accepts whatever its master sends."""
-    if size > db.engine.settings.proto_max_bulk_len and not db.engine.obeying:
+    """Raise StringTooLong if a string may not grow to `size` bytes.  A replayed command was accepted before."""
+    if size > db.engine.settings.proto_max_bulk_len and not db.engine.replaying:
         raise StringTooLong
 
 

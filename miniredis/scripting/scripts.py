@@ -365,23 +365,26 @@ class Scripts:
             name = b" ".join(request[:2]).upper()
             if not self.may_debug or name not in ALLOWED_FOR_DEBUGGING:
                 raise RedisError("ERR This Redis command is not allowed from script")
-        if not self.engine.replaying:  # an old Redis logs and replicates scripts, which it has allowed before
+
+        # An old Redis logs and replicates whole scripts.  It has allowed them, so today's users and settings do not count.
+        is_new = not self.engine.replaying
+        if is_new:
             self.engine.acl.check(self.session, command, request)
 
         role = self.engine.replication
-        if role.may_refuse and role.is_stale and not command.flags & Flag.STALE:
+        if is_new and role.may_refuse and role.is_stale and not command.flags & Flag.STALE:
             raise RedisError("ERR Can not execute the command on a stale replica")
         if may_write and self.read_only:
             raise RedisError("ERR Write commands are not allowed from read-only scripts.")
-        if not self.wrote:  # once it has written, a script is not stopped half way
+        if is_new and not self.wrote:  # once it has written, a script is not stopped half way
             if command.writes and self.engine.write_error is not None:
                 raise RedisError(self.engine.write_error)
-            if role.may_refuse and command.writes and not self.engine.replaying:
+            if role.may_refuse and command.writes:
                 role.check_write()
             if self.memory_full and needs_memory:
                 raise OutOfMemory
 
-        if self.engine.cluster is not None and not self.engine.replaying:
+        if is_new and self.engine.cluster is not None:
             self._check_slot(self.engine.cluster.check_in_script(self.caller, command, request))
         if command.writes:
             self.wrote = True

@@ -12,7 +12,7 @@ from lab.processes.redis import redis_answers
 from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
 from miniredis.cluster.migration import Migration
 from miniredis.cluster.sockets import Bus
-from miniredis.commands import hash_getex_setex, hashes, migrate, sets, strings
+from miniredis.commands import bitmaps, hash_getex_setex, hashes, migrate, sets, strings
 from miniredis.keyspace.slots import key_slot
 from miniredis.persistence import rdb
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
@@ -23,6 +23,7 @@ from tests.released.sources import RELEASES
 from tests.resharding import begin_move, finish_move
 
 BEFORE_0_6 = ("0.4.0", "0.5.0")
+BEFORE_0_9 = (*BEFORE_0_6, "0.6.0", "0.7.0", "0.8.0")
 SCRIPT = "return redis.call('INCR', KEYS[1])"
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function(keys) return redis.call('INCR', keys[1]) end)"
 LONG = "x" * 100  # too long for a listpack
@@ -192,6 +193,8 @@ GUARDS = [
     Guard(("command set: IF*",), BEFORE_0_6, strings.set_),
     Guard(("command migrate",), BEFORE_0_6, Migration._finish),
     Guard(("command restore-asking",), BEFORE_0_6, migrate.restore_asking),
+    # These releases know the four operations too, but their usage line does not name them.
+    Guard(tuple(f"command bitop: {name}" for name in ("AND", "OR", "XOR", "NOT")), BEFORE_0_9, bitmaps.bitop),
     # The formats of Redis 8 are read, and never written.
     Guard(
         ("snapshot: newest=*", "snapshot types and opcodes: 2[678]", "snapshot types and opcodes: 243"),

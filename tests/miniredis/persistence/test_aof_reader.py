@@ -86,6 +86,40 @@ def test_an_error_that_a_command_answers_does_not_end_the_reading(tmp_path):
     assert (redis("GET", "b"), redis.loaded.errors) == (b"$1\r\n1\r\n", 1)
 
 
+# -- other settings than those of the server that wrote the log ------------------------------------------------------
+
+MEGABYTE = 1024 * 1024
+BEYOND_A_MEGABYTE = [
+    f"SETBIT bit {8 * MEGABYTE} 1",
+    f"BITFIELD field SET u8 {8 * MEGABYTE} 1",
+    f"SETRANGE range {MEGABYTE} x",
+    "APPEND range y",
+]
+STRICT_SETTINGS = {
+    "short strings": {"proto_max_bulk_len": MEGABYTE},
+    "no memory": {"maxmemory": 1},
+    "too few replicas": {"min_replicas_to_write": 1},
+    "a stale replica": {"replicaof": ("127.0.0.1", 1), "replica_serve_stale_data": False},
+    "a password": {"requirepass": "secret"},
+}
+
+
+@pytest.mark.parametrize("settings", STRICT_SETTINGS.values(), ids=STRICT_SETTINGS)
+def test_what_was_accepted_is_replayed_under_stricter_settings(tmp_path, settings):
+    content = log_of(*BEYOND_A_MEGABYTE, "EVAL redis.call('SET','scripted','1') 0")
+    redis = replay(tmp_path, content, **settings)
+    (values,) = data(redis)
+    lengths = {key.decode(): len(value) for key, value in values.items()}
+    assert lengths == {"bit": MEGABYTE + 1, "field": MEGABYTE + 1, "range": MEGABYTE + 2, "scripted": 1}
+
+
+@pytest.mark.parametrize("line", ["SELECT 9", "MOVE a 9", "COPY a b DB 9", "SWAPDB 0 9"])
+def test_a_command_for_a_database_that_the_server_lacks_ends_the_reading(tmp_path, line):
+    with pytest.raises(AofError, match=r"DB index is out of range\. Set databases") as raised:
+        replay(tmp_path, WHOLE + log_of(line), databases=4)
+    assert raised.value.position == len(WHOLE)
+
+
 # -- a torn tail -----------------------------------------------------------------------------------------------------
 
 WHOLE = log_of("SELECT 0", "SET a 1")
@@ -154,7 +188,6 @@ def test_corruption_is_refused_with_place_and_reason(tmp_path, case):
     [
         (["NOSUCH a"], "Unknown command b'NOSUCH'"),
         (["GET"], "Wrong number of arguments for 'get'"),
-        (["SELECT 99"], "ERR DB index is out of range"),
         (["EXEC"], "Unexpected EXEC"),
     ],
 )
