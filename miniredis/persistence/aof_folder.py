@@ -229,7 +229,13 @@ class LogFolder:
     def open_waiting(self) -> File:
         """Open an increment that does not belong to the log until its base is durable.  Raises OSError."""
         self.disk.mkdir(self.path)
-        return self.disk.open(self._waiting_path(), "w")
+        path = self._waiting_path()
+
+        # The new base will hold the commands of an earlier file.  If that file were only truncated, a power failure could
+        # bring them back, and the next start would run them a second time.
+        if self.disk.exists(path):
+            self.disk.unlink(path)
+        return self.disk.open(path, "w")
 
     def _waiting_path(self) -> str:
         return join(self.path, WAITING_INCREMENT.format(prefix=self.prefix))

@@ -443,7 +443,7 @@ class FilePersistence:
     # -- the end --------------------------------------------------------------------------------------------------
 
     def prepare_stop(self, wish: ShutdownOptions) -> bool:
-        """Sync the log, and save if required.  Return False if the server should not stop.  May be called again."""
+        """Make the log whole and durable, and save if required.  Return False if the server should not stop."""
         self._child.cancel("rdb")
         if self.log.is_open:
             if self.log.incomplete and self._child.running and not wish.force:
@@ -455,11 +455,28 @@ class FilePersistence:
             except OSError as error:
                 logger.error("the end of the append-only file may be missing: %s", error)
 
-        should_save = wish.save if wish.save is not None else bool(self.settings.save)
-        if not should_save or self.engine.loading:  # a part of the data must not replace the file that has all of it
+        if self.engine.loading:  # a part of the data must not replace the file that has all of it
             return True
-        is_saved = self.save()
-        return is_saved or wish.force
+        should_save = wish.save if wish.save is not None else bool(self.settings.save)
+        if should_save and not self.save() and not wish.force:
+            return False
+
+        # The base comes after the snapshot.  On a nearly full disk it would take the room that the snapshot needs.
+        if self.log.is_open and self.log.incomplete:
+            self._complete_log()
+        return True
+
+    def _complete_log(self) -> None:
+        """Write the base that an incomplete log lacks, because the next start reads only the log.  A failure is logged."""
+        if self.engine.interrupted:
+            reason = "a script has made only a part of its changes"
+        else:
+            try:
+                self._rewriter.rewrite_now()
+                return
+            except OSError as error:
+                reason = str(error)
+        logger.error("the append-only file stays incomplete, so a start with appendonly yes will lack data: %s", reason)
 
     async def stop(self) -> None:
         """Cancel the child, and make the rest of the log durable.  Unlike `prepare_stop`, this saves no snapshot."""

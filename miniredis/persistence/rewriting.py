@@ -13,14 +13,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from posixpath import join
 from typing import TYPE_CHECKING
 
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import UNFINISHED_BASE, LogFolder
-from miniredis.persistence.child import RETRY_MS, Child
-from miniredis.persistence.temporary_files import remove_temporary, temporary_name
+from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
+from miniredis.persistence.snapshotter import Progress
+from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -101,6 +103,22 @@ class Rewriter:
             self._failed()
             return False
         return True
+
+    def rewrite_now(self) -> None:
+        """Begin a new log without a child, while all clients wait.  Raises OSError, as `adopt` does."""
+        self._child.cancel("aof")  # it writes to a file of the same name
+        path = join(self.folder.path, temporary_name(self.engine, UNFINISHED_BASE))
+        try:
+            self.disk.mkdir(self.folder.path)
+            with closing(self.disk.open(path, "w")) as file:
+                write_all(file, snapshot_bytes(self.engine, Progress(), base=True))
+                file.fsync_now()
+            self.adopt(path)
+        except OSError:
+            remove_temporary(self.disk, path)
+            raise
+        self.state.rewrite_scheduled = False
+        logger.info("the append-only file begins with %s now", self.folder.manifest.files[0].name)
 
     def adopt(self, path: str) -> None:
         """Begin a new log whose base is the durable snapshot at `path`.

@@ -485,6 +485,84 @@ async def test_a_first_log_being_written_holds_up_a_stop_unless_forced():
     assert server.persistence.prepare_stop(ShutdownOptions(force=True))
 
 
+async def first_rewrite_waits_for_a_snapshot(**settings):
+    server = await started(new_disk(), **settings)
+    server("RPUSH", "list", "a")
+    server("BGSAVE")
+    server("CONFIG", "SET", "appendonly", "yes")
+    server("RPUSH", "list", "b")
+    return server
+
+
+async def first_rewrite_has_failed(seed=1):
+    server = await started(new_disk(seed))
+    server("RPUSH", "list", "a")
+    server("CONFIG", "SET", "appendonly", "yes")
+    server.disk.fail_next("fsync", errno.EIO)  # that of the child
+    await server.child_ends()
+    server("RPUSH", "list", "b")
+    return server
+
+
+async def fsync_has_failed():
+    server = await started(new_disk(), appendonly=True)
+    server("RPUSH", "list", "a", "b")
+    server.disk.fail_next("fsync", errno.EIO)
+    with pytest.raises(DiskError):
+        server.persistence.log.flush_now()
+    return server
+
+
+@pytest.mark.parametrize("wish", [ShutdownOptions(), ShutdownOptions(save=False, force=True)], ids=["plain", "forced"])
+@pytest.mark.parametrize("cause", [first_rewrite_waits_for_a_snapshot, first_rewrite_has_failed, fsync_has_failed])
+async def test_a_stop_completes_an_incomplete_log(cause, wish):
+    server = await cause()
+    assert not server.persistence.log_is_whole
+    assert server.persistence.prepare_stop(wish)
+    await server.persistence.stop()
+    server.disk.power_loss()
+    assert (await started(server.disk, appendonly=True)).ask("LRANGE list 0 -1") == ["a", "b"]
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_a_power_failure_does_not_bring_back_the_increment_of_a_failed_first_rewrite(seed):
+    server = await first_rewrite_has_failed(seed)
+    server.persistence.log.flush_now()
+    assert server.persistence.begin_rewrite()
+    await server.child_ends()
+    server.disk.power_loss()
+    assert (await started(server.disk, appendonly=True)).ask("LRANGE list 0 -1") == ["a", "b"]
+
+
+async def test_a_stop_with_room_for_only_one_copy_saves_the_snapshot_and_logs_an_error(caplog):
+    server = await first_rewrite_waits_for_a_snapshot(save=((3600, 1),))
+    value = Random(1).randbytes(100_000)
+    server("SET", "large", value)
+    server.disk.options.capacity = 250_000  # for the waiting increment and one copy of the data
+    assert server.persistence.prepare_stop(ShutdownOptions())
+    assert "the append-only file stays incomplete" in caplog.text
+    assert server.disk.listdir("appendonlydir") == ["temp-appendonly.aof.incr"]
+    assert (await killed_and_started(server)).data()[0][b"large"] == value
+
+
+async def test_a_stop_in_the_middle_of_a_script_does_not_put_its_changes_into_a_base(caplog):
+    server = await first_rewrite_waits_for_a_snapshot()
+    replies = []
+
+    def stop():
+        server.engine.interrupted = True
+        replies.append(server.persistence.prepare_stop(ShutdownOptions(save=False)))
+        server.engine.interrupted = False
+        server.engine.scripts.kill_asked = True
+
+    server.engine.serve_while_busy = stop
+    server("CONFIG", "SET", "busy-reply-threshold", 0)
+    server("EVAL", "redis.call('SET', 'half', 1) while true do end", 0)
+    assert replies == [True]
+    assert "stays incomplete" in caplog.text
+    assert (await killed_and_started(server, appendonly=True)).data() == {}
+
+
 async def test_reloading_reads_what_was_saved():
     server = await started(new_disk(), appendonly=True)
     server("SET", "a", 1)
