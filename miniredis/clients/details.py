@@ -35,6 +35,9 @@ class ClientDetails:
     monitoring: bool = False
     paused: bool = False  # a request waits at the head of the session's queue until CLIENT PAUSE is over
 
+    # After SCRIPT DEBUG YES or SYNC, its scripts must not run as ordinary ones.
+    wants_debugger: bool = field(default=False, kw_only=True)
+
     # The modes of a cluster's client.
     asking: bool = field(default=False, kw_only=True)  # its next command may use a slot that is being imported
     reads_replica: bool = field(default=False, kw_only=True)  # it has said READONLY

@@ -28,6 +28,10 @@ if TYPE_CHECKING:
 
 SHA_LENGTH = 40
 NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL."
+NOT_DEBUGGED = (
+    "ERR The script was not run, because the Lua debugger is not available. "
+    "To run scripts without it, send SCRIPT DEBUG NO, or leave out the option --ldb of redis-cli"
+)
 EVAL_FLAGS = NOSCRIPT | SKIP_MONITOR | MAY_WRITE | NO_MANDATORY_KEYS | STALE
 EVAL_RO_FLAGS = NOSCRIPT | SKIP_MONITOR | READONLY | NO_MANDATORY_KEYS | STALE
 
@@ -41,6 +45,8 @@ def counted_keys(request: Request) -> Request:
 def run_program(session: Session, name: str, words: tuple[bytes, ...], program: Callable[[], Script | Function]) -> Any:
     """Run the script or function that `program` finds, for the command `name`; `words` are the number of keys, the keys
     and the arguments."""
+    if session.wants_debugger and name.startswith("eval"):  # the debugger of Redis does not apply to functions
+        raise RedisError(NOT_DEBUGGED)
     engine = session.engine
     if engine.monitors:  # MONITOR shows the script first, and then the commands that it calls
         engine.feed_monitors(session, engine.request)
@@ -140,7 +146,11 @@ def script_debug(session: Session, mode: bytes) -> Status:
     """Switch the step-by-step debugger, which is not built here: only NO is accepted.  O(1)."""
     if mode.upper() not in (b"YES", b"SYNC", b"NO"):
         raise RedisError("ERR Use SCRIPT DEBUG YES/SYNC/NO")
-    if mode.upper() != b"NO":
+
+    # `redis-cli --ldb` ignores the error below and sends its script, whose changes the user expects to be rolled back.
+    # So the request is remembered, and this client's scripts are refused too.
+    session.wants_debugger = mode.upper() != b"NO"
+    if session.wants_debugger:
         raise RedisError("ERR The Lua debugger is not available")
     return OK
 

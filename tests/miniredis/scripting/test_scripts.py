@@ -2,6 +2,7 @@
 
 import pytest
 
+from miniredis.commands.scripting import NOT_DEBUGGED
 from tests.miniredis.engine_fixtures import Redis
 
 
@@ -96,3 +97,24 @@ def test_the_memory_of_lua_is_known(redis):
     assert before > 10_000
     redis("SCRIPT", "LOAD", f"local kept = '{'x' * 1_000_000}' return #kept")
     assert redis.engine.scripts.lua_bytes() > before + 1_000_000
+
+
+DELETING = "return redis.call('DEL', 'important')"
+
+
+@pytest.mark.parametrize("mode", ["YES", "sync"])
+def test_no_script_runs_for_a_client_that_has_asked_for_the_debugger(redis, mode):
+    """`redis-cli --ldb` ignores the reply to SCRIPT DEBUG."""
+    redis("SET", "important", 1)
+    sha = redis.ask("SCRIPT LOAD", DELETING)
+    assert redis.ask(f"SCRIPT DEBUG {mode}") == "ERR The Lua debugger is not available"
+    replies = [redis.ask("EVAL", DELETING, "0"), redis.ask("EVAL", DELETING, "0"), redis.ask(f"EVALSHA {sha} 0")]
+    assert replies == [NOT_DEBUGGED] * 3
+    assert redis.ask("EVAL", DELETING, "0", client=redis.connect()) == 1
+
+
+@pytest.mark.parametrize("line", ["SCRIPT DEBUG NO", "RESET"])
+def test_scripts_run_again_when_the_client_gives_up_the_debugger(redis, line):
+    redis.ask("SCRIPT DEBUG YES")
+    redis.ask(line)
+    assert redis.ask("EVAL", "return 7", "0") == 7
