@@ -13,6 +13,14 @@ from mini_former import keep_former_names
 if TYPE_CHECKING:
     from miniredis.wire.requests import Request
 
+SERVER_CODES = {
+    "ASK", "BUSY", "BUSYGROUP", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INVALIDOBJ",
+    "IOERR", "LOADING", "MASTERDOWN", "MISCONF", "MOVED", "NOAUTH", "NOGROUP", "NOMASTERLINK", "NOPERM", "NOPROTO",
+    "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TESTFAILED", "TRYAGAIN", "UNBLOCKED", "UNKILLABLE",
+    "WRONGPASS", "WRONGTYPE",
+}  # fmt: skip
+"""The codes of the server's own errors.  Each has its counter in INFO errorstats, however many codes scripts invent."""
+
 
 class RedisError(Exception):
     """Sent as `-text`.  The first word of `text` is the code, counted in INFO errorstats."""

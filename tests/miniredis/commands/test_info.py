@@ -1,10 +1,13 @@
 """INFO: sections, fields, and that they tell the truth."""
 
 import re
+from pathlib import Path
 
 import pytest
 
+import miniredis
 from miniredis.commands.info import human
+from miniredis.errors import SERVER_CODES
 from tests.miniredis.engine_fixtures import Redis
 
 
@@ -142,3 +145,24 @@ def test_the_answer_is_verbatim_text_in_resp3():
 )
 def test_sizes_as_people_write_them(size, text):
     assert human(size) == text
+
+
+@pytest.mark.parametrize("words", [("EVAL", "return redis.error_reply(ARGV[1])", 0), ("DEBUG", "ERROR")])
+def test_beyond_128_error_codes_new_ones_share_a_counter_except_the_servers_own(words):
+    redis = Redis(enable_debug_command="yes")
+    for number in [*range(200), 0]:
+        redis(*words, f"order{number} is locked")
+    redis("EVAL", "error('a mistake')", 0)
+    redis("EVALSHA", "unknown", 0)
+    counts = {f"order{number}": 1 for number in range(128)}
+    counts |= {"order0": 2, "ERRORSTATS_OVERFLOW": 72, "ERR": 1, "NOSCRIPT": 1}
+    assert fields(redis, "errorstats") == {f"errorstat_{code}": f"count={count}" for code, count in counts.items()}
+    assert fields(redis, "stats")["total_error_replies"] == "203"
+
+
+def test_each_code_that_the_server_raises_is_in_the_table_of_its_own_codes():
+    raised = re.compile(r'(?:RedisError\(|Redirection\(|\btext = )\s*[bf]?"([A-Z]+) ')
+    files = [path for path in Path(miniredis.__file__).parent.rglob("*.py") if path.parent.name != "sentinel"]
+    codes = {code for path in files for code in raised.findall(path.read_text())}
+    assert "WRONGTYPE" in codes
+    assert codes - SERVER_CODES == set()
