@@ -56,7 +56,7 @@ def endpoints_of(settings: RedisSettings) -> list[Endpoint]:
 def outgoing_options(settings: RedisSettings, with_tls: bool | None = None) -> dict[str, Any]:
     """Return the keywords of `create_connection`.  Raises OSError if the files of TLS cannot be used.
 
-    with_tls   the cluster bus passes `tls-cluster` here.  A replica passes nothing, and then `tls-replication` decides
+    with_tls   MIGRATE passes `tls-cluster` here.  A replica passes nothing, and then `tls-replication` decides
     """
     options: dict[str, Any] = {}
     if settings.bind_source_addr:
