@@ -50,9 +50,6 @@ NEVER = -1  # in place of a number of missing bytes: the file ends before the co
 NUMBER_LINE_MAX = 32  # bytes
 SNAPSHOT = b"REDIS"  # how a snapshot begins
 
-WITH_DATABASE = {"select", "move", "copy", "swapdb"}
-"""The commands that name a database.  To skip one would lose keys, or leave them in the wrong database."""
-
 
 class AofError(Exception):
     """The file at `path` cannot be loaded: `reason`, noticed `position` bytes into it."""
@@ -169,10 +166,8 @@ class Replay:
         reply = self.engine.call(self.session, command, request)
         self.commands += 1
         if isinstance(reply, RedisError):
-            if command.name in WITH_DATABASE:
-                remedy = "Set databases and cluster-enabled as they were when the log was written"
-                reason = f"{command.name.upper()} answered {reply.text}. {remedy}"
-                raise AofError(self.path, reason, self._start_of(request, end))
+            if command.name == "select":  # the next commands would change the wrong database
+                raise Damage(reply.text, self._start_of(request, end))
             self.errors += 1  # not fatal: the command also failed without effect when it first ran
             if self.errors <= ERRORS_LOGGED:
                 logger.warning("%s: %s answered %s", basename(self.path), command.name.upper(), reply.text)

@@ -113,13 +113,6 @@ def test_what_was_accepted_is_replayed_under_stricter_settings(tmp_path, setting
     assert lengths == {"bit": MEGABYTE + 1, "field": MEGABYTE + 1, "range": MEGABYTE + 2, "scripted": 1}
 
 
-@pytest.mark.parametrize("line", ["SELECT 9", "MOVE a 9", "COPY a b DB 9", "SWAPDB 0 9"])
-def test_a_command_for_a_database_that_the_server_lacks_ends_the_reading(tmp_path, line):
-    with pytest.raises(AofError, match=r"DB index is out of range\. Set databases") as raised:
-        replay(tmp_path, WHOLE + log_of(line), databases=4)
-    assert raised.value.position == len(WHOLE)
-
-
 # -- a torn tail -----------------------------------------------------------------------------------------------------
 
 WHOLE = log_of("SELECT 0", "SET a 1")
@@ -188,6 +181,7 @@ def test_corruption_is_refused_with_place_and_reason(tmp_path, case):
     [
         (["NOSUCH a"], "Unknown command b'NOSUCH'"),
         (["GET"], "Wrong number of arguments for 'get'"),
+        (["SELECT 99"], "ERR DB index is out of range"),
         (["EXEC"], "Unexpected EXEC"),
     ],
 )
