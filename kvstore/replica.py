@@ -43,6 +43,7 @@ PROGRESS_KEYS = 1_000_000
 """A start logs its progress after this many keys."""
 DIGEST_BYTES = 8  # the digest is at the end of an entry
 DIGEST_FIELD = 4  # its index in an unpacked entry
+SIZE_FIELD = 3  # the index of the record's size
 
 
 class Change(NamedTuple):
@@ -158,6 +159,14 @@ class Replica:
             return 0
         digest: int = unpack_entry(entry)[DIGEST_FIELD]
         return digest
+
+    def size(self, key: bytes) -> int:
+        """Return the bytes of the record that holds the copy of `key`, or 0 if there is none.  No file is read."""
+        entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
+        if not entry:
+            return 0
+        size: int = unpack_entry(entry)[SIZE_FIELD]
+        return size
 
     def digests_in(self, partition: int, n: int) -> Iterator[tuple[bytes, int]]:
         """Yield every key of a range with its digest."""

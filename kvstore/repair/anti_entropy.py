@@ -13,11 +13,12 @@ with all members, and meanwhile its "not found" counts for a read only if all ow
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain
 
-from ..errors import KvError
+from ..errors import KvError, Unavailable
 from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
@@ -30,6 +31,27 @@ logger = logging.getLogger("kvstore")
 BRANCHES_AT_ONCE = 32
 PROGRESS_KEYS = 50_000
 """A line is logged whenever this many keys have been exchanged."""
+
+
+class Incomplete(Unavailable):
+    """Two nodes have exchanged all keys that differed, except for large copies that are postponed (transfer.py)."""
+
+
+async def _sum_of(parts: Iterable[Awaitable[int]]) -> int:
+    """Await the `parts` of an exchange in turn, and return how many keys differed.  Raises KvError.
+
+    A part that is Incomplete does not hold up the later ones.  Its error is raised after them.
+    """
+    differed = 0
+    reason = None
+    for part in parts:
+        try:
+            differed += await part
+        except Incomplete as error:
+            reason = str(error)
+    if reason:
+        raise Incomplete(reason)
+    return differed
 
 
 class AntiEntropy:
@@ -117,12 +139,9 @@ class AntiEntropy:
         unequal = len(to_list) + len(to_descend)
         logger.debug("%s and %s differ in %d of %d hashes at depth %d", self._view.name, name, unequal, compared, depth)
 
-        differed = 0
-        for branches in self._by_partitions(depth, to_list):
-            differed += await self._exchange_keys(name, version, depth, branches)
-        for branches in batches(to_descend, BRANCHES_AT_ONCE):
-            differed += await self.exchange(name, version, depth + 1, branches)
-        return differed
+        listings = (self._exchange_keys(name, version, depth, each) for each in self._by_partitions(depth, to_list))
+        descents = (self.exchange(name, version, depth + 1, each) for each in batches(to_descend, BRANCHES_AT_ONCE))
+        return await _sum_of(chain(listings, descents))
 
     def _by_partitions(self, depth: int, branches: list[int]) -> Iterator[list[int]]:
         """Yield the sorted `branches` in batches that each lie in only a few partitions.
@@ -143,7 +162,7 @@ class AntiEntropy:
             groups = groups[at_once:]
 
     async def _exchange_keys(self, name: str, version: int, depth: int, branches: Sequence[int]) -> int:
-        """Pull the keys of `branches` that differ, and push those that still differ after the merge."""
+        """Pull the keys of `branches` that differ, and push those that still differ after the merge.  Raises KvError."""
         theirs = await self._peers.ask(name, DIGESTS, self._view.name, depth, branches, version=version)
         ours = self._digests(name, depth, branches)
         all_keys = list(ours | theirs)
@@ -151,19 +170,26 @@ class AntiEntropy:
         logger.debug("%s and %s differ in %d of %d keys", self._view.name, name, len(differing), len(all_keys))
 
         to_pull = [key for key in differing if key in theirs]
-        await self._transfer.pull(name, to_pull, version)
+        not_pulled = await self._transfer.pull(name, to_pull, version)
 
         to_push = [key for key in differing if self._replica.digest(key) != theirs.get(key)]
-        await self._transfer.push(name, to_push, version)
+        not_pushed = await self._transfer.push(name, to_push, version)
 
-        counts = self._peers.counts
-        counts["keys_repaired"] += len(differing)
-        if differing:
-            sentence = "{node} compared Merkle trees with {others}, and repaired {count} key{s}"
-            self._replica.summaries.note("repaired", sentence, differing[0], len(differing), others=[name])
-        if counts["keys_repaired"] % PROGRESS_KEYS < len(differing):  # it has just passed a multiple of PROGRESS_KEYS
-            logger.info("Exchanging keys with %s; this node holds %d now", name, len(self._replica.store))
+        postponed = {*not_pulled, *not_pushed}
+        self._note_repaired(name, [key for key in differing if key not in postponed])
+        if postponed:
+            raise Incomplete(f"large copies still differ between {self._view.name} and {name}")
         return len(differing)
+
+    def _note_repaired(self, name: str, keys: Sequence[bytes]) -> None:
+        """Count and log the `keys` that this node has repaired with the node `name`."""
+        counts = self._peers.counts
+        counts["keys_repaired"] += len(keys)
+        if keys:
+            sentence = "{node} compared Merkle trees with {others}, and repaired {count} key{s}"
+            self._replica.summaries.note("repaired", sentence, keys[0], len(keys), others=[name])
+        if counts["keys_repaired"] % PROGRESS_KEYS < len(keys):  # it has just passed a multiple of PROGRESS_KEYS
+            logger.info("Exchanging keys with %s; this node holds %d now", name, len(self._replica.store))
 
     # This node's hashes and digests, for its own comparisons and for those of other nodes
 

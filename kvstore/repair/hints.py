@@ -74,20 +74,23 @@ class Hints:
             # While an owner is down, its hints stay here.  The other owners are not offered an unchanged range again.
             to_offer = [each for each in ranges if self._delivered.get(each) != deliveries[each]]
 
+        postponed: set[bytes] = set()  # the large hints that an owner still lacks; see transfer.py
         for digests in self._batches_of(to_offer):
             for name in up:
-                if name not in failed and not await self._deliver(name, digests):
+                if name not in failed and not await self._deliver(name, digests, postponed):
                     failed.add(name)
             if self._view.fingerprint != fingerprint:  # the ring may have changed, and with it the owners
                 return
             if up == owners and failed.isdisjoint(owners):
-                self._drop(digests)
-                sentence = "{node} handed {count} hint{s} over to {owners}"
-                self._replica.summaries.note("hint delivered", sentence, min(digests), len(digests), owners=owners)
+                handed = {key: digest for key, digest in digests.items() if key not in postponed}
+                if handed:
+                    self._drop(handed)
+                    sentence = "{node} handed {count} hint{s} over to {owners}"
+                    self._replica.summaries.note("hint delivered", sentence, min(handed), len(handed), owners=owners)
             elif failed.issuperset(up):  # with no reply to await, the remaining batches would block the event loop
                 break
 
-        if failed.isdisjoint(up):
+        if failed.isdisjoint(up) and not postponed:
             self._delivered.update(deliveries)
 
     def _batches_of(self, ranges: list[Range]) -> Iterator[dict[bytes, int]]:
@@ -108,14 +111,18 @@ class Hints:
                 grouped[tuple(sorted(holders))].append(key_range)
         return grouped
 
-    async def _deliver(self, name: str, digests: Mapping[bytes, int]) -> bool:
-        """Send an owner the copies that it lacks, and return whether it has all of them durably."""
+    async def _deliver(self, name: str, digests: Mapping[bytes, int], postponed: set[bytes]) -> bool:
+        """Send an owner the copies that it lacks, and return whether it has them durably.
+
+        The result does not cover the large copies that must wait.  Their keys are added to `postponed`.
+        """
         version = self._view.ring.version
         try:
             missing = await self._peers.ask(name, OFFER, digests, version=version)
-            await self._transfer.push(name, missing, version)
+            not_pushed = await self._transfer.push(name, missing, version)
         except KvError:
             return False
+        postponed.update(not_pushed)
         return True
 
     def _drop(self, digests: Mapping[bytes, int]) -> None:

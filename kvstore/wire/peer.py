@@ -66,6 +66,8 @@ FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the cop
 HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
 DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
 REFILLING = Message("refilling", BULK,     "-> whether the receiver is refilling after a loss of data")
+LARGE     = Message("large",     BULK,     "keys -> the sizes of those copies that do not fit into a batch.  "
+                                           "Older versions answer with BadRequest.")
 PULL      = Message("pull",      BULK,     "keys -> the copies of the first keys, as many as fit into a batch")
 PUSH      = Message("push",      BULK,     "copies by key -> nothing.  The reply waits until the copies are durable.")
 OFFER     = Message("offer",     BULK,     "digests of hints by key -> the keys whose copies differ at the receiver.  "

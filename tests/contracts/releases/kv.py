@@ -6,11 +6,12 @@ from contextlib import AsyncExitStack
 from itertools import permutations
 
 from kvstore import keys
+from kvstore.repair.transfer import Transfer
 from kvstore.wire.peer import FrameReader
 from lab.faults.planted import Change
 from lab.processes.child import free_port
 from lab.processes.kv import Ports, http, is_member, node_command, stats_at
-from tests.contracts.releases.cases import History, Misread, both_ways
+from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import Tap, start, until
 
 NAMES = ("a", "b", "c")
@@ -140,6 +141,10 @@ def run(first, second, folder):
 
 
 HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",)))
+GUARDS = [
+    # An older node refuses the message with an error, and the pull then goes on without the sizes.
+    Guard(("message large",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Transfer._ask_for_large),
+]
 PLANTED_BUGS = {
     "a key ends with a zero byte": Misread(
         "the new node is the claimant",

@@ -1,0 +1,101 @@
+"""A slow link holds up neither the background work for other keys, nor the requests that other nodes can serve."""
+
+import logging
+import re
+from asyncio import sleep
+
+import pytest
+
+from lab.faults.kv.simulated_cluster import BUCKET, PEER_PORT
+from simulation.flow import Flow
+from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
+
+SMALL_KEYS = 60
+LARGE = bytes(1_500_000)
+SLOW_BYTES_PER_S = 200_000
+
+
+@pytest.fixture
+def bandwidth(monkeypatch):
+    """Return a dict in which a test can set the bytes per second of each peer connection from or to a host."""
+    limits = {}
+    enqueue = Flow._enqueue
+
+    def throttled(flow, item, gap):
+        is_between_nodes = PEER_PORT in (flow.source.local[1], flow.target.local[1])
+        for host in flow.path:
+            if host in limits and is_between_nodes and isinstance(item, bytes):
+                flow._last_arrival = max(flow._last_arrival, flow.network.loop.now) + len(item) / limits[host]
+        enqueue(flow, item, gap)
+
+    monkeypatch.setattr(Flow, "_enqueue", throttled)
+    return limits
+
+
+def warnings_in(caplog):
+    return [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+def has_large(rig, name):
+    return bool(rig.nodes[name].replica.digest(BUCKET + b"large"))
+
+
+# A large copy
+
+
+@simulated(NO_TREES, nodes=1)
+async def test_a_join_gets_the_other_keys_and_waits_for_a_large_copy(rig, bandwidth, caplog):
+    await rig.fill(SMALL_KEYS)
+    await rig.call("n1", "SET", "large", LARGE)
+    bandwidth["n2"] = SLOW_BYTES_PER_S
+    await rig.do("start", "n2", then=12)
+    assert (len(rig.nodes["n2"].store), rig.nodes["n2"].view.ring.is_stable) == (SMALL_KEYS, False)
+
+    # The pauses are 10, 20 and 40 s, so the next minute has two tries.
+    sent_before = rig.total("peer_bytes_sent")
+    await sleep(60)
+    assert (rig.total("peer_bytes_sent") - sent_before) // len(LARGE) == 2
+    [warning] = warnings_in(caplog)
+    assert re.match(r"The copy of redis/large has 1,500,\d+ bytes, .* from n1 to n2 .*--request-timeout", warning)
+
+    bandwidth.clear()
+    await rig.formed(2)
+    assert has_large(rig, "n2")
+
+
+@pytest.mark.parametrize("repairer", ["n1", "n3"], ids=["push", "pull"])
+@simulated(NO_TREES, nodes=3)
+async def test_anti_entropy_repairs_the_other_keys_and_a_smaller_large_copy(rig, bandwidth, repairer):
+    await rig.do("kill", "n3")
+    await rig.call("n1", "SET", "large", LARGE)
+    await rig.call("n1", "SET", "medium", bytes(530_000))
+    await rig.fill(SMALL_KEYS)
+    await rig.do("start", "n3", then=2)
+    bandwidth["n3"] = SLOW_BYTES_PER_S
+
+    differed = await rig.world.spawn(repairer, rig.nodes[repairer].anti_entropy.round())
+    assert (len(rig.nodes["n3"].store), has_large(rig, "n3")) == (SMALL_KEYS + 1, False)
+    assert differed.keys() <= {"n2"}, "an exchange that has left a copy behind does not count as finished"
+    assert rig.nodes[repairer].counts["keys_repaired"] == SMALL_KEYS + 1
+
+
+@simulated(NO_TREES, NO_HINTS, nodes=4)
+async def test_a_fallback_hands_over_the_other_hints_and_keeps_a_large_one(rig, bandwidth):
+    owner, _, _, fallback = rig.order(b"large")
+    writer = rig.order(b"large")[1]
+    await rig.do("kill", owner, then=2)
+    await rig.call(writer, "SET", "large", LARGE)
+    for number in range(SMALL_KEYS):
+        await rig.call(writer, "SET", number, "v")
+    await rig.do("start", owner, then=2)
+    hints = rig.nodes[fallback].hints
+    assert hints.count() > 10
+
+    bandwidth[owner] = SLOW_BYTES_PER_S
+    await rig.world.spawn(fallback, hints.round())
+    assert (hints.count(), has_large(rig, fallback), has_large(rig, owner)) == (1, True, False)
+
+    bandwidth.clear()
+    await sleep(10)
+    await rig.world.spawn(fallback, hints.round())
+    assert (hints.count(), has_large(rig, owner)) == (0, True)
