@@ -12,6 +12,7 @@ The asking end sends no new request, and closes the connection after the last re
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from serving.clock import uptime_s
@@ -88,6 +89,7 @@ class Asking(Channel):
     """The end that has connected.  Every request gets exactly one call of its callback.
 
     silent_since    when the wait for the next frame began, or None if no request is open
+    answered_up_to  when the request with the latest reply was sent
     is_draining     whether the other node has sent GOAWAY
     """
 
@@ -96,6 +98,7 @@ class Asking(Channel):
         self.name = name
         self.silent_since: float | None = None
         self.heard_at = uptime_s()
+        self.answered_up_to = -inf
         self.is_draining = False
         self._number = 0  # of the last request
         self._open_requests: dict[int, tuple[Callback, float]] = {}  # by number: the callback, and when it was sent
@@ -124,7 +127,7 @@ class Asking(Channel):
                 result = BY_NAME[error](result)
             request = self._open_requests.pop(number, None)
             if request:
-                callback, _ = request
+                callback, self.answered_up_to = request
                 callback(self.name, result)
             elif number == GOAWAY:
                 self.is_draining = True
@@ -145,7 +148,7 @@ class Asking(Channel):
             callback(self.name, NoAnswer(f"{self.name} {why}"))
 
     def lost(self, why: Exception | str | None) -> None:
-        self.expire(float("inf"), "was cut off before it answered")
+        self.expire(inf, "was cut off before it answered")
 
 
 class Answering(Channel):

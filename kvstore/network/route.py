@@ -96,6 +96,13 @@ class Route:
         """Return whether the other node has sent anything in the last `seconds`."""
         return self.channel is not None and self._peers.now() - self.channel.heard_at < seconds
 
+    def has_answered_within(self, seconds: float) -> bool:
+        """Return whether the latest reply of the other node is to a request of the last `seconds`.
+
+        This shows speed, which `was_heard_within` does not: under load, the late replies of a slow node arrive all the time.
+        """
+        return self.channel is not None and self._peers.now() - self.channel.answered_up_to < seconds
+
     def silence(self, now: float) -> float:
         """Return for how many seconds this node has been waiting for any word from the other."""
         if self.channel is None or self.channel.closing:

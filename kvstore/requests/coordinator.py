@@ -32,7 +32,7 @@ from .write import Write
 OPERATIONS_MAX = 50_000
 """The most reads and writes that a node coordinates at once.  It is Riak's max_concurrent_requests."""
 PROMPT_S = 0.02
-"""An owner that has answered anything within this time is taken to be awake."""
+"""An owner is *prompt* if it has answered a request of at most this age, and *awake* if it was heard within this time."""
 
 ClientWrite = tuple[bytes, Change, Quorum, bool]
 """A write that has no version yet: its key, its change, its quorum, and whether the client wants the new copy."""
@@ -152,14 +152,21 @@ class Coordinator:
             reply(result)
 
     def _forward(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
-        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to one that has just been heard."""
+        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to a prompt one, or else to an awake one."""
         self.counts["coord_redirs_total"] += 1
+        chosen = None
         for name in owners:
             route = self.peers.route(name)
-            if route.was_heard_within(PROMPT_S):
-                route.request(FORWARD.name, self.view.version, write, on_reply)
-                return
-        self._forward_to_first_responder(owners, write, on_reply)
+            if route.has_answered_within(PROMPT_S):
+                chosen = route
+                break
+            if chosen is None and route.was_heard_within(PROMPT_S):
+                chosen = route
+
+        if chosen is None:
+            self._forward_to_first_responder(owners, write, on_reply)
+        else:
+            chosen.request(FORWARD.name, self.view.version, write, on_reply)
 
     def _forward_to_first_responder(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
         """Send all `owners` a `nudge`, which is an empty request, and pass the write to the first that answers.

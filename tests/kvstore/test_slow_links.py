@@ -3,9 +3,13 @@
 import logging
 import re
 from asyncio import sleep
+from functools import partial
 
 import pytest
 
+from kvstore.cluster.buckets import quorum_of
+from kvstore.errors import KvError
+from kvstore.replica import Change
 from lab.faults.kv.simulated_cluster import BUCKET, PEER_PORT
 from simulation.flow import Flow
 from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
@@ -13,6 +17,7 @@ from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 SMALL_KEYS = 60
 LARGE = bytes(1_500_000)
 SLOW_BYTES_PER_S = 200_000
+SLOW_S = 0.2
 
 
 @pytest.fixture
@@ -99,3 +104,50 @@ async def test_a_fallback_hands_over_the_other_hints_and_keeps_a_large_one(rig, 
     await sleep(10)
     await rig.world.spawn(fallback, hints.round())
     assert (hints.count(), has_large(rig, owner)) == (0, True)
+
+
+# A slow owner
+
+
+def slow_down(rig, slow_name):
+    for name in rig.nodes:
+        rig.world.network.slow(name, slow_name, SLOW_S)
+        rig.world.network.slow(slow_name, name, SLOW_S)
+
+
+async def latencies_of_writes(rig, count, per_second):
+    """Let n1 take writes at a steady rate, and return how many virtual seconds each has taken."""
+    node = rig.nodes["n1"]
+    quorum = quorum_of(node.view.properties(BUCKET), {})
+    latencies = []
+
+    def on_reply(began, result):
+        assert not isinstance(result, KvError)
+        latencies.append(rig.world.loop.now - began)
+
+    async def write():
+        for number in range(count):
+            reply = partial(on_reply, rig.world.loop.now)
+            node.coordinator.put(BUCKET + b"%d" % number, Change(b"v", {}, True), quorum, False, reply)
+            await sleep(1 / per_second)
+
+    await rig.world.spawn("n1", write())
+    await rig.until(lambda: len(latencies) == count)
+    return latencies
+
+
+@simulated(NO_TREES, NO_HINTS)
+async def test_under_load_no_write_waits_for_one_slow_node(rig):
+    slow_down(rig, "n3")
+    latencies = await latencies_of_writes(rig, count=600, per_second=600)
+    assert max(latencies) < SLOW_S
+
+
+@simulated(NO_TREES, NO_HINTS)
+async def test_if_no_owner_is_prompt_a_write_goes_to_one_that_was_heard_without_a_nudge(rig):
+    key = next(key for key in (b"%d" % number for number in range(100)) if "n1" not in rig.order(key)[:3])
+    slow_down(rig, "n1")
+    await rig.call("n1", "GET", key)
+    began = rig.world.loop.now
+    await rig.call("n1", "SET", key, "v")
+    assert 2 * SLOW_S < rig.world.loop.now - began < 3 * SLOW_S  # one round trip
