@@ -150,6 +150,8 @@ class Codec(H2Connection):
                 raise Violation(ErrorCodes.ENHANCE_YOUR_CALM, "a header block is too long")
             if buffer[FLAGS_AT] & END_HEADERS:
                 self.block_bytes = 0
+            if self._reset_windows:
+                self.decoder.is_late = int.from_bytes(buffer[STREAM_ID]) in self._reset_windows
         elif kind == SettingsFrame.type:
             if self.may_repeat_settings:
                 self._settings = len(self.remote_settings)
@@ -236,6 +238,7 @@ class _Decoder(Decoder):
     decoded = 0  # bytes of all blocks so far
     fast_paths = True
     reads_responses = False
+    is_late = False  # whether the block was on its way when we reset its stream
 
     def decode(self, data: bytes, raw: bool = True) -> Iterable[HeaderTuple]:
         try:
@@ -246,9 +249,11 @@ class _Decoder(Decoder):
             raise Violation(ErrorCodes.COMPRESSION_ERROR, "a header block cannot be decoded") from None
         self.decoded += len(data) + FIELD_BYTES * len(self.fields)
 
-        if self.reads_responses and self.fields:
+        # `h2` must know whether a response is an interim one.  But after a reset it would end the connection for an
+        # interim response, although it tolerates any other block (RFC 9113 §5.1).
+        if self.reads_responses and self.fields and not self.is_late:
             name, value = self.fields[0]
-            if name == b":status":  # `h2` must know whether the response is an interim one
+            if name == b":status":
                 return [HeaderTuple(name, value)]
         return ()
 
