@@ -4,7 +4,9 @@ import ssl
 from contextlib import suppress
 
 import pytest
+from cryptography import x509
 
+from ratelimit.stores.redis_address import RedisAddress
 from serving.dialling import dialling_context
 from serving.listener import tls_context
 from tests.certificates import make_certificate
@@ -53,3 +55,27 @@ def test_only_an_error_in_our_own_files_has_a_filename(tmp_path):
     with pytest.raises(OSError) as ours:
         dialling_context(checks="nothing", certificate=absent)
     assert (theirs.value.filename, ours.value.filename) == (None, f"{absent} with the key in {absent}")
+
+
+DIALLERS = {
+    "host name": lambda authority: dialling_context(checks="host name", authorities=authority),
+    "authority": lambda authority: dialling_context(checks="authority", authorities=authority),
+    "the limiter's Redis": lambda authority: RedisAddress.parse(f"rediss://localhost?ca={authority}").context(),
+}
+
+
+@pytest.mark.parametrize("dialler", DIALLERS)
+def test_an_authority_without_key_usage_is_accepted_on_every_python(tmp_path, monkeypatch, dialler):
+    """`openssl req -x509` makes such a CA, and the default context of Python 3.13 and later refuses it."""
+    with monkeypatch.context() as patch:
+        add_extension = x509.CertificateBuilder.add_extension
+
+        def skip_key_usage(builder, extension, critical):
+            return builder if isinstance(extension, x509.KeyUsage) else add_extension(builder, extension, critical)
+
+        patch.setattr(x509.CertificateBuilder, "add_extension", skip_key_usage)
+        authority = make_certificate(tmp_path, "authority")
+    certificate, key = make_certificate(tmp_path, "server", authority)
+    server = tls_context(certificate=certificate, key=key, clients="no")
+    trusted = authority[0], make_certificate(tmp_path, "another")[0]
+    assert [accepts(DIALLERS[dialler](each), server, "localhost") for each in trusted] == [True, False]
