@@ -38,6 +38,7 @@ from .forward_proxy.connecting import ProxyFrontend
 from .frontend import Frontend, Outside, Shared
 from .health.probes import keep_checking
 from .l7.stores import Stores
+from .legs.leg import Leg
 from .listening import Listening
 from .pool import Pool
 
@@ -243,9 +244,12 @@ class Server:
     def _drain_if_tls_is_reloaded(self, pools_with_settings: Iterable[tuple[Pool, PoolSettings]]) -> None:
         """See that no connection to a backend is reused if it was verified by old TLS settings, or not at all."""
         # Each reload reads the certificates again, into a new object.  So only a pool without TLS counts as unchanged.
-        if any(pool.settings.tls is not settings.tls for pool, settings in pools_with_settings):
-            for connection in list(self.shared.upstreams):  # they are not kept by pool, so all are drained
-                connection.drain()
+        changed = [pool for pool, settings in pools_with_settings if pool.settings.tls is not settings.tls]
+        backends = {backend for pool in changed for backend in pool.backends.values()}
+        if backends:
+            for connection in self.shared.upstreams:  # a backend knows only its unused connections
+                if isinstance(connection, Leg) and connection.is_pooled_for(backends):
+                    connection.drain()
 
     def _keep_only_listeners(self, listeners: list[Listening]) -> None:
         """Close all other listeners, and note the balancer's own ports, to which a forward proxy must not connect."""

@@ -20,7 +20,7 @@ Source: RFC 9113 §5.1.2 (concurrency), §6.8 (GOAWAY), §8.7 (safe retries).  N
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable
+from collections.abc import Container, Hashable
 from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
@@ -341,6 +341,9 @@ class BackendSession(Leg):
         self.expire_at(min(self._idle_deadline, self._pings.send_at, self._pings.answer_deadline, *of_streams))
 
     # The ends
+
+    def is_pooled_for(self, backends: Container[object]) -> bool:
+        return self._backend in backends
 
     def drain(self) -> None:
         """Open no more streams, and close the connection after the last one."""

@@ -14,7 +14,7 @@ waits, and `held` while its reading is paused.  To `give_way` is to leave the re
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Container
 from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
@@ -388,6 +388,9 @@ class BackendConnection(Leg):
         if self.owner is not None and self._backend.private.get(self.owner) is self:
             del self._backend.private[self.owner]
         self.close()
+
+    def is_pooled_for(self, backends: Container[object]) -> bool:
+        return self._backend in backends
 
     def drain(self) -> None:
         """Close the connection after the current request, or now if it is unused."""

@@ -26,7 +26,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from math import inf
 
@@ -298,6 +298,10 @@ class Leg(Connection):
         for leg in self.partner, self:
             if leg is not None and not leg.closing:
                 leg.abort(why)
+
+    def is_pooled_for(self, backends: Container[object]) -> bool:
+        """Return whether this is a connection that can carry further requests to one of `backends`."""
+        return False
 
     def drain(self) -> None:
         """Let a tunnel go on at a shutdown: only its two ends know where it may be cut."""

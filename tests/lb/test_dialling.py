@@ -126,6 +126,18 @@ async def test_a_reload_that_asks_for_tls_reuses_no_plain_connection(rig):
 
 
 @on_sockets
+async def test_a_reload_keeps_a_login_in_a_plain_pool_beside_a_pool_with_tls(rig):
+    origin = await rig.origin()
+    pools = 'timeouts.keep_alive = "1h"\n[pools.other]\nbackends = [1]\ntls.verify = false'
+    await rig.start("", pools)
+    client = await rig.connect()
+    await client.ask(request(fields="Authorization: NTLM ann\r\n"))
+    assert await rig.reload("", pools) is None
+    await client.ask(request())
+    assert (len(origin.requests), len(origin.peers)) == (2, 1)
+
+
+@on_sockets
 async def test_a_silent_handshake_times_out_and_leaves_no_socket(rig):
     origin = await rig.origin(script=lambda peer: peer.reader.read())
     await rig.start("", 'tls = {}\ntimeouts.connect = "50ms"')
