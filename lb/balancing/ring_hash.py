@@ -4,6 +4,9 @@ If a backend comes or goes, only its own share of the keys moves, so the caches 
 key could still overload its backend.  Therefore no backend may hold more than `load_factor` times its fair share of the
 active requests, and a full backend passes the key on along the ring.
 
+A pool whose weights total more than 1,600 is an exception.  Its backends share RING_POINTS_MAX, so the points of each depend
+on that total, and a change of one backend also moves some keys between the others.
+
 Source: Mirrokni, Thorup and Zadimoghaddam, "Consistent Hashing with Bounded Loads" (2016).
 """
 

@@ -19,6 +19,7 @@ import errno
 import logging
 import socket
 from collections import OrderedDict
+from contextlib import suppress
 from math import inf
 from typing import Any, cast
 
@@ -221,5 +222,18 @@ def _allow_large_datagrams(transport: asyncio.BaseTransport) -> None:
 
 def _send(transport: Any, data: bytes, address: Any) -> None:
     """Send a datagram, or drop it if too much output waits."""
-    if not transport.is_closing() and transport.get_write_buffer_size() < UNSENT_BYTES_MAX:
+    if transport.is_closing() or transport.get_write_buffer_size() >= UNSENT_BYTES_MAX:
+        return
+    if data:
         transport.sendto(data, address)
+    else:
+        _send_empty(transport, address)
+
+
+def _send_empty(transport: asyncio.BaseTransport, address: Any) -> None:
+    """Send an empty datagram on the socket itself, since uvloop's transport would skip it.  After an error it is dropped."""
+    with suppress(OSError), transport.get_extra_info("socket").dup() as duplicate:
+        if address is None:  # the socket of a session is connected
+            duplicate.send(b"")
+        else:
+            duplicate.sendto(b"", address)

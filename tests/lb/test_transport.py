@@ -1,6 +1,7 @@
 """TCP, UDP, TLS and the PROXY protocol."""
 
 import asyncio
+import select
 import socket
 import ssl
 from contextlib import suppress
@@ -256,6 +257,28 @@ async def test_each_udp_source_has_a_session_that_leaves_a_dead_backend(rig):
     await eventually(lambda: rig.backend(a).failures)
     rig.pool.set_mode(rig.backend(b), "disabled", now())
     assert (await one.ask(rig.port, b"4"), await two.ask(rig.port, b"5")) == ([b"c4"], [b"c5"])
+
+
+@on_sockets
+async def test_an_empty_datagram_passes_in_both_directions(rig):
+    """The time protocol of RFC 868 asks with one."""
+    with socket.socket(type=socket.SOCK_DGRAM) as client, socket.socket(type=socket.SOCK_DGRAM) as backend:
+        for end in client, backend:
+            end.bind((HOST, 0))
+            end.setblocking(False)
+
+        async def next_datagram(end):
+            await eventually(lambda: select.select([end], [], [], 0)[0])
+            return end.recvfrom(10)
+
+        await rig.start('mode = "udp"', backends=backend.getsockname()[1])
+        for data in b"", b"end":
+            client.sendto(data, (HOST, rig.port))
+        asked, session = await next_datagram(backend)
+        for data in b"", b"end":
+            backend.sendto(data, session)
+        replied, _ = await next_datagram(client)
+        assert (asked, replied) == (b"", b"")
 
 
 @on_sockets
