@@ -24,7 +24,7 @@ from serving.open_connections import OpenConnections
 from serving.resolver import create_connection
 
 from ..cluster.identity import folder_objection, generation_in, lineage_in
-from ..cluster.membership import Address
+from ..cluster.membership import Address, address_text
 from ..cluster.news import catalog_in, ring_in
 from ..cluster.ring import NO_RING
 from ..cluster.view import View
@@ -329,11 +329,18 @@ class Peers:
         except (OSError, KvError, TypeError) as error:
             if isinstance(error, OSError) and error.errno in OUT_OF_RESOURCES:
                 raise OutOfResources(f"{self.name} cannot open a connection: {error.strerror}") from None
-            raise Unavailable(f"{name or 'a peer port'} does not answer at {host}:{port}") from None
+            raise Unavailable(f"{name or 'a peer port'} does not answer at {self._place_of(name, address)}") from None
         finally:
             if greeting is None and hasattr(channel, "transport"):  # it has connected, but the greeting has failed
                 channel.abort()
                 self.connections.forget(channel)
+
+    def _place_of(self, name: str, dialled: Address) -> str:
+        """Return the `dialled` address for a message.  If `--dial` has replaced the member's own, both are named."""
+        rumour = self.view.membership.table.get(name)
+        if name not in self._dial or rumour is None or rumour.address == dialled:
+            return address_text(dialled)
+        return f"{address_text(rumour.address)}, which is dialled as {address_text(dialled)}"
 
     def address_of(self, name: str) -> Address:
         """Return where to dial the member `name`.  `--dial` wins over gossip."""

@@ -8,7 +8,7 @@ import pytest
 
 from kvstore.api.redis_commands import Keyspace, Session
 from kvstore.api.redis_connection import COMMANDS_PER_TURN, RedisConnection
-from kvstore.errors import Conflict, NoQuorum
+from kvstore.errors import Conflict, NoQuorum, Unavailable
 from kvstore.network.route import ignore
 from kvstore.wire.peer import PUT
 from lab.faults.kv.scenario import NODES
@@ -304,3 +304,21 @@ async def test_a_node_whose_seed_is_down_bootstraps_no_second_cluster(rig):
         await rig.call("a", "SET", "k", "v")
     await rig.do("start", "n1")
     await rig.formed(2)
+
+
+@simulated(nodes=3)
+async def test_an_error_names_a_members_own_address_beside_the_dialled_one(rig):
+    await rig.stop("n1")
+    rig.options = ["--dial", "n2=n3:1"]
+    await rig.do("start", "n1")
+
+    async def reason(name):
+        with pytest.raises(Unavailable) as error:
+            await rig.nodes["n1"].peers.connect(name)
+        return str(error.value)
+
+    await rig.do("kill", "n3")
+    assert [await rig.world.spawn("n1", reason(name)) for name in ("n2", "n3")] == [
+        "n2 does not answer at n2:7101, which is dialled as n3:1",
+        "n3 does not answer at n3:7101",
+    ]
