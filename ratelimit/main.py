@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import logging
+import os
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Sequence
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING
 
 from serving.advancing import jumps
-from serving.config import SettingError
+from serving.config import Given, SettingError
 from serving.encodings import decode_utf8
 from serving.logs import LEVELS
 from serving.open_files import allow_many_files
@@ -66,19 +66,43 @@ def build(process: Process[ServiceSettings]) -> Server:
 
 
 def warn_of_new_options(rules: RulesFile) -> None:
-    """Let each reload name the options in `[server]` that have changed, so that they do not seem to be in force."""
+    """Let each reload name the options in `[server]` that have changed, so that they do not seem to be in force.
 
-    def options() -> set[tuple[str, ...]]:
-        return {(given.name, *given.words) for given in read_file(read_text(rules.path), rules.path, include_files)}
+    If the service could not start with them, the reload reports that instead.  The file's rules apply all the same.
+    """
+
+    def read_options() -> list[Given]:
+        return list(read_file(read_text(rules.path), os.path.basename(rules.path), include_files))
 
     def compare(*_: object) -> None:
-        with suppress(SettingError, OSError, ValueError):  # the file has changed again, so another reload follows
-            changed = options() ^ at_start
+        try:
+            options = read_options()
+            changed = _words_of(options) ^ _words_of(at_start)
+            if changed:
+                _check_options(options)
+        except (SettingError, StartError) as error:
+            rules.trouble = str(error)
+            logger.error("The new rules apply, but a restart would fail because of [server]:\n%s", error)
+        except (OSError, ValueError):
+            pass  # the file has changed again, so another reload follows
+        else:
             if names := sorted({name for name, *_ in changed}):
                 logger.warning("Without effect until a restart: %s", ", ".join(names))
 
-    at_start = options()
+    at_start = read_options()
     rules.on_change(compare)
+
+
+def _words_of(options: Iterable[Given]) -> set[tuple[str, ...]]:
+    """Return the name and the words of each option, without its place in the file."""
+    return {(given.name, *given.words) for given in options}
+
+
+def _check_options(options: Iterable[Given]) -> None:
+    """Read `options` with the code that a start uses, and connect to nothing.  Raises SettingError, StartError."""
+    from .server import store_of  # imported late, as in `build`
+
+    store_of(OPTIONS.load(options), Random())
 
 
 def arguments_of(argv: Sequence[str]) -> list[str]:

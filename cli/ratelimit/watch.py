@@ -49,7 +49,7 @@ def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:
     """Return the lines of the table, with a warning if the rules file has a mistake."""
     lines = [f"{rules['file']}: {count_of(len(rules['rules']), 'rules')}"]
     if rules["trouble"]:
-        lines += ["", "The file has changed and is invalid; the older rules are in use:", rules["trouble"]]
+        lines += ["", "The file has changed and is invalid; its last valid rules are in use:", rules["trouble"]]
     lines.append("")
     if not busiest:
         return [*lines, "There were no requests in the last seconds."]

@@ -126,6 +126,30 @@ def test_a_reload_names_the_options_that_need_a_restart(tmp_path, caplog):
     assert caplog.messages == ["Without effect until a restart: max-body"]
 
 
+@pytest.mark.parametrize(
+    ("option", "named"),
+    [
+        ('loglevel = "info2"', "info2"),
+        ("log_level = 1", "log-level"),
+        ("nodes = 0", "nodes"),
+        ('store = "http://:hunter2@a"', "store"),
+        ('store = "redis://:hunter2@a/first"', "first"),
+    ],
+)
+def test_a_reload_applies_the_rules_and_reports_an_option_that_would_fail_a_start(tmp_path, caplog, option, named):
+    path = tmp_path / "rules.toml"
+    path.write_text(RULES)
+    warn_of_new_options(rules := RulesFile(path))
+    path.write_text(RULES.replace("port = 0", f"port = 0\n{option}").replace('"a"', '"b"'))
+    assert rules.reload()
+    assert [rule.name for rule in rules.rules.rules] == ["b"]
+    assert named in rules.trouble and "hunter2" not in rules.trouble
+    assert caplog.messages == [f"The new rules apply, but a restart would fail because of [server]:\n{rules.trouble}"]
+
+    path.write_text(RULES)
+    assert (rules.reload(), rules.trouble) == (True, None)
+
+
 def test_max_keys_bounds_the_memory_that_stands_in_for_redis():
     settings = OPTIONS.load([Given("store", ["redis://127.0.0.1:1"], ""), Given("max-keys", ["7"], "")])
     assert store_of(settings, Random(1))._substitute.memory.max_keys == 7
