@@ -96,12 +96,15 @@ class Route:
         """Return whether the other node has sent anything in the last `seconds`."""
         return self.channel is not None and self._peers.now() - self.channel.heard_at < seconds
 
-    def has_answered_within(self, seconds: float) -> bool:
-        """Return whether the latest reply of the other node is to a request of the last `seconds`.
+    def answers_within(self, seconds: float) -> bool:
+        """Return whether the latest reply has taken less than `seconds`, and no next one is overdue by that measure.
 
         This shows speed, which `was_heard_within` does not: under load, the late replies of a slow node arrive all the time.
         """
-        return self.channel is not None and self._peers.now() - self.channel.answered_up_to < seconds
+        channel = self.channel
+        if channel is None or channel.closing or channel.heard_at - channel.answered_up_to >= seconds:
+            return False
+        return channel.silent_since is None or self._peers.now() - channel.silent_since < seconds
 
     def silence(self, now: float) -> float:
         """Return for how many seconds this node has been waiting for any word from the other."""

@@ -32,7 +32,7 @@ from .write import Write
 OPERATIONS_MAX = 50_000
 """The most reads and writes that a node coordinates at once.  It is Riak's max_concurrent_requests."""
 PROMPT_S = 0.02
-"""An owner is *prompt* if it has answered a request of at most this age, and *awake* if it was heard within this time."""
+"""An owner is *prompt* if its replies take less than this time, and *awake* if it was heard within this time."""
 
 ClientWrite = tuple[bytes, Change, Quorum, bool]
 """A write that has no version yet: its key, its change, its quorum, and whether the client wants the new copy."""
@@ -152,21 +152,25 @@ class Coordinator:
             reply(result)
 
     def _forward(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
-        """Pass a write to one of `owners`.  It cannot be taken back, so it goes to a prompt one, or else to an awake one."""
+        """Pass a write to one of `owners`.  It cannot be taken back, so that owner must be awake, and should be prompt."""
         self.counts["coord_redirs_total"] += 1
-        chosen = None
+        has_prompt_owner = False
+        slow_but_awake = None
         for name in owners:
             route = self.peers.route(name)
-            if route.has_answered_within(PROMPT_S):
-                chosen = route
-                break
-            if chosen is None and route.was_heard_within(PROMPT_S):
-                chosen = route
+            if route.answers_within(PROMPT_S):
+                if route.was_heard_within(PROMPT_S):
+                    route.request(FORWARD.name, self.view.version, write, on_reply)
+                    return
+                has_prompt_owner = True
+            elif slow_but_awake is None and route.was_heard_within(PROMPT_S):
+                slow_but_awake = route
 
-        if chosen is None:
-            self._forward_to_first_responder(owners, write, on_reply)
+        # If no owner is prompt, as in an overloaded cluster, a nudge would only add a slow round trip.
+        if slow_but_awake is not None and not has_prompt_owner:
+            slow_but_awake.request(FORWARD.name, self.view.version, write, on_reply)
         else:
-            chosen.request(FORWARD.name, self.view.version, write, on_reply)
+            self._forward_to_first_responder(owners, write, on_reply)
 
     def _forward_to_first_responder(self, owners: Names, write: ClientWrite, on_reply: Callback) -> None:
         """Send all `owners` a `nudge`, which is an empty request, and pass the write to the first that answers.

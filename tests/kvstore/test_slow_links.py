@@ -136,10 +136,12 @@ async def latencies_of_writes(rig, count, per_second):
     return latencies
 
 
+@pytest.mark.parametrize(("count", "per_second"), [(600, 600), (100, 27)], ids=["busy", "with pauses"])
 @simulated(NO_TREES, NO_HINTS)
-async def test_under_load_no_write_waits_for_one_slow_node(rig):
+async def test_no_write_waits_for_one_slow_node(rig, count, per_second):
+    """With pauses, the late replies of the slow node are the only ones that have just arrived."""
     slow_down(rig, "n3")
-    latencies = await latencies_of_writes(rig, count=600, per_second=600)
+    latencies = await latencies_of_writes(rig, count, per_second)
     assert max(latencies) < SLOW_S
 
 
