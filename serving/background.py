@@ -3,13 +3,27 @@
 A task from a bare `create_task` can be garbage-collected while it runs, hides its exception until it is collected, and
 outlives its server.  Here each task is kept, and `stop` ends them all.  A failure is reported to the loop's exception
 handler, which logs it in production and fails the run in the simulator.
+
+A loop that works for many clients must outlive a bug in the work for one of them:
+
+    for deadline in due:
+        with isolated("a deadline"):      an exception is reported in the same way, and the loop goes on
+            deadline.run()
+
+Code that applies a replicated log is not isolated like this, because a replica that skips a step would diverge.
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine
+import logging
+from collections.abc import Callable, Coroutine, Hashable, Iterator
+from contextlib import contextmanager
+from traceback import walk_tb
 from typing import Any, TypeVar
 
 T = TypeVar("T")
+
+QUIET_S = 3600.0
+"""A failure that has not occurred for this long is logged again."""
 
 
 class Background:
@@ -104,6 +118,52 @@ def aligned(interval_s: float, now_s: float) -> float:
     return (interval_ms - round(now_s * 1000) % interval_ms) / 1000
 
 
+@contextmanager
+def isolated(name: str) -> Iterator[None]:
+    """Report an exception of the block, and go on after the block.  `name` says in the report what has failed.
+
+    This takes about a microsecond.  A hot path calls `report` in an `except` clause instead, which costs nothing.
+    """
+    try:
+        yield
+    except Exception as error:
+        report(f"{name} failed", error)
+
+
 def report(message: str, error: BaseException) -> None:
-    """Report `error` to the loop's exception handler."""
-    asyncio.get_running_loop().call_exception_handler({"message": message, "exception": error})
+    """Report `error` to the loop's exception handler.  Raise it if no loop runs, because nobody would learn of it."""
+    try:
+        loop = asyncio.get_running_loop()
+    except RuntimeError:
+        loop = None
+    if loop is None:
+        raise error
+    loop.call_exception_handler({"message": message, "exception": error})
+
+
+class FailureLog:
+    """The exception handler of a server's loop.  It logs a failure once, however often a timer runs into it again.
+
+    Two failures are the same if they have the same type, and the same lines in their tracebacks.  Their texts do
+    not count, because clients can choose parts of them, and the table would then grow without a limit.
+    """
+
+    def __init__(self, log: logging.Logger) -> None:
+        self._log = log
+        self._last_seen_s: dict[Hashable, float] = {}
+
+    def __call__(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        error = context.get("exception")
+        is_repeated = error is not None and self._is_repeated(error, loop.time())
+        level = logging.DEBUG if is_repeated else logging.ERROR
+        self._log.log(level, "%s", context["message"], exc_info=error)
+
+    def _is_repeated(self, error: BaseException, now_s: float) -> bool:
+        """Note that `error` occurs now, and return whether the same failure has occurred within QUIET_S."""
+        lines = [(frame.f_code.co_filename, number) for frame, number in walk_tb(error.__traceback__)]
+        if not lines:
+            return False
+        failure = (type(error), frozenset(lines))  # a set, so that the depth of a recursion does not count
+        last_seen_s = self._last_seen_s.get(failure)
+        self._last_seen_s[failure] = now_s
+        return last_seen_s is not None and now_s - last_seen_s < QUIET_S

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from serving import connection_log
+from serving.background import isolated
 from serving.connection import Limits, Link
 from serving.garbage import count_ended
 
@@ -91,7 +92,8 @@ class OpenConnections:
                 connection.idle_since += now - due
             elif self.idle_seconds and now - connection.idle_since >= self.idle_seconds:
                 self.dropped_idle += 1
-                connection.close("idle")
+                with isolated("closing an idle connection"):
+                    connection.close("idle")
         if self.idle_seconds and self._open:
             self._schedule_idle_check()
 

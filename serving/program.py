@@ -39,7 +39,7 @@ from typing import Any, Generic, Protocol, runtime_checkable
 
 from serving import connection_log
 from serving.absent_peers import NeededPeers, until_absent
-from serving.background import Background
+from serving.background import Background, FailureLog
 from serving.config import Given, SettingError, Settings, SettingsType, Table
 from serving.encodings import decode_bytes
 from serving.listener import AddressInUse, ListenError, shown
@@ -255,7 +255,7 @@ async def serve(program: Program, settings: Settings, config_file: str = "") -> 
     """Start, run and stop the server in the running loop; returns the exit code."""
     log = logging.getLogger(program.name)
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(lambda _, context: _log_failure(log, context))
+    loop.set_exception_handler(FailureLog(log))
     process = Process(settings, config_file)
     try:
         server = program.build(process)
@@ -436,8 +436,3 @@ def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> H
         signal.SIGINT: partial(asked_to_stop, "SIGINT"),
         signal.SIGHUP: server.reload if isinstance(server, Reloadable) else nothing_to_reload,
     }
-
-
-def _log_failure(log: logging.Logger, context: dict[str, Any]) -> None:
-    error = context.get("exception")
-    log.error("%s", context["message"], exc_info=error if error is not None else False)
