@@ -10,6 +10,7 @@ Source: `String.trim`, `Integer.parseInt`, `Double.parseDouble` and `Double.toSt
 
 from __future__ import annotations
 
+import math
 import re
 from decimal import Decimal
 from enum import IntEnum
@@ -61,6 +62,10 @@ def real_number(text: str) -> float:
 
 def real_text(value: float) -> str:
     """Format a floating-point number as Java does."""
+    if math.isnan(value):
+        return "NaN"
+    if math.isinf(value):
+        return "Infinity" if value > 0 else "-Infinity"
     if value == 0 or 1e-3 <= abs(value) < 1e7:
         return repr(float(value))
     sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()
