@@ -30,6 +30,7 @@ from minikafka.wire.messages.configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
 )
+from minikafka.wire.types import STRING_BYTES_MAX, fits_every_version
 
 MIN_ISR = "min.insync.replicas"
 VALUE_LENGTH_MAX = 32_767
@@ -151,7 +152,7 @@ def checked_changes(
         check_min_isr(resource_type, name, change.name, value)
         if value is None:
             after.pop(change.name, None)
-        elif len(value) > VALUE_LENGTH_MAX:
+        elif len(value.encode()) > VALUE_LENGTH_MAX:
             raise KafkaError(
                 ErrorCode.INVALID_CONFIG,
                 "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.",
@@ -167,6 +168,9 @@ def checked_changes(
         options.validate(after)
     if not new:
         check_resource(state, resource_type, name)
+    # A broker takes settings of any name, and DescribeConfigs must be able to list them in every version.
+    if not fits_every_version(*(record.name for record in records if record.value is not None)):
+        raise KafkaError(ErrorCode.INVALID_CONFIG, f"The name of a configuration exceeds {STRING_BYTES_MAX} bytes.")
     return records
 
 

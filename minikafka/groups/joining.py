@@ -24,6 +24,7 @@ from minikafka.groups.group_records import new_group_record
 from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, answer_for, logger
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
+from minikafka.wire.types import StringTooLong, fits_every_version
 
 # Versions of JoinGroup.
 MEMBER_ID_FIRST_SINCE = 4
@@ -60,7 +61,7 @@ class Joining(NamedTuple):
 
 
 def join(membership: Membership, joining: Joining) -> None:
-    """Answer a JoinGroup now, or when the rebalance is complete.  Raises KafkaError."""
+    """Answer a JoinGroup now, or when the rebalance is complete.  Raises KafkaError, StringTooLong."""
     request = joining.request
     settings = membership.settings
     if not request.group_id:
@@ -78,6 +79,8 @@ def join(membership: Membership, joining: Joining) -> None:
     if group is None:
         if member_id:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
+        if not fits_every_version(request.group_id):
+            raise StringTooLong
         group = Group(request.group_id, membership.now.wall_ms)
         membership.groups[request.group_id] = group
 
@@ -91,15 +94,37 @@ def join(membership: Membership, joining: Joining) -> None:
             join_as_new(membership, group, joining)
         else:
             join_again(membership, group, joining)
+    except StringTooLong:
+        if is_new:
+            del membership.groups[group.group_id]
+            is_new = False
+        raise
     finally:
         if is_new:
             remember(membership, group)
 
 
+def check_strings(joining: Joining) -> None:
+    """Raise StringTooLong if the group's record could not hold a string of this request."""
+    request = joining.request
+    protocol_names = [each.name for each in request.protocols]
+    if not fits_every_version(request.group_instance_id, request.protocol_type, *protocol_names):
+        raise StringTooLong
+
+
+def check_ids(member_id: str, caller: Caller) -> None:
+    """Raise UNKNOWN_SERVER_ERROR, as Kafka does, if the group's record could not hold the ids of a new member.
+
+    Both may be longer than what the client has sent.  A member id adds a UUID, and an invalid byte of UTF-8 becomes three.
+    """
+    if not fits_every_version(member_id, caller.client_id):
+        raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR)
+
+
 def change_protocol(membership: Membership, group: ConsumerGroup, joining: Joining) -> None:
     """Turn an empty group of the consumer protocol into a classic one, and then handle the JoinGroup.
 
-    Raises INCONSISTENT_GROUP_PROTOCOL if the group has members, or UNKNOWN_MEMBER_ID.
+    Raises INCONSISTENT_GROUP_PROTOCOL if the group has members, UNKNOWN_MEMBER_ID, or StringTooLong.
     """
     if group.members:
         logger.warning(
@@ -110,6 +135,7 @@ def change_protocol(membership: Membership, group: ConsumerGroup, joining: Joini
         raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
     if joining.request.member_id:
         raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
+    check_strings(joining)  # the `join` below runs later, where nobody could close the connection
 
     def on_outcome(error: ErrorCode) -> None:
         try:
@@ -153,6 +179,8 @@ def join_as_new(membership: Membership, group: Group, joining: Joining) -> None:
     caller = joining.caller
     instance_id = request.group_instance_id
     member_id = membership.fresh_member_id(caller.client_id if instance_id is None else instance_id)
+    check_strings(joining)
+    check_ids(member_id, caller)
     if instance_id is not None:
         old_id = group.static_members.get(instance_id)
         if old_id is None:
@@ -195,11 +223,14 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
     if member_id in group.pending_members:
         if request.group_instance_id is not None:  # such an id is never given to a static member
             raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR)
+        check_strings(joining)
+        check_ids(member_id, joining.caller)
         add_member(membership, group, joining, member_id)
         return
     member = group.validated(member_id, request.group_instance_id)
     if group.state is EMPTY:
         raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
+    check_strings(joining)
 
     # A member whose protocols are unchanged gets the current generation again.  Only the leader of a stable group
     # starts a rebalance in this way.

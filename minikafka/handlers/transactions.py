@@ -47,6 +47,7 @@ from minikafka.wire.messages.transactions import (
     WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 )
+from minikafka.wire.types import StringTooLong
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -219,14 +220,17 @@ def _commit_if_verified(
             error = ErrorCode.COORDINATOR_NOT_AVAILABLE
         reply(as_txn_response(commit_failed(commit, error)))
         return
-    log.coordinator.commit_offsets(
-        commit,
-        AS_OFFSET_COMMIT,
-        exists_in(broker),
-        log.moment(),
-        lambda response: reply(as_txn_response(response)),
-        InTransaction(*producer),
-    )
+    try:
+        log.coordinator.commit_offsets(
+            commit,
+            AS_OFFSET_COMMIT,
+            exists_in(broker),
+            log.moment(),
+            lambda response: reply(as_txn_response(response)),
+            InTransaction(*producer),
+        )
+    except StringTooLong as too_long:  # the verification may have waited, so the connection is not our caller
+        context.refuse(too_long)
     log.append_records()
 
 

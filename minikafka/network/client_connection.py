@@ -12,7 +12,8 @@ it, because the protocol guarantees the order.  When too many requests wait, the
 
 As in Kafka, a connection is closed without a response if a frame is not a request, is larger than
 `socket.request.max.bytes`, or has an API key or version that is not served.  The exception is ApiVersions, which
-answers with its own versions.
+answers with its own versions.  A connection is closed too if its request has a string that is too long for a
+coordinator's record, or for the response.
 
 On a listener with SASL, a connection comes here only after it has authenticated: see security/.
 """
@@ -33,7 +34,8 @@ from minikafka.settings.typed_settings import KafkaSettings
 from minikafka.wire.apis import API_VERSIONS, APIS, Api
 from minikafka.wire.compile import decoder
 from minikafka.wire.frame import RequestHeader, request_header, response_frame, response_parts
-from minikafka.wire.types import WireError
+from minikafka.wire.types import StringTooLong, WireError
+from serving.background import report
 from serving.connection import Limits
 from serving.frame_connection import BadFrame, Frame
 from serving.open_connections import OpenConnections
@@ -124,10 +126,14 @@ class Client(PacedConnection):
                     return
             request, _ = served.decode(version)(frame, header.position)
         except WireError as error:
-            logger.info("Closing the connection of %s: %s", self.host, error)
-            self.abort(f"malformed request: {error}")
+            self.refuse(error)
             return
         self._handle(served, header, request)
+
+    def refuse(self, error: WireError) -> None:
+        """Close the connection because of a request that the protocol has no error code for."""
+        logger.info("Closing the connection of %s: %s", self.host, error)
+        self.abort(f"malformed request: {error}")
 
     def _handle(self, served: Served, header: RequestHeader, request: Any) -> None:
         """Reserve the next slot for a response, and call the request's handler, which fills it now or later."""
@@ -138,16 +144,25 @@ class Client(PacedConnection):
 
         def reply(response: Any) -> None:
             """Send `response`.  None means that the request gets no response (acks=0)."""
-            if response is None:
-                slot.fill(b"")
-            elif served.carries_records:
-                self.sends_views = True
-                parts = response_parts(response, version, correlation_id, served.tagged[version])
-                # The records are views of segment files, and a view keeps even a deleted file on the disk.  So copy
-                # them if the response may have to wait for an earlier one, which can take days.
-                slot.fill(b"".join(parts) if len(self.replies) > 1 else parts)
-            else:
-                slot.fill(response_frame(response, version, correlation_id, served.tagged[version]))
+            # The caller may be a timer or another client's request, so a failure here must end only this connection.
+            try:
+                if response is None:
+                    slot.fill(b"")
+                elif served.carries_records:
+                    self.sends_views = True
+                    parts = response_parts(response, version, correlation_id, served.tagged[version])
+                    # The records are views of segment files, and a view keeps even a deleted file on the disk.  So copy
+                    # them if the response may have to wait for an earlier one, which can take days.
+                    slot.fill(b"".join(parts) if len(self.replies) > 1 else parts)
+                else:
+                    slot.fill(response_frame(response, version, correlation_id, served.tagged[version]))
+            except StringTooLong as error:
+                self.refuse(error)
+                return
+            except Exception as error:
+                report(f"a response to {served.api.name} failed", error)
+                self.abort("a response failed")
+                return
             if unfinished:
                 self._finished(served.api.key)
             if self.held:
@@ -155,6 +170,9 @@ class Client(PacedConnection):
 
         try:
             served.handle(self.listener.serves, request, self._context(version, header.client_id), reply)
+        except StringTooLong as error:
+            self.refuse(error)
+            return
         except Exception:
             logger.exception("A request failed: %r", served.api.name if served.api.name in WITH_SECRETS else request)
             self.abort("a request failed")
@@ -265,6 +283,10 @@ class RequestContext:
     def disconnect(self, why: str) -> None:
         """End the connection: some mistakes get no response."""
         self._client.close(why)
+
+    def refuse(self, error: WireError) -> None:
+        """Close the connection because of a request that the protocol has no error code for."""
+        self._client.refuse(error)
 
     def use_zero_copy(self) -> None:
         """Send the records of this connection with sendfile from now on: see zero_copy.py."""

@@ -135,8 +135,9 @@ class TransactionCoordinator:
                 del self.transactions[transactional_id]
             self._serve_waiting(transactional_id)
 
+        record = record_of(transactional_id, changed)  # an id that is too long raises here, and is not kept
         self._writing.add(transactional_id)
-        self._writes.add([record_of(transactional_id, changed)], self.now.now_ms, on_outcome, ended)
+        self._writes.add([record], self.now.now_ms, on_outcome, ended)
 
     def _apply_state(self, transactional_id: str, transaction: Transaction) -> None:
         """Take over a committed state, and arrange for what follows it if no request comes."""

@@ -41,7 +41,7 @@ Part = Buffer
 
 
 def encode(value: Struct, version: int) -> bytes:
-    """Return the body of a message, without header.  Raises WireError for a version that its class does not have."""
+    """Return the body of a message, without header.  Raises StringTooLong, or WireError for an unknown version."""
     result: bytes = _encoders[type(value), version](value)
     return result
 

@@ -12,11 +12,13 @@ Next: frame.py puts a header before the body.
 import struct
 
 from minikafka.wire.source import Source, snake
-from minikafka.wire.types import NEVER, Field, Struct, Wire
+from minikafka.wire.types import NEVER, STRING_BYTES_MAX, Field, StringTooLong, Struct, Wire
 from minikafka.wire.varint import unsigned_varint
 
 JOIN_BELOW = 2048
 """Records smaller than this are copied by `encode_parts`: cheaper than one more buffer for the kernel to gather."""
+ERROR_TEXT = "error_message"
+"""How the names of the fields end that explain an error.  Such a text may quote a long name, so it is cut to fit."""
 
 
 class EncodeSource(Source):
@@ -34,6 +36,8 @@ class EncodeSource(Source):
             "varint": unsigned_varint,
             "join": b"".join,
             "pack": struct.pack,
+            "shortened": shortened,
+            "StringTooLong": StringTooLong,
         }
         root = self.variable(snake(cls.__name__))
         self.depth = 0
@@ -102,7 +106,7 @@ class EncodeSource(Source):
         if field.is_array:
             self._array(field, source, may_be_null)
         elif isinstance(field.item, Wire):
-            self._scalar(field.item, source, may_be_null)
+            self._scalar(field.item, source, may_be_null, may_be_cut=field.name.endswith(ERROR_TEXT))
         else:
             inner = self.variable(field.name)
             if not may_be_null:
@@ -122,7 +126,7 @@ class EncodeSource(Source):
             self._flush()
             self.depth -= 1
 
-    def _scalar(self, wire: Wire, source: str, may_be_null: bool) -> None:
+    def _scalar(self, wire: Wire, source: str, may_be_null: bool, may_be_cut: bool = False) -> None:
         """Emit the writing of a value of fixed size, or of a string or bytes after their length."""
         if wire.code:
             self._write(source, wire.code)
@@ -130,6 +134,7 @@ class EncodeSource(Source):
 
         is_string = wire.name == "string"
         plus_one = " + 1" if self.flexible else ""
+        as_bytes = "shortened({})" if may_be_cut else "{}.encode()"
         if may_be_null:
             self.line(f"raw = {source}")
             self.line("if raw is None:")
@@ -137,11 +142,14 @@ class EncodeSource(Source):
             self.line(f"    n = {0 if self.flexible else -1}")
             self.line("else:")
             if is_string:
-                self.line("    raw = raw.encode()")
+                self.line(f"    raw = {as_bytes.format('raw')}")
             self.line(f"    n = len(raw){plus_one}")
         else:
-            self.line(f"raw = {source}{'.encode()' if is_string else ''}")
+            self.line(f"raw = {as_bytes.format(source) if is_string else source}")
             self.line(f"n = len(raw){plus_one}")
+        if is_string and not self.flexible:
+            self.line(f"if n > {STRING_BYTES_MAX}:")
+            self.line("    raise StringTooLong")
         self._length("h" if is_string else "i")
 
         if wire.name == "records" and self.in_parts:
@@ -254,3 +262,11 @@ class EncodePartsSource(EncodeSource):
     """The source of `encode(value) -> parts`.  Large Records become parts of their own instead of being copied."""
 
     in_parts = True
+
+
+def shortened(text: str) -> bytes:
+    """Return `text` in UTF-8, cut after the last whole character that fits into a string of every version."""
+    raw = text.encode()
+    if len(raw) <= STRING_BYTES_MAX:
+        return raw
+    return raw[:STRING_BYTES_MAX].decode(errors="ignore").encode()

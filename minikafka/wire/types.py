@@ -40,6 +40,22 @@ class WireError(Exception):
     """The bytes are not a valid message: they are cut short, a length is too large, or a null is not allowed."""
 
 
+STRING_BYTES_MAX: Final = 32_767
+"""The longest string of the older versions, whose lengths have 16 bits.  A flexible version can carry a longer one."""
+
+
+class StringTooLong(WireError):
+    """A string has more than STRING_BYTES_MAX bytes, so an older version cannot carry it."""
+
+    def __str__(self) -> str:
+        return f"a string has more than {STRING_BYTES_MAX} bytes"
+
+
+def fits_every_version(*texts: str | None) -> bool:
+    """Return whether each of `texts` can be encoded in the older versions too."""
+    return all(text is None or len(text.encode()) <= STRING_BYTES_MAX for text in texts)
+
+
 @dataclass(frozen=True, slots=True)
 class Wire:
     """A primitive wire type.  `code` is its letter in the `struct` module, or "" if the value begins with a length."""
