@@ -50,7 +50,7 @@ from minikafka.transactions.service import Transactions
 from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.metadata_log import MetadataFetchRequest
-from serving.background import Background
+from serving.background import Background, isolated, report
 from serving.clock import Clock, RunningTime
 
 if TYPE_CHECKING:
@@ -439,7 +439,8 @@ class Broker:
     async def _forget_producers(self) -> None:
         turns = Turns()
         for partition in list(self.partitions.values()):
-            partition.log.producers.expire(self.wall_ms(), partition.log.settings.producer_id_expiration_ms)
+            with isolated("the expiry of a partition's producers"):
+                partition.log.producers.expire(self.wall_ms(), partition.log.settings.producer_id_expiration_ms)
             await turns.give()
 
     # -- disk ---------------------------------------------------------------------------------------------------------
@@ -478,7 +479,10 @@ class Broker:
             if waiting or (partition.flush_asked and partition.log.offline is None):
                 self.flush_soon(partition, *waiting)
             for each in then:
-                each()
+                try:
+                    each()
+                except Exception as error:
+                    report("a request that waited for an fsync failed", error)
 
         self.flush_then([partition], flushed)
 

@@ -165,8 +165,13 @@ class CoordinatorLog(Generic[CoordinatorType]):
             self._deadline = self.broker.deadlines.add(at_ms + self.broker.paused_ms(), self._tick)
 
     def _tick(self) -> None:
+        """Run the coordinator's timers, and append the records that they have caused."""
         self.coordinator.tick(self.moment())
-        self.append_records()
+        try:
+            self.append_records()
+        except Exception:
+            self._wake_when_due()  # the other timers of this coordinator must still fire
+            raise
 
     def _committed(self, partition: Partition) -> None:
         """Pass a new high watermark to the coordinator, which then answers the requests that waited for it."""

@@ -54,7 +54,7 @@ from minikafka.settings.addresses import Listener, listeners_of, voters_of
 from minikafka.settings.typed_settings import KafkaSettings
 from raft.frames import UnknownEntry
 from raft.storage import Unreadable, was_founded
-from serving.background import Background, aligned
+from serving.background import Background, aligned, isolated
 from serving.clock import Clock
 from serving.listener import Tcp
 from serving.program import StartError
@@ -407,10 +407,11 @@ class Node:
         before_ms = self._paused_ms
         self._paused_ms = self.broker.paused_ms()
         for partition in self._partitions():
-            partition.excuse_followers(self._paused_ms - before_ms, now_ms)
-            if not partition.shrink_isr(now_ms):
-                partition.expand_isr()
-            partition.advance_high_watermark(now_ms)  # a follower that was about to join may have become silent
+            with isolated("the ISR check of a partition"):
+                partition.excuse_followers(self._paused_ms - before_ms, now_ms)
+                if not partition.shrink_isr(now_ms):
+                    partition.expand_isr()
+                partition.advance_high_watermark(now_ms)  # a follower that was about to join may have become silent
 
     def _checkpoint_watermarks(self) -> None:
         self.background.start(self.folders.checkpoint_high_watermarks(), "high watermark checkpoint")

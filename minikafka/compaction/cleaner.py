@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
@@ -38,6 +39,7 @@ from minikafka.records.compression import CompressionError
 from minikafka.replication.partition import Partition
 from minikafka.turns import Turns
 from minikafka.wire.errors import KafkaError
+from serving.background import isolated
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -90,11 +92,15 @@ class Cleaner:
             effective = broker.effective()
             map_bytes_max = effective.broker_value("log.cleaner.dedupe.buffer.size")
             bytes_per_second = effective.broker_value("log.cleaner.io.max.bytes.per.second")
+            if math.isnan(bytes_per_second):  # no pause can be computed from it
+                bytes_per_second = math.inf
             for partition in list(broker.partitions.values()):
                 if self._may_clean(partition.log):
-                    await self._clean_if_due(partition, map_bytes_max, bytes_per_second)
+                    with isolated("the compaction of a log"):
+                        await self._clean_if_due(partition, map_bytes_max, bytes_per_second)
                 await turns.give()
-            await broker.folders.checkpoint_cleaner()
+            with isolated("the cleaner's checkpoint"):
+                await broker.folders.checkpoint_cleaner()
 
     def _may_clean(self, log: PartitionLog) -> bool:
         deleted = self.broker.folders.logs.directory_of(log) is None

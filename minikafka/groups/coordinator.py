@@ -61,6 +61,7 @@ from minikafka.wire.messages.offsets import (
     OffsetDeleteResponse,
     OffsetFetchRequest,
 )
+from serving.background import isolated
 
 HOUSEKEEPING_PAUSE_MS = 5
 """The pause between two slices of background work."""
@@ -354,10 +355,11 @@ class GroupCoordinator:
 
     def _run_housekeeping(self) -> None:
         """Run one slice of housekeeping, and schedule the next."""
-        try:
-            next(self._housekeeping[0])
-        except StopIteration:
-            self._housekeeping.popleft()
+        with isolated("a coordinator's housekeeping"):  # a job that has raised ends in the next slice
+            try:
+                next(self._housekeeping[0])
+            except StopIteration:
+                self._housekeeping.popleft()
         if self._housekeeping:
             at_ms = self.membership.now.now_ms + HOUSEKEEPING_PAUSE_MS
             self.membership.timers.set("housekeeping", at_ms, self._run_housekeeping)

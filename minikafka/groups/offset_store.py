@@ -27,6 +27,7 @@ from minikafka.groups.pending_offsets import PendingOffsets, TopicPartition
 from minikafka.records.coordinator import OffsetCommitValue, decode_versioned
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
+from serving.background import isolated
 
 SLICE = 500
 """The number of offsets or groups that one slice examines."""
@@ -190,7 +191,8 @@ class OffsetStore:
             group = groups.get(group_id)
             if group is None or self._in_use(group_id):
                 continue
-            yield from self._expire_group(group)
+            with isolated("the expiry of a group's offsets"):
+                yield from self._expire_group(group)
 
     def _expire_group(self, group: Group | ConsumerGroup) -> Iterator[None]:
         """Delete a group's expired offsets, and the group itself if it is unused and has no others."""

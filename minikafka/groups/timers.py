@@ -13,6 +13,8 @@ import heapq
 from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
+from serving.background import isolated
+
 COMPACT_FROM = 1000  # a smaller heap may keep its cancelled entries
 
 
@@ -115,7 +117,8 @@ class Timers:
                 self._push(name, timer)
                 continue
             self.cancel(name)
-            timer.due()
+            with isolated("a coordinator's timer"):
+                timer.due()
 
     def _push(self, name: Hashable, timer: Timer) -> None:
         """Put `timer` on the heap.  The number keeps timers with equal times in order."""

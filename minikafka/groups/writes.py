@@ -27,6 +27,7 @@ from typing import NamedTuple
 from mini_former import keep_former_names
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
+from serving.background import isolated
 
 RECORD_OVERHEAD = 40
 """Bytes that a record takes in a batch beside its key and value, at most."""
@@ -186,7 +187,9 @@ class Writes:
         while (next_ms := self.next_ms) is not None:
             if next_ms > now_ms:
                 break
-            self._by_deadline.popleft().answer(ErrorCode.REQUEST_TIMED_OUT)
+            write = self._by_deadline.popleft()
+            with isolated("the timeout of a coordinator's write"):
+                write.answer(ErrorCode.REQUEST_TIMED_OUT)
 
     def fail(self, error: ErrorCode) -> None:
         """Fail all changes, because another broker is the coordinator now."""

@@ -20,6 +20,7 @@ from minikafka.log.data_folder import DataFolder
 from minikafka.log.open_logs import OpenLogs
 from minikafka.log.partition_log import PartitionLog
 from minikafka.wire.errors import KafkaError
+from serving.background import report
 
 logger = logging.getLogger("minikafka.log")
 
@@ -38,6 +39,8 @@ async def flush_full_segments(logs: OpenLogs) -> None:
                 await log.flush(full_only=True)
             except KafkaError:
                 logs.went_offline(log)
+            except Exception as error:
+                report("the flush of a full segment failed", error)
 
 
 async def close_logs(logs: OpenLogs, broker_epoch: int) -> None:

@@ -23,6 +23,7 @@ from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import FOREVER
 from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError
+from serving.background import isolated, report
 
 if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
@@ -131,6 +132,8 @@ class Remover:
                     yield
             except OSError as error:
                 logger.warning("A deleted segment of %s cannot be removed: %s", log.name, error)
+            except Exception as error:
+                report("the removal of a deleted segment failed", error)
 
     async def retention(self, partitions: Iterable[Partition], needs_room: bool = False) -> None:
         """Roll segments by time and delete them by age and size, a few milliseconds at a time.
@@ -146,7 +149,8 @@ class Remover:
         """Do the part of retention that reads no records.  It never waits for `check_timestamps`, which does the rest."""
         turns = Turns()
         for partition in partitions:
-            await self._delete_segments(partition.log, needs_room, turns)
+            with isolated("the retention of a log"):
+                await self._delete_segments(partition.log, needs_room, turns)
             self._to_check[partition.log] = None
         await self.sweep_in_slices(needs_room)
 
@@ -163,9 +167,10 @@ class Remover:
             while self._to_check:
                 log = next(iter(self._to_check))
                 del self._to_check[log]
-                if self._check_step(log):
-                    self._to_check[log] = None  # back to the end of the queue
-                    await self._delete_segments(log, needs_room=False, turns=turns)
+                with isolated("the check of a log's timestamps"):
+                    if self._check_step(log):
+                        self._to_check[log] = None  # back to the end of the queue
+                        await self._delete_segments(log, needs_room=False, turns=turns)
                 await turns.give()
         finally:
             self._is_checking = False

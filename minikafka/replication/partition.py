@@ -35,6 +35,7 @@ from minikafka.log.validation import Origin
 from minikafka.replication import rules
 from minikafka.replication.follower import NOT_KNOWN, Follower
 from minikafka.wire.errors import ErrorCode, KafkaError
+from serving.background import report
 
 if TYPE_CHECKING:
     from minikafka.controller.image import PartitionRegistration
@@ -153,7 +154,10 @@ class Partition:
                 log.high_watermark = log.log_end_offset
         if self.watchers:
             for watcher in list(self.watchers):
-                watcher.appended(self)
+                try:
+                    watcher.appended(self)
+                except Exception as bug:
+                    report("a waiting request failed", bug)
         return appended
 
     def when_committed(self, end_offset: int, tell: Callable[[ErrorCode], None]) -> bool:
@@ -206,7 +210,10 @@ class Partition:
             if needed_end > end:
                 break
             waiting.popleft()
-            answer(ErrorCode.NONE)
+            try:
+                answer(ErrorCode.NONE)
+            except Exception as bug:
+                report("a waiting request failed", bug)
         self._notify_committed()
         return True
 
@@ -214,7 +221,10 @@ class Partition:
         """Tell the waiting fetches, and `on_commit`, that the high watermark has risen."""
         if self.watchers:
             for watcher in list(self.watchers):
-                watcher.committed(self)
+                try:
+                    watcher.committed(self)
+                except Exception as bug:
+                    report("a waiting request failed", bug)
         if self.on_commit is not None:
             self.on_commit(self)
 
@@ -443,9 +453,15 @@ class Partition:
         waiting = self.waiting_produces
         self.waiting_produces = deque()
         for _, answer in waiting:
-            answer(error)
+            try:
+                answer(error)
+            except Exception as bug:
+                report("a waiting request failed", bug)
         for watcher in list(self.watchers):
-            watcher.moved(self)
+            try:
+                watcher.moved(self)
+            except Exception as bug:
+                report("a waiting request failed", bug)
 
     # -- details of the in-sync set: idle, paused and restarted followers ---------------------------------------------
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from minikafka.wire.errors import ErrorCode
+from serving.background import isolated
 
 if TYPE_CHECKING:
     from minikafka.replication.partition import Partition
@@ -71,7 +72,7 @@ class Deadlines:
             self._cancelled = 0
 
     def expire(self, now_ms: int) -> None:
-        """Run the callbacks that are due.  Call this at the time last given to `wake_at`."""
+        """Run the callbacks that are due, even if some of them raise.  Call this at the time last given to `wake_at`."""
         while self._heap:
             at_ms, _, deadline = self._heap[0]
             if at_ms > now_ms and not deadline.done:
@@ -82,7 +83,8 @@ class Deadlines:
                 self._cancelled -= 1
                 continue
             deadline.done = True
-            deadline.due()
+            with isolated("a deadline"):
+                deadline.due()
 
 
 class WaitingProduce:
