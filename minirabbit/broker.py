@@ -28,6 +28,7 @@ from minirabbit.resources.paging import holders, memory_of_messages, page_out
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.versions import VERSIONS
 from serving.advancing import without_jumps
+from serving.background import isolated, report
 from serving.shrinking import shrink
 
 if TYPE_CHECKING:
@@ -122,7 +123,10 @@ class Broker(Catalog):
         if self.dead_letters or self.to_forward:
             # Queues that hold dead letters share the work of a turn, so the one that has waited longest goes first.
             self.to_forward = dict.fromkeys(sorted(self.to_forward, key=attrgetter("forwarded_ms")))
-            self.publish_dead_letters()
+            try:
+                self.publish_dead_letters()
+            except Exception as error:  # the other letters follow in the next turn
+                report("a dead letter failed", error)
         self.store.flush()
         if self.timers.work_left <= WORK_FOR_CLIENTS:  # many messages have moved, although no client may have sent any
             self.alarms.check_paging(self.memory_bytes())
@@ -132,7 +136,8 @@ class Broker(Catalog):
     def go_on(self) -> None:
         """Let each busy session do its share of this turn."""
         for session in tuple(self.busy):
-            session.go_on()
+            with isolated("the postponed work of a connection"):
+                session.go_on()
 
     def finish_work(self) -> None:
         """Do all the work that sessions have left for later turns, because the server stops."""

@@ -35,7 +35,7 @@ from minirabbit.starting import CannotStart, open_folder, restore_broker
 from minirabbit.store.data_folder import DataFolder
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire.content import HEARTBEAT
-from serving.background import Background, report
+from serving.background import Background, isolated, report
 from serving.clock import Clock, RunningTime
 from serving.connection import Limits
 from serving.listener import Endpoint, Listener
@@ -337,7 +337,8 @@ class Server:
         throttled = self.throttled
         self.throttled = {}
         for client in throttled:
-            client.go_on()
+            with isolated("resuming a connection"):
+                client.go_on()
 
     def _set_timer(self, when_ms: int) -> None:
         """Let the event loop run the broker's timers at this time, instead of at the time that was set before."""
@@ -360,7 +361,7 @@ class Server:
         """Run the timers that are due; they expire messages and delete unused queues."""
         self._timer = None
         self.begin_turn()
-        self.broker.timers.run_due(self.broker.now_ms)
+        self.broker.timers.run_due(self.broker.now_ms, isolate=True)
 
     # -- regular work -----------------------------------------------------------------------------------------------
 
@@ -381,25 +382,34 @@ class Server:
         self._checks += 1
         each_second = self._checks % 2 == 0
         for session, client in list(self.clients.items()):
-            if session.blocked or session.awaited is not None:
-                client.heard = True  # we do not listen to it, so its silence says nothing
-            due = look(client, session.heartbeat, now)
-            if due is Due.BEAT:
-                client.write(HEARTBEAT)
-                client.spoke_at = now
-            elif due is Due.DEAD:
-                logger.warning("Closing %s: missed heartbeats, timeout %d s", session.name, session.heartbeat)
-                client.abort("missed heartbeats")
-            elif each_second:
-                session.tick()
+            try:
+                self._check_connection(session, client, now, each_second)
+            except Exception as error:
+                report("the check of a connection failed", error)
 
         if each_second:
-            self._check_resources()
-            self._log_counts()
+            with isolated("the check of memory and disk"):
+                self._check_resources()
+                self._log_counts()
         if self._checks % SHRINK_CHECKS == 0:
-            self.broker.shrink_tables()
+            with isolated("shrinking the tables"):
+                self.broker.shrink_tables()
         if self._folder is not None and not self.over:
             self._folder.stamp()
+
+    def _check_connection(self, session: Session, client: Client, now: float, with_deadlines: bool) -> None:
+        """Send a heartbeat that is due, or close a connection that has missed its own.  Otherwise check its deadlines."""
+        if session.blocked or session.awaited is not None:
+            client.heard = True  # we do not listen to it, so its silence says nothing
+        due = look(client, session.heartbeat, now)
+        if due is Due.BEAT:
+            client.write(HEARTBEAT)
+            client.spoke_at = now
+        elif due is Due.DEAD:
+            logger.warning("Closing %s: missed heartbeats, timeout %d s", session.name, session.heartbeat)
+            client.abort("missed heartbeats")
+        elif with_deadlines:
+            session.tick()
 
     def _after_pause(self, pause_ms: int) -> None:
         """Blame no client for this process's own pause.  Set the timer again, because a sleep has stopped it."""

@@ -44,7 +44,7 @@ from miniredis.scripting.busy import BusyScript
 from miniredis.session import REPLY_BUFFER
 from miniredis.settings.listening import endpoints_of
 from miniredis.settings.typed_settings import RedisSettings
-from serving.background import Background
+from serving.background import Background, isolated, report
 from serving.clock import Clock, RunningTime
 from serving.connection import Limits
 from serving.listener import Endpoint, Listener
@@ -138,11 +138,14 @@ class Server:
         position = self._position_to_wait_for(written)
         must_wait = self.persistence.durable_offset < position
         for client in clients:
-            replies = client.take_replies(written)
-            if must_wait:
-                self._hold_at_gate(position, client, replies)
-            else:
-                client.send_replies(replies)
+            try:
+                replies = client.take_replies(written)
+                if must_wait:
+                    self._hold_at_gate(position, client, replies)
+                else:
+                    client.send_replies(replies)
+            except Exception as error:
+                self._drop_after_bug(client, error)
 
     def _queue_for_replicas(self) -> None:
         """Queue the changes of this turn for the replicas.  They leave like replies."""
@@ -174,7 +177,16 @@ class Server:
                 break
             self.gate.popleft()
             client.gated -= 1
-            client.send_replies(replies)
+            try:
+                client.send_replies(replies)
+            except Exception as error:
+                self._drop_after_bug(client, error)
+
+    def _drop_after_bug(self, connection: object, error: Exception) -> None:
+        """Report a bug in the work for one connection, and close it if it is a client's, whose replies may have a gap."""
+        report("serving a connection failed", error)
+        if isinstance(connection, Client):
+            connection.abort("internal error")
 
     def gated_bytes(self, client: Client) -> int:
         """Return how much output for `client` waits at the gate."""
@@ -188,19 +200,22 @@ class Server:
     # -- work that no request has caused ----------------------------------------------------------------------------
 
     def _cron(self) -> None:
-        """Do the periodic work.  Called `hz` times a second."""
+        """Do the periodic work.  Called `hz` times a second.  A job that fails does not hold up the others."""
         if self.ending or self.engine.cron_paused or self.engine.pause.is_asleep:
             return
         engine = self.engine
         period_ms = 1000 // self.settings.hz
         engine.refresh_time()
-        with engine.latency.timed("expire-cycle"):
+        with isolated("the expiry cycle"), engine.latency.timed("expire-cycle"):
             engine.expiry.run(period_ms)
         self._ticks += 1
-        shrink_tables(engine, self._ticks)
+        with isolated("shrinking the tables"):
+            shrink_tables(engine, self._ticks)
         engine.rates.sample(engine.monotonic_ms(), engine.stats)
-        engine.replication.tick()
-        self.persistence.tick()
+        with isolated("the periodic work of replication"):
+            engine.replication.tick()
+        with isolated("the periodic work of persistence"):
+            self.persistence.tick()
         self.after_background_work()
 
     def _call_later(self, seconds: float, callback: Any) -> asyncio.TimerHandle:
@@ -208,7 +223,8 @@ class Server:
 
         def fire() -> None:
             self.engine.refresh_time()
-            callback()
+            with isolated("a timer"):
+                callback()
             self.after_background_work()
 
         return self.loop.call_later(seconds, fire)
@@ -224,7 +240,10 @@ class Server:
         engine = self.engine
         while engine.to_flush:
             for session in engine.take_scheduled():
-                session.connection.flush_session()
+                try:
+                    session.connection.flush_session()
+                except Exception as error:
+                    self._drop_after_bug(session.connection, error)
 
     def _end_turn_soon(self) -> None:
         """Schedule `_end_turn` after background work, whose changes must be written although no reply waits."""

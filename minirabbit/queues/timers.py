@@ -13,6 +13,8 @@ from collections.abc import Callable
 from heapq import heapify, heappop, heappush
 from typing import Any, TypeVar
 
+from serving.background import report
+
 Owner = TypeVar("Owner")
 Key = tuple[Any, Callable[[Any], None]]
 """A timer is known by its owner and its callback."""
@@ -81,8 +83,12 @@ class Timers:
         """Return the time and the callback of each timer, in any order."""
         return [(when_ms, callback) for (_, callback), (when_ms, _) in self._tickets.items()]
 
-    def run_due(self, now_ms: int) -> None:
-        """Run all timers that are due, in order of time.  A timer that they set runs in a later call, even if it is due."""
+    def run_due(self, now_ms: int, *, isolate: bool = False) -> None:
+        """Run all timers that are due, in order of time.  A timer that they set runs in a later call, even if it is due.
+
+        isolate   a timer that raises is reported, and the others still run.  The timers of quorum queues must not use
+                  this: they are a part of the replicated log, and the nodes of all releases must skip the same ones
+        """
         due: list[tuple[int, int, Key]] = []
         while True:
             when_ms = self.next_at
@@ -94,4 +100,9 @@ class Timers:
             if self._tickets.get(key) == (at_ms, serial):  # an earlier callback may have cancelled or moved it
                 del self._tickets[key]
                 owner, callback = key
-                callback(owner)
+                try:
+                    callback(owner)
+                except Exception as error:
+                    if not isolate:
+                        raise
+                    report("a timer failed", error)
