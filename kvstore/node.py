@@ -17,11 +17,12 @@ import logging
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from random import Random
 from typing import Any
 
 from durable.disk import Disk
-from serving.background import Background, aligned
+from serving.background import Background, aligned, isolated
 from serving.clock import Clock
 
 from .cluster.buckets import keeps_siblings, n_finder
@@ -63,6 +64,12 @@ FSYNC_INTERVAL_S = 1.0
 MERGE_INTERVAL_S = 1.0
 WITHHELD_INTERVAL_S = 1.0
 SEEDS_INTERVAL_S = 2.0
+
+
+async def _isolated_round(name: str, work: Callable[[], Awaitable[object]]) -> None:
+    """Run one round of repairs.  If it raises, the node still serves its clients, and the next round tries again."""
+    with isolated(name):
+        await work()
 
 
 class Node:
@@ -220,10 +227,11 @@ class Node:
             ("anti-entropy", settings.anti_entropy_interval, self.anti_entropy.round),
             ("hinted handoff", settings.hint_interval, self.hints.round),
             ("tombstones", settings.request_timeout, self.tombstones.round),
-            ("merge", MERGE_INTERVAL_S, self._merge_files),
         ):
             if seconds:  # the interval 0 turns the work off
-                self.background.start(self._repeat(seconds, work), name, vital=True)
+                self.background.start(self._repeat(seconds, partial(_isolated_round, name, work)), name, vital=True)
+        # A merge deletes files, so a bug in it stops the node.
+        self.background.start(self._repeat(MERGE_INTERVAL_S, self._merge_files), "merge", vital=True)
 
     async def stop(self) -> None:
         """End the background work and the connections to other nodes, and make the files durable."""
@@ -278,7 +286,8 @@ class Node:
     def _tick(self) -> None:
         """Check all timeouts, and note whether anything is still awaited."""
         self.peers.is_idle = False  # a request that this tick sends must not set a second timer
-        self.peers.tick()
+        with isolated("the check of the peers"):
+            self.peers.tick()
         self.coordinator.tick()
         self.replica.summaries.tick(self.peers.now())
         self.peers.is_idle = not self.peers.needs_ticks() and not self.coordinator.operations

@@ -18,6 +18,8 @@ from contextlib import suppress
 from functools import partial
 from itertools import chain
 
+from serving.background import isolated
+
 from ..errors import KvError, Unavailable
 from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
@@ -82,7 +84,7 @@ class AntiEntropy:
 
             differed = {}
             for name in filter(view.membership.is_up, view.others):
-                with suppress(KvError):  # the next round tries this member again
+                with isolated("an exchange"), suppress(KvError):  # the next round tries this member again
                     differed[name] = await self.exchange(name, view.ring.version)
 
             # Any member may have the last copy of a lost key, so a refill needs them all.

@@ -14,6 +14,8 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
+from serving.background import isolated
+
 from ..cluster.ring import Names
 from ..errors import KvError
 from ..network.peers import Peers, Reply
@@ -56,7 +58,8 @@ class Hints:
             fingerprint = self._view.fingerprint
             failed: set[str] = set()
             for owners, ranges in self._by_owners().items():
-                await self._hand_over(ranges, owners, failed)
+                with isolated("a handoff"):
+                    await self._hand_over(ranges, owners, failed)
                 if self._view.fingerprint != fingerprint:  # the grouping by owners may be out of date
                     return
 

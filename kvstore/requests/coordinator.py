@@ -14,6 +14,7 @@ from functools import partial
 from operator import call
 from typing import Any
 
+from serving.background import report
 from serving.clock import Clock
 
 from ..cluster.buckets import Quorum
@@ -105,7 +106,10 @@ class Coordinator:
         """Let each open read and write check its deadlines."""
         now = self.peers.now()
         for operation in list(self.operations):
-            operation.tick(now)
+            try:
+                operation.tick(now)
+            except Exception as error:
+                report("the timeout of a request failed", error)
 
     # Choosing the node that makes the version
 
