@@ -7,6 +7,7 @@ from contextlib import aclosing
 from random import Random
 
 from ratelimit.config.watched_file import SETTLE_MS
+from serving.background import isolated
 from serving.clock import RunningTime
 
 from ..config.configuration import Files
@@ -74,20 +75,22 @@ class Discovery:
         file = BackendsFile(path, self._files, lambda: int(self._shared.now() * 1000), versions.append)
         while True:
             await asyncio.sleep(max(file.wait_ms, SETTLE_MS) / 1000)
-            file.follow()
-            if versions:
-                await self._found(pool, versions.pop())
+            with isolated("following a file of backends"):
+                file.follow()
+                if versions:
+                    await self._found(pool, versions.pop())
 
     async def _follow_registry(self, pool: Pool, url: RegistryUrl) -> None:
         """Poll a pool's registry and report each change of its backends, until this task is cancelled."""
         reported: Backends | None = None
         async with aclosing(registry_at(url, pool.name, self._random)) as registry:
             while True:
-                await self._poll(pool.name, registry)
-                backends = self._leases[pool.name].backends()
-                if backends != reported:
-                    reported = backends
-                    await self._found(pool, backends)
+                with isolated("following a registry"):
+                    await self._poll(pool.name, registry)
+                    backends = self._leases[pool.name].backends()
+                    if backends != reported:
+                        await self._found(pool, backends)
+                        reported = backends
                 await asyncio.sleep(POLL_SECONDS)
 
     async def _poll(self, name: str, registry: Registry) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ratelimit.timeout import PauseAwareTimeout
+from serving.background import isolated
 
 from ..backend import OUT_OF_RESOURCES, Backend, reason_of
 from ..config.pools import BackendTls, Check
@@ -32,7 +33,8 @@ async def keep_checking(pool: Pool, backend: Backend, check: Check, now: Callabl
     await asyncio.sleep(pool.random.random() * within)  # the probes of a large pool are spread out
     while True:
         began = now()
-        with suppress(OSError):  # a probe that the balancer cannot make says nothing about the backend
+        # A probe that the balancer cannot make says nothing about the backend.
+        with isolated("a health check"), suppress(OSError):
             failure = await probe(backend, check, pool.settings.send_proxy, pool.settings.tls, pool.settings.http2)
             pool.checked(backend, failure, now(), began)
         await asyncio.sleep(began + backend.health.interval(check, pool.random) - now())
