@@ -6,10 +6,13 @@ release directly follows the `begin` that timed out.
 """
 
 import asyncio
+import logging
 from collections import deque
 from collections.abc import Awaitable, Callable
 
 from .store import StoreUnavailable
+
+logger = logging.getLogger("ratelimit.idempotency")
 
 PAUSE_S = 0.5
 ACTS_MAX = 10_000
@@ -45,6 +48,8 @@ class Backlog:
             except StoreUnavailable:
                 await asyncio.sleep(PAUSE_S)
                 continue
+            except Exception:  # another try would fail in the same way, and hold up the operations behind it
+                logger.exception("An operation that the store had not answered is given up")
             # The task of another loop may have done the same operation meanwhile.
             if self._operations and self._operations[0] is oldest:
                 self._operations.popleft()

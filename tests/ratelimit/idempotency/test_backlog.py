@@ -1,6 +1,7 @@
 """Failed acts are retried in order, but not forever."""
 
 import asyncio
+from unittest.mock import patch
 
 from ratelimit.idempotency import backlog
 from ratelimit.idempotency.backlog import Backlog
@@ -73,3 +74,17 @@ async def test_the_backlog_is_bounded():
     for number in range(backlog.ACTS_MAX + 5):
         waiting.add(acts(number), until=100)
     assert len(waiting) == backlog.ACTS_MAX
+
+
+@in_virtual_time
+async def test_an_operation_that_raises_is_logged_once_and_holds_up_no_other():
+    async def broken():
+        raise ValueError("a bug")
+
+    acts, waiting = Operations(), Backlog()
+    acts.down = False
+    for act in (broken, acts("a")):
+        waiting.add(act, until=60)
+    with patch.object(backlog.logger, "exception") as logged:
+        await asyncio.sleep(5)
+    assert (acts.done, len(waiting), logged.call_count) == (["a"], 0, 1)
