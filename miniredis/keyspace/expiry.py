@@ -15,6 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from miniredis.keyspace.rules import is_worth_searching
+from serving.background import report
 
 if TYPE_CHECKING:
     from miniredis.database import Database
@@ -101,18 +102,25 @@ class ExpiryCycle:
             database = engine.databases[self.next_for_fields % len(engine.databases)]
             self.next_for_fields += 1
             while (key := database.due_hash(engine.now_ms)) is not None:
-                if database.peek_expired(key):  # the whole hash has expired
-                    database.expire(key)
-                    removed += 1
-                else:
-                    stored = database.values[key]
-                    fields = stored.remove_expired(engine.now_ms, FIELDS_PER_LOOP)
-                    database.fields_expired(key, stored, fields)
-                    removed += len(fields)
+                try:
+                    removed += self._expire_hash(database, key)
+                except Exception as error:
+                    report("the expiry of a hash's fields failed", error)
+                    database.expiring_hashes.discard(key)  # or it would stay the first, and hide all other hashes
                 engine.end_unit()
                 if removed >= FIELDS_MAX or engine.clock.spent_us() > deadline:
                     engine.stats.expired_time_cap_reached += 1
                     return
+
+    def _expire_hash(self, database: Database, key: bytes) -> int:
+        """Remove some expired fields of the hash at `key`, and return how many.  A whole expired hash counts as one."""
+        if database.peek_expired(key):
+            database.expire(key)
+            return 1
+        stored = database.values[key]
+        fields = stored.remove_expired(self.engine.now_ms, FIELDS_PER_LOOP)
+        database.fields_expired(key, stored, fields)
+        return len(fields)
 
     def _expire_sample(self, database: Database, size: int) -> tuple[int, int]:
         """Scan about `size` keys and remove the expired ones.  Return how many were seen, and how many removed."""
@@ -120,10 +128,13 @@ class ExpiryCycle:
         for _ in range(size * BUCKETS_PER_KEY):
             database.expiry_cursor, keys = database.expiring.scan(database.expiry_cursor)
             for key in keys:
-                if database.peek_expired(key):
-                    database.expire(key)
-                    self.engine.end_unit()  # this passes its DEL to the log and the replicas
-                    expired += 1
+                try:
+                    if database.peek_expired(key):
+                        database.expire(key)
+                        self.engine.end_unit()  # this passes its DEL to the log and the replicas
+                        expired += 1
+                except Exception as error:
+                    report("the expiry of a key failed", error)
             seen += len(keys)
             scan_has_ended = database.expiry_cursor == 0
             if seen >= size or scan_has_ended:

@@ -27,6 +27,7 @@ from miniredis.sentinel.group import MASTER, Address, Group, Instance
 from miniredis.sentinel.link import Link, Wire
 from miniredis.sentinel.options import OWN_OPTIONS
 from miniredis.sentinel.typed_settings import OwnSettings, SentinelSettings
+from serving.background import isolated
 from serving.clock import Clock
 
 logger = logging.getLogger("sentinel")
@@ -112,14 +113,15 @@ class Sentinel:
         self._check_tilt()
         self.follow_names()
         for group in self.groups.values():
-            for instance in group.instances:
-                watching.keep_in_touch(self, group, instance)
+            with isolated("watching a master"):
+                for instance in group.instances:
+                    watching.keep_in_touch(self, group, instance)
+                    if self.tilt_since is None:
+                        watching.check_subjectively_down(self, group, instance)
                 if self.tilt_since is None:
-                    watching.check_subjectively_down(self, group, instance)
-            if self.tilt_since is None:
-                election.check_objectively_down(self, group)
-                failover.advance(self, group)
-                election.ask_others(self, group)
+                    election.check_objectively_down(self, group)
+                    failover.advance(self, group)
+                    election.ask_others(self, group)
 
     def _discount_own_pause(self) -> None:
         """Do not count a pause that is too short for TILT as the silence of others.  Their replies may be waiting."""
