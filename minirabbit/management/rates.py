@@ -11,6 +11,8 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from serving.background import report
+
 LOOK_SECONDS = 5.0
 SLICE = 200
 """How many objects are sampled before the event loop runs again."""
@@ -59,7 +61,10 @@ class Rates:
         before = self._samples
         samples = {}
         for index, (thing, read) in enumerate(list(self._counted()), 1):
-            samples[thing] = compared(before.get(thing), read(), seconds, now_ms)
+            try:
+                samples[thing] = compared(before.get(thing), read(), seconds, now_ms)
+            except Exception as error:
+                report("a sample of rates failed", error)
             if index % SLICE == 0:
                 await asyncio.sleep(0)
         self._samples = samples
