@@ -1,8 +1,10 @@
 import asyncio
+import logging
+from types import SimpleNamespace
 
 import pytest
 
-from serving.background import Background, aligned
+from serving.background import QUIET_S, Background, FailureLog, aligned, isolated
 from tests.serving.peers import within
 from tests.waiting import eventually
 
@@ -94,3 +96,44 @@ async def test_a_tick_goes_on_after_a_failure_at_an_interval_that_may_change(rep
 )
 def test_an_aligned_delay_ends_at_the_next_multiple_of_its_interval(interval_s, now_s, delay_s):
     assert aligned(interval_s, now_s) == delay_s
+
+
+async def test_an_isolated_block_reports_its_exception_and_the_loop_goes_on(reports):
+    inverses = []
+    for number in (1, 0, 2):
+        with isolated("an inverse"):
+            inverses.append(1 / number)
+    assert (inverses, [each["message"] for each in reports]) == ([1, 0.5], ["an inverse failed"])
+
+
+async def test_an_isolated_block_lets_a_cancellation_through(reports):
+    with pytest.raises(asyncio.CancelledError), isolated("a wait"):
+        raise asyncio.CancelledError
+    assert reports == []
+
+
+async def test_an_isolated_block_raises_where_no_loop_runs():
+    def divide():
+        with isolated("an inverse"):
+            return 1 / 0
+
+    with pytest.raises(ZeroDivisionError):
+        await asyncio.to_thread(divide)
+
+
+async def test_a_failure_is_logged_once_until_it_has_been_quiet_for_an_hour(caplog):
+    handler = FailureLog(logging.getLogger("server"))
+
+    def fail(at_s, error):
+        try:
+            raise error
+        except Exception:
+            handler(SimpleNamespace(time=lambda: at_s), {"message": str(error), "exception": error})
+
+    fail(0, ValueError("the first"))
+    fail(1, ValueError("the same with another text"))
+    fail(2, TypeError("another type"))
+    fail(QUIET_S, ValueError("it goes on"))
+    fail(3 * QUIET_S, ValueError("it is back"))
+    errors = [record.message for record in caplog.records if record.levelno == logging.ERROR]
+    assert errors == ["the first", "another type", "it is back"]

@@ -1,5 +1,7 @@
 """Timers fire when they are due, once, and in order."""
 
+import pytest
+
 from minirabbit.queues.timers import Timers
 
 
@@ -76,3 +78,14 @@ def test_what_was_moved_a_thousand_times_takes_no_room():
     for moment in range(1000):
         timers.at(moment, diary, CallLog.eat)
     assert len(timers._heap) < 70
+
+
+async def test_a_timer_of_a_replicated_log_raises_and_the_later_ones_do_not_run():
+    """The nodes of all releases must compute the same from one entry."""
+    timers = Timers()
+    diary = CallLog(timers)
+    timers.at(10, "no number", int)
+    timers.at(20, diary, CallLog.eat)
+    with pytest.raises(ValueError, match="no number"):
+        timers.run_due(20)
+    assert (diary.done, timers.next_at) == ([], None)
