@@ -34,6 +34,7 @@ from minikafka.wire.messages.offsets import (
 
 GROUP_NOT_FOUND_SINCE = 9  # a version of OffsetCommit
 NOTHING = -1  # the offset of a partition for which the group has committed none
+TIMESTAMP_MAX = 2**63 - 1  # the latest time that a record can hold
 
 FetchedGroup = OffsetFetchResponse.Group
 FetchedTopic = OffsetFetchResponse.Group.Topic
@@ -171,7 +172,7 @@ class Offsets(OffsetStore):
             leader_epoch=partition.committed_leader_epoch,
             metadata=partition.committed_metadata or "",
             commit_timestamp=wall_ms,
-            expire_timestamp=-1 if retention_ms == -1 else wall_ms + retention_ms,
+            expire_timestamp=-1 if retention_ms == -1 else min(wall_ms + retention_ms, TIMESTAMP_MAX),
         )
 
     def _exempt_from_topic_deletions(self, group_id: str, accepted: list[_Accepted]) -> None:

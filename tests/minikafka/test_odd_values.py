@@ -1,4 +1,4 @@
-"""Strings that only the flexible versions can carry, and settings that are no finite numbers."""
+"""Strings that only the flexible versions can carry, and numbers at or beyond the end of their range."""
 
 import asyncio
 import math
@@ -156,3 +156,12 @@ def test_the_cleaner_works_without_a_limit_if_its_rate_is_nan():
         return await subject.read()
 
     assert on_a_broker(scenario, Busy) == [b"new"]
+
+
+def test_an_offset_with_the_longest_retention_is_kept():
+    async def scenario(subject):
+        await ask("OffsetCommit", 2, group_id="g", retention_time_ms=2**63 - 1, topics=OFFSETS)
+        await asyncio.sleep(3)
+        return (await ask("OffsetFetch", 2, group_id="g", topics=None)).topics[0].partitions[0].committed_offset
+
+    assert on_a_broker(scenario, Busy) == 1

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from zlib import crc32
 
 from lab.faults.planted import Change
 from minikafka.compaction.cleaner import Cleaner
@@ -150,7 +151,8 @@ async def attempt(api, version, **fields):
 
 
 async def join_and_sync(version, **odd):
-    join = {"group_id": f"with an odd {', '.join(odd)}", **JOIN, **odd}
+    """Each odd field gets its own group, or the members that are there would decide the response."""
+    join = {"group_id": f"group {version} {crc32(repr(odd).encode())}", **JOIN, **odd}
     joined = await attempt("JoinGroup", version, **join)
     if joined and joined.error_code == ErrorCode.MEMBER_ID_REQUIRED:
         joined = await attempt("JoinGroup", version, **join, member_id=joined.member_id)
@@ -174,6 +176,8 @@ async def use_groups(text):
     await attempt(
         "OffsetCommit", 8, group_id="o", topics=[{"name": TOPIC, "partitions": [{"committed_metadata": text}]}]
     )
+    for retention_ms in (-(2**63), 2**63 - 1):
+        await attempt("OffsetCommit", 2, group_id="o", retention_time_ms=retention_ms, topics=OFFSETS)
     subscription = {"subscribed_topic_regex": text, "topic_partitions": [], "rebalance_timeout_ms": 500}
     await attempt("ConsumerGroupHeartbeat", 1, group_id="new", member_id="m", **subscription)
 
