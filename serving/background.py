@@ -15,7 +15,7 @@ Code that applies a replicated log is not isolated like this, because a replica 
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine, Hashable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from traceback import walk_tb
 from typing import Any, TypeVar
@@ -24,6 +24,9 @@ T = TypeVar("T")
 
 QUIET_S = 3600.0
 """A failure that has not occurred for this long is logged again."""
+
+Failure = tuple[type[BaseException], frozenset[tuple[str, int]]]
+"""The type of an exception, and the files and lines of its traceback."""
 
 
 class Background:
@@ -122,7 +125,7 @@ def aligned(interval_s: float, now_s: float) -> float:
 def isolated(name: str) -> Iterator[None]:
     """Report an exception of the block, and go on after the block.  `name` says in the report what has failed.
 
-    This takes about a microsecond.  A hot path calls `report` in an `except` clause instead, which costs nothing.
+    Each use creates a generator.  So a hot path calls `report` in an `except` clause instead, which costs nothing.
     """
     try:
         yield
@@ -150,7 +153,7 @@ class FailureLog:
 
     def __init__(self, log: logging.Logger) -> None:
         self._log = log
-        self._last_seen_s: dict[Hashable, float] = {}
+        self._last_seen_s: dict[Failure, float] = {}
 
     def __call__(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         error = context.get("exception")
