@@ -215,8 +215,29 @@ class Client(Connection):
 
     def lost(self, why: Exception | str | None) -> None:
         """End the session, since its socket is closed."""
-        self.session.end()
+        session = self.session
+        session.end()
         self.server.engine.end_unit()
+
+        # Without reference cycles, the connection and its buffers are freed at once, and not by the garbage collector.
+        session.connection = _ENDED
+        session.measure = _ENDED.buffered_bytes
+        self.reader.error = None  # its traceback refers to the reader
+
+
+class _EndedClient:
+    """Takes the place of a `Client` whose socket is closed.  Its session may still be scheduled in this turn."""
+
+    closing = True
+
+    def flush_session(self) -> None:
+        pass
+
+    def buffered_bytes(self) -> tuple[int, int]:
+        return 0, 0
+
+
+_ENDED = _EndedClient()
 
 
 def shown_address(name: Any) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 import os
 import sys
@@ -31,7 +30,7 @@ from miniredis.settings.options import OPTIONS
 from miniredis.settings.typed_settings import RedisSettings
 from serving.advancing import jumps, with_jumps
 from serving.clock import SystemClock
-from serving.garbage import MIDDLE_LOOKS, YOUNG_LOOKS, YOUNG_OBJECTS
+from serving.garbage import MIDDLE_LOOKS, YOUNG_LOOKS, YOUNG_OBJECTS, collect_seldom
 from serving.logs import LEVELS, Syslog
 from serving.program import Process, Program, StartError
 from serving.program import main as run
@@ -178,7 +177,7 @@ def stay_in_foreground(settings: RedisSettings) -> bool:
 
 def main(arguments: Sequence[str], detach: Callable[[RedisSettings], bool] = stay_in_foreground) -> int:
     """Run a server as `arguments` say, until it ends."""
-    gc.set_threshold(*GARBAGE_THRESHOLDS)
+    collect_seldom(shorter=_MORE_OFTEN)
     return run(replace(PROGRAM, build=partial(build, arguments=arguments), detach=detach), arguments)
 
 

@@ -106,6 +106,10 @@ RELAY_LIMITS = Limits(slow_reader_bytes=0, crowded_bytes=64 * 1024)
 """The limits of a proxy's connection: at 64 KB of unread output it holds its partner, and it never holds itself."""
 
 
+def _has_tls(transport: asyncio.Transport) -> bool:
+    return hasattr(transport, "set_read_buffer_limits")
+
+
 class Link(asyncio.BaseProtocol):
     """The part of a connection that does not depend on how bytes come in.
 
@@ -194,7 +198,7 @@ class Link(asyncio.BaseProtocol):
             return
         self._open = True
         self.use_limits(self.limits)
-        if hasattr(transport, "set_read_buffer_limits"):
+        if _has_tls(transport):
             # While reading is paused, TLS would read on, and drop what it has read when it meets the end of the stream.
             transport.set_read_buffer_limits(high=1, low=0)
         self.made()
@@ -219,6 +223,11 @@ class Link(asyncio.BaseProtocol):
             self._close_timer.cancel()
         self.connections.forget(self)
         self.lost(self._why if self._why is not None else error)
+
+        # The connection may be in a reference cycle, and wait long for the collector.  Its buffers must not (garbage.py).
+        self.backlog = b""
+        if _has_tls(self.transport):
+            self.transport = BrokenTransport(self.transport, error)  # the layer of TLS has a buffer of 256 KB
 
     def eof_received(self) -> bool | None:
         """Called by the transport when the peer has ended its direction.  Returns whether the connection stays open."""
@@ -370,7 +379,7 @@ class Link(asyncio.BaseProtocol):
             self.abort("internal error")
             raise
         finally:
-            if isinstance(self.transport, BrokenTransport) and TURN not in self._holds:
+            if self._open and isinstance(self.transport, BrokenTransport) and TURN not in self._holds:
                 self._end(self.transport.error)
 
     def _add_to_backlog(self, data: bytes | memoryview) -> None:

@@ -6,6 +6,9 @@ tenth faster with these thresholds.  But each look must also be short.  A look a
 
 Connections and queues do have cycles.  If one has lived through a few looks, only a look at all objects frees it, and
 gigabytes of them could pile up until then.  So they are counted when they end, and bring that look forward.
+
+The thresholds and that count know only objects, and a buffer of many megabytes is one object.  So whatever ends must
+drop its buffers itself, or break its cycles.
 """
 
 import gc

@@ -8,6 +8,9 @@ Any web page can make its reader's browser send requests to this machine.  The s
 
 The second rule holds only on loopback, and only for browsers.  Other clients may use any name, as they do behind a proxy
 or in a container.  A browser is known by its `User-Agent` or by `Origin`.  The setting `allowed-hosts` admits more names.
+
+If a client gives up, aiohttp keeps the error where its own traceback leads: in the request's stream, or in a future of the
+writer.  That reference cycle holds the body and the response, so the site breaks it (garbage.py says why).
 """
 
 import asyncio
@@ -20,9 +23,10 @@ from dataclasses import dataclass
 from ssl import SSLContext
 from typing import Any
 
-from aiohttp import hdrs, web
+from aiohttp import StreamReader, hdrs, web
 from aiohttp.http import HttpProcessingError
 
+from serving.garbage import count_ended
 from serving.listener import listen_error, shown
 from serving.taken_ports import check_port
 
@@ -34,6 +38,8 @@ BACKLOG = 511
 AT_ONCE_S = 0.01  # for aiohttp, a timeout of 0 means forever
 REQUESTS_PER_TURN = 32
 """From Python 3.12 on, aiohttp answers pipelined requests without a pause.  After so many in a row, others may run."""
+LARGE_BODY_BYTES = 64 * 1024
+"""The site itself sends a response with a larger body, in order to see the error if the client leaves meanwhile."""
 
 
 def is_clients_mistake(record: logging.LogRecord) -> bool:
@@ -76,6 +82,11 @@ def _address_in(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | No
 
 def _printable(field: str) -> str:
     return field.encode("ascii", "backslashreplace").decode()
+
+
+def _has_large_body(response: web.StreamResponse) -> bool:
+    body = getattr(response, "body", None)  # a stream and a file have none
+    return isinstance(body, bytes) and len(body) > LARGE_BODY_BYTES
 
 
 def _never(request: Request) -> bool:
@@ -151,6 +162,7 @@ class Site:
         self._runner: web.AppRunner | web.ServerRunner | None = None
         self._last_client: object = None
         self._requests = 0  # in a row, of that client
+        self._unread_bodies: dict[object, StreamReader] = {}  # by client; aiohttp discards the rest of each
         self.addresses: list[tuple[str, int]] = []
 
     async def start(self, host: str, port: int, purpose: str = "") -> None:
@@ -188,9 +200,47 @@ class Site:
         await runner.setup()
         server: Any = runner.server
         self._handle: Answer = server.request_handler
-        server.request_handler = self._guarded
+        server.request_handler = self._serve
+        self._forget_client: Callable[[object, BaseException | None], None] = server.connection_lost
+        server.connection_lost = self._on_connection_lost
         await port_of(runner).start()
         self.addresses = [(address[0], address[1]) for address in runner.addresses]
+
+    async def _serve(self, request: Request) -> web.StreamResponse:
+        """Return the response to a request, and leave no exception behind whose traceback refers to either."""
+        try:
+            response = await self._guarded(request)
+            if _has_large_body(response):
+                await response.prepare(request)
+                await response.write_eof()
+            return response
+        except web.HTTPException as refusal:
+            refusal.__traceback__ = None
+            return web.Response(status=refusal.status, reason=refusal.reason, headers=refusal.headers, body=refusal.body)
+        except ConnectionError as error:
+            if request.transport is not None and not request.transport.is_closing():
+                raise  # it is the error of another connection
+            error.__traceback__ = None
+            return web.Response(status=400)  # nobody receives this
+        finally:
+            if not request.content.at_eof():
+                self._abandon_body(request)
+
+    def _abandon_body(self, request: Request) -> None:
+        """Follow up on a request whose handler has not read the whole body."""
+        body = request.content
+        error = body.exception()
+        if error is not None:
+            error.__traceback__ = None
+        elif request.transport is not None and not body.is_eof():
+            self._unread_bodies[request.protocol] = body
+
+    def _on_connection_lost(self, client: object, error: BaseException | None) -> None:
+        unread_body = self._unread_bodies.pop(client, None)
+        if unread_body is not None and not unread_body.is_eof():
+            unread_body.feed_eof()  # or aiohttp would keep the connection for ten seconds, and wait for the rest
+        self._forget_client(client, error)
+        count_ended()
 
     def _guarded(self, request: Request) -> Awaitable[web.StreamResponse]:
         """Begin to serve a request.  Most need neither a pause nor the guard, and are spared a further coroutine."""

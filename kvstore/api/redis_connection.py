@@ -86,6 +86,12 @@ class RedisConnection(Connection):
             self._runs_without_client = True
             self._reader.receive(input_left_in(self.transport))
             self._take_turn()
+        else:
+            self._drop_input()
+
+    def _drop_input(self) -> None:
+        """Free the input that will never run.  The connection itself is in a reference cycle: see serving/garbage.py."""
+        self._reader = RequestReader()
 
     # Turns
 
@@ -135,12 +141,15 @@ class RedisConnection(Connection):
         self.write(encode_error("ERR", f"Protocol error: {error}"))
         self.close("protocol error")
         self._runs_without_client = False
+        self._drop_input()
 
     def _on_no_request(self) -> None:
         """Close the connection if no further request can follow, or else read on."""
         self._bytes_read_ahead = 0
         self._has_pending_input = not self._reader.is_empty
-        if self.peer_ended or self._session.is_ending:
+        if self._runs_without_client:
+            self._drop_input()
+        elif self.peer_ended or self._session.is_ending:
             self.close()
         elif self.held:
             self.resume("read ahead")

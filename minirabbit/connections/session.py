@@ -550,6 +550,10 @@ class Session:
         self.out.clear()
         self.broker.to_flush.pop(self, None)
 
+        # The session may be in a reference cycle, so its unfinished input is freed here: see serving/garbage.py.
+        self.reader = Reader()
+        self.held = []
+
     def tick(self) -> None:
         """Check the deadlines of this connection; called about once a second."""
         now_ms = self.broker.connection_clock.now_ms()

@@ -149,6 +149,8 @@ class Catalog(Services):
         for vhost in list(user.permissions):
             self.delete_permission(name, vhost)
         self.delete_topic_permissions(name)
+        for host in self.virtual_hosts.values():
+            host.destinations.pop(name, None)
         self.users.remove(name)
         self.forget("user", (name,))
 

@@ -168,7 +168,7 @@ class Subscribers:
     def remove(self, consumer: Consumer) -> None:
         """Remove a consumer, in O(1).  Only the search for the next single active consumer looks at all of them."""
         del self.consumers[consumer]
-        self._line(consumer.priority).pop(consumer, None)
+        self._leave_line(consumer)
         if consumer is self.active:
             oldest = next(iter(self.consumers), None)
             self._activate(self._highest_priority() if self.by_priority else oldest)
@@ -187,7 +187,7 @@ class Subscribers:
     def make_active_yield(self) -> None:
         """Let the active consumer give way to one with a higher priority.  Until then it is stalled, so its acks wake it."""
         assert self.active is not None
-        self._line(self.active.priority).pop(self.active, None)
+        self._leave_line(self.active)
         self.active.stalled = True
         self.is_yielding = True
         self.join(self.active)  # it stays out of its line now; but if it holds nothing, it is replaced at once
@@ -211,6 +211,15 @@ class Subscribers:
             self._priorities.insert(index, -priority)
             self._lines.insert(index, OrderedDict())
         return self._lines[index]
+
+    def _leave_line(self, consumer: Consumer) -> None:
+        """Take a consumer out of its line, and remove the line if it is empty.  Clients may use ever new priorities."""
+        line = self._line(consumer.priority)
+        line.pop(consumer, None)
+        if not line:
+            index = bisect_left(self._priorities, -consumer.priority)
+            del self._priorities[index]
+            del self._lines[index]
 
     def next(self) -> Consumer | None:
         """Return the consumer whose turn it is, or None if nobody has room."""

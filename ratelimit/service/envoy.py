@@ -15,7 +15,10 @@ fields and problem document as in the middleware.  A descriptor's own `limit` is
 A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
 they learn the cost of a request from its response.
 
-grpclib speaks gRPC; the messages are tables of protobuf.py.
+Envoy takes an error for a failure of this service, and by default lets the request pass.  So nothing that an end user
+controls causes an error: not the bytes of a header, not a text in place of an address, and not a cost that can never fit.
+
+grpclib speaks gRPC (grpc_calls.py); the messages are tables of protobuf.py.
 Sources: envoy/service/ratelimit/v3/rls.proto, envoy/extensions/common/ratelimit/v3/ratelimit.proto.
 """
 
@@ -33,10 +36,13 @@ from ..decision import Ask, CostTooHigh, Decision
 from ..limit import DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS, Limit
 from ..limiter import AsyncStore
 from ..matching.callers import Request
+from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import NOTHING, Asked, Policy, RuleSet
+from ..matching.rules import NOTHING, Asked, Policy, RuleSet, within_capacity
 from ..matching.verdicts import Verdict
 from ..responses import problem
+from ..responses.headers import Field
+from .grpc_calls import ReleasingServer, only_message
 from .protobuf import Bytes, DecodeError, Integer, Message, Text
 from .questions import BadQuestion, asked_by_request
 
@@ -46,6 +52,8 @@ OVER_LIMIT = 2
 UNITS = {SECOND_MS: 1, MINUTE_MS: 2, HOUR_MS: 3, DAY_MS: 4}  # Envoy's number for each period that it can name
 UINT32_MOST = 2**32 - 1
 DESCRIPTORS_MOST = 100
+UNKNOWN_CLIENT = "0.0.0.0"
+"""All requests whose address is malformed are counted under this one.  An action may take the address from a header."""
 
 ENTRY = Message({1: ("key", Text), 2: ("value", Text)})
 HITS = Message({1: ("value", Integer)})  # google.protobuf.UInt64Value: missing is not 0
@@ -115,18 +123,17 @@ class RateLimitService:
         return {METHOD: Handler(self.should_rate_limit, Cardinality.UNARY_UNARY, REQUEST, RESPONSE)}
 
     async def should_rate_limit(self, stream: Stream[Any, Any]) -> None:
-        question = await stream.recv_message()
-        assert question is not None  # grpclib refuses a call without a message
+        question = await only_message(stream)
         try:
             answer = await self.answer(question)
-        except (BadQuestion, CostTooHigh) as error:
+        except BadQuestion as error:
             raise GRPCError(Status.INVALID_ARGUMENT, str(error)) from None
         except OSError as error:  # a peek failed: Envoy's `failure_mode_deny` decides
             raise GRPCError(Status.UNAVAILABLE, str(error)) from None
         await stream.send_message(answer)
 
     async def answer(self, question: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the RESPONSE to a REQUEST.  Raises BadQuestion, CostTooHigh."""
+        """Return the RESPONSE to a REQUEST.  Raises BadQuestion."""
         if len(question["descriptors"]) > DESCRIPTORS_MOST:
             raise BadQuestion(f"more than {DESCRIPTORS_MOST} descriptors")
         rules = self._rules()
@@ -141,7 +148,7 @@ class RateLimitService:
             hits = cost if own_hits is None else own_hits["value"]
             asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)  # a peek asks about one hit
             if descriptor["is_negative_hits"]:
-                await self._require_store().give_back(asked.asks if hits else [])
+                await self._require_store().give_back(within_capacity(asked.asks) if hits else [])
                 asked = NOTHING
             by_descriptor.append(asked)
             if hits:
@@ -150,20 +157,19 @@ class RateLimitService:
                 peeking.append(asked)
 
         # Decide all together, and report a status for each descriptor.
-        verdict, decided = await self._decided(rules, together(counted), together(peeking))
+        try:
+            verdict, decided = await self._decided(rules, together(counted), together(peeking))
+        except CostTooHigh as error:
+            return _never_admitted(by_descriptor, str(error))
         statuses = []
         for asked in by_descriptor:
             pairs = zip(asked.policies, asked.asks, strict=True)
             statuses.append(status_of([(policy, decided[ask.limit, ask.key]) for policy, ask in pairs]))
 
-        answer: dict[str, Any] = {"overall_code": OK if verdict.allowed else OVER_LIMIT, "statuses": statuses}
-        fields = rules.fields(verdict, self._now_ms)
         if not verdict.allowed:
-            denial = problem.denial(rules, verdict, self._now_ms)
-            fields = [(name, value) for name, value in denial.fields if name != b"content-length"]
-            answer["raw_body"] = denial.body
-        answer["response_headers_to_add"] = [{"key": name.decode(), "value": value.decode()} for name, value in fields]
-        return answer
+            return _over_limit(statuses, problem.denial(rules, verdict, self._now_ms))
+        headers = _headers_of(rules.fields(verdict, self._now_ms))
+        return {"overall_code": OK, "statuses": statuses, "response_headers_to_add": headers}
 
     def _require_store(self) -> Refunding:
         """Return the store.  Raises BadQuestion if there is none."""
@@ -188,10 +194,36 @@ class RateLimitService:
         return verdict, dict(zip(counters, [*peeked, *decisions], strict=True))
 
 
+def _headers_of(fields: Sequence[Field]) -> list[dict[str, str]]:
+    return [{"key": name.decode(), "value": value.decode()} for name, value in fields]
+
+
+def _over_limit(statuses: list[dict[str, Any]], denial: problem.Denial) -> dict[str, Any]:
+    """Return the RESPONSE that makes Envoy answer with the fields and the body of `denial`."""
+    fields = [(name, value) for name, value in denial.fields if name != b"content-length"]
+    return {
+        "overall_code": OVER_LIMIT,
+        "statuses": statuses,
+        "response_headers_to_add": _headers_of(fields),
+        "raw_body": denial.body,
+    }
+
+
+def _never_admitted(by_descriptor: Sequence[Asked], reason: str) -> dict[str, Any]:
+    """Return the RESPONSE for a cost that exceeds a whole limit.  It names no time to wait, because none would help."""
+    statuses = []
+    for asked in by_descriptor:
+        can_fit = all(ask.cost <= ask.limit.capacity for ask in asked.asks)
+        statuses.append({"code": OK if can_fit else OVER_LIMIT})
+    return _over_limit(statuses, problem.answer(problem.document(429, "Too Many Requests", reason)))
+
+
 def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:
     """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
     values = {entry["key"]: entry["value"] for entry in entries}
     client = values.pop("remote_address", "") or values.pop("masked_remote_address", "").partition("/")[0]
+    if client and pack(client) is None:
+        client = UNKNOWN_CLIENT
     method = values.pop("method", "GET")
     path = values.pop("path", "/")
     user = values.pop("user", None)
@@ -238,4 +270,4 @@ def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
 
 def grpc_server(service: RateLimitService) -> Server:
     """Return a grpclib server for `service` that does not listen yet."""
-    return Server([service], codec=TableCodec())
+    return ReleasingServer([service], codec=TableCodec())

@@ -54,7 +54,7 @@ OPTIONS = Table(
             maximum=10_000,
         ),
         fixed("max-keys", Integer, 1_000_000, "Keys that a store in memory holds for each limit.", minimum=1),
-        fixed("max-body", Memory, 1024 * 1024, "The largest request body, in bytes.", minimum=1024),
+        fixed("max-body", Memory, 1024 * 1024, "The largest body of an HTTP request, in bytes; gRPC has no limit.", minimum=1024),
         fixed("loglevel", Choice, "notice", "The lowest level that is logged.", choices=tuple(LEVELS)),
         *OUR_OPTIONS,
     ],

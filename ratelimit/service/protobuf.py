@@ -116,8 +116,8 @@ def _value_of(raw: Any, kind: Kind, depth: int) -> Any:
     if kind is Text:
         try:
             return raw.decode()
-        except UnicodeDecodeError:
-            raise DecodeError("text that is not UTF-8") from None
+        except UnicodeDecodeError:  # the format forbids this, but Envoy passes on the bytes of a header as they came
+            return raw.decode("latin-1")
     return raw
 
 

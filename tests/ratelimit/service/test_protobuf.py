@@ -81,7 +81,6 @@ def test_unknown_fields_are_skipped():
         (b"\x08" + b"\xff" * 11, "a number of more than ten bytes"),
         (b"\x0b", "wire type 3"),
         (b"\x18\x01", "name has wire type 0, expected 2"),
-        (b"\x1a\x01\xff", "text that is not UTF-8"),
     ],
 )
 def test_what_is_no_message_says_why(data, reason):

@@ -1,0 +1,132 @@
+"""What ends in the balancer: the connections and streams of each kind of listener, cached responses, and pools."""
+
+import socket
+import socketserver
+import threading
+from contextlib import suppress
+
+from h2.events import DataReceived, PingAckReceived
+
+from lab.faults.planted import Change
+from serving.open_connections import OpenConnections
+from tests.certificates import self_signed
+from tests.contracts import web
+from tests.contracts.cases import Exempt
+from tests.contracts.forgetting.cases import (
+    CLOSED_STREAM,
+    FILLING,
+    Http2,
+    Port,
+    Setup,
+    admin_port,
+    half_a_body,
+    http,
+    leaves_after_sending,
+    leaves_during_reply,
+)
+from tests.contracts.forgetting.counting import LARGE, read_until
+from tests.contracts.settings.lb import FromFile
+
+FILE = """
+listeners = [
+  {{ listen = 8080, pool = "web", routes = [{{ path = "/cached/**", cache.size = "1MB", pool = "web" }}] }},
+  {{ listen = {tls}, pool = "web", tls.certificate = "{certificate}" }},
+  {{ listen = {http2}, pool = "web", http2 = true }},
+  {{ listen = {tcp}, pool = "web", mode = "tcp" }},
+]
+pools.web.backends = [{backend}]
+"""
+RESPONSES = {
+    b"GET /large": b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (2 * LARGE, FILLING),
+    b"GET /cached": b"HTTP/1.1 200 OK\r\nCache-Control: max-age=999\r\nConnection: close\r\nContent-Length: 4\r\n\r\ndone",
+}
+
+
+class Backend(socketserver.BaseRequestHandler):
+    """Sends one of RESPONSES, or nothing, and reads until the balancer closes."""
+
+    def handle(self):
+        with suppress(OSError):
+            head = self.request.recv(4096)
+            self.request.sendall(next((RESPONSES[start] for start in RESPONSES if head.startswith(start)), b""))
+            while self.request.recv(LARGE):
+                pass
+
+
+class Balancer(FromFile):
+    def _defaults(self):
+        return {"admin-port": self._port("admin")}
+
+
+def balancer(folder, stack):
+    backend = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Backend))
+    threading.Thread(target=backend.serve_forever).start()
+    stack.callback(backend.shutdown)
+    server = Balancer("")
+    ports = {purpose: server._port(purpose) for purpose in ("tls", "http2", "tcp")}
+    server.text = FILE.format(backend=backend.server_address[1], certificate=self_signed(folder, "lb.test"), **ports)
+    return server
+
+
+def half_an_upload(client):
+    for _ in client.things():
+        with client.connected() as connection:
+            h2 = Http2(connection)
+            h2.send(h2.begin("POST", "/"), FILLING)
+            h2.flush()
+            client.settle()
+
+
+def half_a_download(client):
+    for _ in client.things():
+        with client.connected() as connection:
+            h2 = Http2(connection)
+            h2.begin("GET", "/large")
+            h2.wait_for(DataReceived)
+
+
+def cancelled_streams(client):
+    """The connection stays.  Every second reset arrives in the same read as its request."""
+    with client.connected() as connection:
+        h2 = Http2(connection)
+        for number in client.things(kept_blocks=CLOSED_STREAM):
+            stream = h2.begin("POST", "/")
+            if number % 2:
+                h2.send(stream, FILLING)
+                h2.flush()
+                client.settle()
+            h2.codec.reset_stream(stream)
+            h2.codec.ping(bytes(8))
+            h2.wait_for(PingAckReceived)
+
+
+def cached_responses(client):
+    with client.connected() as connection:
+        for number in client.things():
+            connection.sendall(f"GET /cached/{number} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            read_until(connection, b"done")
+            purged = web.call(client.server._port("admin"), "POST", f"/api/cache/purge?url=/cached/{number}")
+            assert purged["purged"] == 1
+
+
+def pools(client):
+    server = client.server
+    text = server.text
+    for number in client.things():
+        server.text = f'{text}pools.p{number}.backends = [{server._port("no backend")}]\n'
+        server._arguments()  # this writes the file
+        web.call(server._port("admin"), "POST", "/api/reload")
+    server.text = text
+
+
+PROXIED = Port(half_a_body("POST", "/"), leaves_during_reply(http("GET", "/large")), leaves_after_sending(http("GET", "/")))
+PORTS = {
+    **dict.fromkeys(("clients", "tls", "tcp"), PROXIED),
+    "http2": Port(half_an_upload, half_a_download, cancelled_streams),
+    "admin": admin_port(),
+}
+SETUPS = {"lb": Setup(balancer, PORTS, {"cached responses": cached_responses, "pools": pools})}
+
+PLANTED_BUGS = [
+    ("lb", "clients, request", "objects stay", Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"))
+]
