@@ -16,7 +16,7 @@ from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.forgetting.counting import Client, Counted
 
 SETUPS = {name: setup for row in ROWS for name, setup in (declared(row, "SETUPS", "forgetting") or {}).items()}
-CASES = [(name, case) for name, setup in SETUPS.items() for case in setup.cases()]
+CASES = {f"{name}: {case}": name for name, setup in SETUPS.items() for case in setup.cases()}
 BUGS = [
     (name, case, words, changes)
     for row in ROWS
@@ -46,9 +46,9 @@ def test_a_server_has_cases_and_a_planted_bug(row):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("counted", "case"), CASES, indirect=["counted"], scope="module", ids=map(": ".join, CASES))
+@pytest.mark.parametrize(("case", "counted"), CASES.items(), indirect=["counted"], scope="module", ids=CASES)
 def test_what_has_ended_is_forgotten(counted, case):
-    check(counted, case)
+    check(counted, case.partition(": ")[2])
 
 
 @pytest.mark.slow

@@ -134,18 +134,44 @@ async def test_a_descriptor_may_name_one_rule():
     assert (nobody["overall_code"], nobody["statuses"][0]["current_limit"]) == (envoy.OK, None)
 
 
+async def test_a_cost_that_can_never_fit_is_over_limit_and_consumes_nothing():
+    """Envoy would let the request pass after an error."""
+    both = {"remote_address": "1.1.1.1"}, {"x-tenant": "acme"}
+    async with envoys() as (ask, _):
+        answer = await ask(*both, hits=2)
+        afterwards = await ask(both[0], hits=2)
+    assert answer["overall_code"] == envoy.OVER_LIMIT
+    assert [status["code"] for status in answer["statuses"]] == [envoy.OK, envoy.OVER_LIMIT]
+    assert json.loads(answer["raw_body"]) == {
+        "type": "about:blank",
+        "title": "Too Many Requests",
+        "status": 429,
+        "detail": "a cost of 2 can never pass: the limit admits 1 at most",
+    }
+    assert afterwards["overall_code"] == envoy.OK
+
+
+async def test_a_header_that_is_not_utf_8_is_counted_as_latin_1(monkeypatch):
+    async with envoys() as (ask, _):
+        first = await ask({"x-tenant": "café"})
+        monkeypatch.setattr(TableCodec, "encode", lambda _, message, kind: kind.encode(message).replace(b"?", b"\xe9"))
+        same, other = await ask({"x-tenant": "caf?"}), await ask({"x-tenant": "th?"})
+    assert [answer["overall_code"] for answer in (first, same, other)] == [envoy.OK, envoy.OVER_LIMIT, envoy.OK]
+
+
+async def test_malformed_addresses_share_one_limit():
+    async with envoys() as (ask, _):
+        answers = [await ask({"remote_address": text}) for text in ("unknown", "1.1.1.1, 2.2.2.2", "1.1.1.256")]
+    assert [answer["overall_code"] for answer in answers] == [envoy.OK, envoy.OK, envoy.OVER_LIMIT]
+
+
 @pytest.mark.parametrize(
-    ("descriptors", "hits", "reason"),
-    [
-        ([{"rule": "per"}], 0, "there is no rule 'per'"),
-        ([{"remote_address": "1.1.1.1"}], 3, "a cost of 3 can never pass"),
-        ([{}] * 101, 0, "more than 100 descriptors"),
-    ],
+    ("descriptors", "reason"), [([{"rule": "per"}], "there is no rule 'per'"), ([{}] * 101, "more than 100 descriptors")]
 )
-async def test_a_bad_question_is_an_invalid_argument(descriptors, hits, reason):
+async def test_a_bad_question_is_an_invalid_argument(descriptors, reason):
     async with envoys() as (ask, _):
         with pytest.raises(GRPCError, match=reason) as error:
-            await ask(*descriptors, hits=hits)
+            await ask(*descriptors)
     assert error.value.status is Status.INVALID_ARGUMENT
 
 
