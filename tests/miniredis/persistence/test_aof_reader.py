@@ -86,6 +86,33 @@ def test_an_error_that_a_command_answers_does_not_end_the_reading(tmp_path):
     assert (redis("GET", "b"), redis.loaded.errors) == (b"$1\r\n1\r\n", 1)
 
 
+# -- other settings than those of the server that wrote the log ------------------------------------------------------
+
+MEGABYTE = 1024 * 1024
+BEYOND_A_MEGABYTE = [
+    f"SETBIT bit {8 * MEGABYTE} 1",
+    f"BITFIELD field SET u8 {8 * MEGABYTE} 1",
+    f"SETRANGE range {MEGABYTE} x",
+    "APPEND range y",
+]
+STRICT_SETTINGS = {
+    "short strings": {"proto_max_bulk_len": MEGABYTE},
+    "no memory": {"maxmemory": 1},
+    "too few replicas": {"min_replicas_to_write": 1},
+    "a stale replica": {"replicaof": ("127.0.0.1", 1), "replica_serve_stale_data": False},
+    "a password": {"requirepass": "secret"},
+}
+
+
+@pytest.mark.parametrize("settings", STRICT_SETTINGS.values(), ids=STRICT_SETTINGS)
+def test_what_was_accepted_is_replayed_under_stricter_settings(tmp_path, settings):
+    content = log_of(*BEYOND_A_MEGABYTE, "EVAL redis.call('SET','scripted','1') 0")
+    redis = replay(tmp_path, content, **settings)
+    (values,) = data(redis)
+    lengths = {key.decode(): len(value) for key, value in values.items()}
+    assert lengths == {"bit": MEGABYTE + 1, "field": MEGABYTE + 1, "range": MEGABYTE + 2, "scripted": 1}
+
+
 # -- a torn tail -----------------------------------------------------------------------------------------------------
 
 WHOLE = log_of("SELECT 0", "SET a 1")
