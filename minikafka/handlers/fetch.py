@@ -117,7 +117,8 @@ class Consume:
         if self.attempt(must_not_wait):
             return
         watched = [found for found in map(self._find, self.wanted) if found is not None]
-        WaitingFetch(broker.deadlines, watched, self.attempt, broker.now_ms(), request.max_wait_ms)
+        waiting = WaitingFetch(broker.deadlines, watched, self.attempt, broker.now_ms(), request.max_wait_ms)
+        self.context.cancel_if_lost(waiting)
 
     def attempt(self, last: bool) -> bool:
         """Read the partitions and try to answer.  Return whether the fetch was answered.

@@ -23,7 +23,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Protocol
 
 from minikafka.network.connection_limit import Places
 from minikafka.network.paced_connection import PacedConnection
@@ -62,6 +62,15 @@ FastPath = Callable[[Any, Frame, int, int, int], bytes | None]
 """Takes the broker, a frame, the position of its body, the correlation id and the version.  See minikafka/fast.py."""
 
 
+class Wait(Protocol):
+    """A waiting request that changes nothing, such as a fetch."""
+
+    @property
+    def is_over(self) -> bool: ...
+
+    def cancel(self) -> None: ...
+
+
 class Client(PacedConnection):
     """One client's socket, or another broker's: frames to requests, responses back.  It knows no API."""
 
@@ -81,6 +90,7 @@ class Client(PacedConnection):
         self.kept_for: frozenset[int] = frozenset()  # the keys of the APIs for whose requests it waits
         self.verifying = False  # a produce waits for its transaction coordinator, and keeps its memory
         self.ended = False  # the client sends no more
+        self.waits: list[Wait] = []  # its requests that wait only for their response's sake; some may be over
 
     def made(self) -> None:
         """Note a new connection.  Its requests wait if the broker is still starting."""
@@ -262,6 +272,8 @@ class Client(PacedConnection):
         """Drop the waiting responses of a connection that has ended, and free its share of the limits."""
         super().lost(why)
         self.replies.discard()
+        while self.waits:
+            self.waits.pop().cancel()
         self.kept = None
         self.server.places.give_back(self)
         self.server.memory.release(self)
@@ -287,6 +299,12 @@ class RequestContext:
     def refuse(self, error: WireError) -> None:
         """Close the connection because of a request that the protocol has no error code for."""
         self._client.refuse(error)
+
+    def cancel_if_lost(self, wait: Wait) -> None:
+        """Cancel `wait` when the connection ends.  The client has chosen its deadline, which may be days away."""
+        client = self._client
+        client.waits = [each for each in client.waits if not each.is_over]
+        client.waits.append(wait)
 
     def use_zero_copy(self) -> None:
         """Send the records of this connection with sendfile from now on: see zero_copy.py."""

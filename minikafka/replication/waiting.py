@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 COMPACT_FROM = 1000  # so many cancelled entries may always stay in the heap
 
 
+def _nothing() -> None:
+    pass
+
+
 class Deadline:
     """A timer that calls `due()` at `at_ms`, unless `done` by then."""
 
@@ -65,6 +69,7 @@ class Deadlines:
         if deadline.done:
             return
         deadline.done = True
+        deadline.due = _nothing  # the deadline stays in the heap, and must not keep its request
         self._cancelled += 1
         if self._cancelled > COMPACT_FROM and self._cancelled * 2 > len(self._heap):
             self._heap = [(at_ms, number, each) for at_ms, number, each in self._heap if not each.done]
@@ -172,6 +177,10 @@ class WaitingFetch:
         for partition in self._partitions:
             partition.watchers[self] = None
         self._deadline = deadlines.add(now_ms + max_wait_ms, self._due)
+
+    @property
+    def is_over(self) -> bool:
+        return self._deadline.done
 
     def appended(self, partition: Partition) -> None:
         """Do nothing: a consumer reads only committed records."""
