@@ -315,8 +315,12 @@ class Policies:
     def remove(self, vhost: str, name: str) -> bool:
         """Remove a policy; False if there is none."""
         before = self.of(vhost)
-        self._by_vhost[vhost] = [policy for policy in before if policy.name != name]
-        return len(self._by_vhost[vhost]) < len(before)
+        remaining = [policy for policy in before if policy.name != name]
+        if remaining:
+            self._by_vhost[vhost] = remaining
+        else:
+            self._by_vhost.pop(vhost, None)
+        return len(remaining) < len(before)
 
     def of(self, vhost: str) -> list[Policy]:
         """The policies of a virtual host, the strongest first."""
