@@ -216,7 +216,9 @@ class Site:
             return response
         except web.HTTPException as refusal:
             refusal.__traceback__ = None
-            return web.Response(status=refusal.status, reason=refusal.reason, headers=refusal.headers, body=refusal.body)
+            return web.Response(
+                status=refusal.status, reason=refusal.reason, headers=refusal.headers, body=refusal.body
+            )
         except ConnectionError as error:
             if request.transport is not None and not request.transport.is_closing():
                 raise  # it is the error of another connection

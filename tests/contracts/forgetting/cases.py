@@ -35,17 +35,21 @@ class Setup:
     ports          {purpose: Port}
     others         {name: case} for named things, and further ways to end; their client connects to the port for "clients"
     as_elsewhere   the purposes of the ports whose cases are in another setup
+    before_count   gets the server; it resets statistics that depend on the machine's speed, or waits for a timeout
     """
 
     fixture: object
     ports: dict
     others: dict = field(default_factory=dict)
     as_elsewhere: tuple = ()
+    before_count: object = lambda server: None
 
     def cases(self):
         """Return the purpose of the port and the function of each case, by its name."""
         on_ports = {
-            f"{purpose}, {kind}": (purpose, case) for purpose, port in self.ports.items() for kind, case in vars(port).items()
+            f"{purpose}, {kind}": (purpose, case)
+            for purpose, port in self.ports.items()
+            for kind, case in vars(port).items()
         }
         others = {name: ("clients", case) for name, case in self.others.items()}
         return {name: row for name, row in (on_ports | others).items() if not isinstance(row[1], Exempt)}

@@ -65,14 +65,21 @@ class Census:
         gc.freeze()
         tracemalloc.start()
 
+    def origins(self):
+        """Return the lines that have allocated most of the blocks that are left since `begin`."""
+        lines = sorted(tracemalloc.take_snapshot().statistics("lineno"), key=lambda line: -line.count)
+        return [f"{line.count} from {line.traceback}" for line in lines[:6]]
+
     def end(self):
         tracemalloc.stop()
 
     def has_read_all(self):
         """Return whether no socket has a connection to accept, bytes to read, or an end that was not noticed."""
-        sockets = [descriptor for descriptor, mode in open_files().items() if stat.S_ISSOCK(mode)]
-        readable, _, _ = select.select(sockets, [], [], 0)
-        return not readable
+        sockets = select.poll()
+        for descriptor, mode in open_files().items():
+            if stat.S_ISSOCK(mode):
+                sockets.register(descriptor, select.POLLIN)
+        return not any(events & select.POLLIN for _, events in sockets.poll(0))
 
     def count(self):
         """Return what waits for the collector, and what is left after a collection."""

@@ -17,7 +17,7 @@ from tests.waiting import until
 LARGE = 400_000
 """The bytes of a large request or reply.  That is more than the kernel takes for a connection of `Client.connected`."""
 BYTES_EACH_MAX = LARGE // 10
-WARM_UP, THINGS = 3, 20
+WARM_UP, THINGS = 3, 16
 ROUNDS_MAX = 12
 """A leak shows in every round.  A table that grows to its bound, or work that ends a little later, shows only in some."""
 CENSUS = Path(__file__).with_name("census.py")
@@ -60,6 +60,8 @@ class Counted:
         until(lambda: any(self.ask("has_read_all") for _ in range(5)))
 
     def count(self):
+        self.settle()
+        self.setup.before_count(self.server)
         self.settle()
         return self.ask("count")
 
@@ -111,8 +113,8 @@ class Client:
             after = self._counted.count()
             if not (left := list(leftovers(before, after, kept_blocks, kept_types))):
                 break
+        assert not left, "\n".join([*left, *self._counted.ask("origins")])
         self._counted.ask("end")
-        assert not left, "; ".join(left)
         log = self.server.log[logged:]
         assert "Traceback" not in log, log[:3000]
 

@@ -7,7 +7,12 @@ from minikafka.records.batch import Record, build_batch
 from minikafka.wire.apis import APIS
 from minikafka.wire.frame import read_response, request_frame
 from minikafka.wire.messages.fetch import FetchRequest
-from minikafka.wire.messages.groups import DeleteGroupsRequest, FindCoordinatorRequest, JoinGroupRequest, LeaveGroupRequest
+from minikafka.wire.messages.groups import (
+    DeleteGroupsRequest,
+    FindCoordinatorRequest,
+    JoinGroupRequest,
+    LeaveGroupRequest,
+)
 from minikafka.wire.messages.metadata import MetadataRequest
 from minikafka.wire.messages.produce import ProduceRequest
 from minikafka.wire.messages.topics import CreateTopicsRequest, DeleteTopicsRequest
@@ -67,7 +72,9 @@ def half_a_request(client):
     for _ in client.things():
         with client.connected() as connection:
             log_in(client, connection)
-            connection.sendall(request_frame(MetadataRequest(topics=[]), 4, 1)[4:].join([(2 * LARGE).to_bytes(4), FILLING]))
+            connection.sendall(
+                request_frame(MetadataRequest(topics=[]), 4, 1)[4:].join([(2 * LARGE).to_bytes(4), FILLING])
+            )
             client.settle()
 
 
@@ -86,7 +93,7 @@ def waiting_fetch(client):
     with client.connected() as connection:
         log_in(client, connection)
         create(connection, "small", b"record")
-    for _ in client.things():
+    for _ in client.things(kept_blocks=5, kept_types=("Deadline", "tuple")):  # the heap keeps some cancelled deadlines
         with client.connected() as connection:
             log_in(client, connection)
             connection.sendall(fetch("small", min_bytes=LARGE))
@@ -105,13 +112,21 @@ def topics(client):
 def groups(client):
     def join(group):
         protocols = [JoinGroupRequest.Protocol(name="range", metadata=b"")]
-        request = JoinGroupRequest(group_id=group, session_timeout_ms=600_000, rebalance_timeout_ms=60_000, protocol_type="test", protocols=protocols)
+        request = JoinGroupRequest(
+            group_id=group,
+            session_timeout_ms=600_000,
+            rebalance_timeout_ms=60_000,
+            protocol_type="test",
+            protocols=protocols,
+        )
         response = ask(connection, request, 3)
         return not response.error_code and response.member_id
 
     with client.connected() as connection:
         ask(connection, FindCoordinatorRequest(key="group"), 1)  # this creates the topic of the offsets
-        for name in map(str, client.things()):
+        for name in map(
+            str, client.things(kept_blocks=4)
+        ):  # the group's records are in the index of the active segment
             member = until(lambda name=name: join(name))
             assert ask(connection, LeaveGroupRequest(group_id=name, member_id=member), 2).error_code == 0
             ask(connection, DeleteGroupsRequest(groups_names=[name]), 1)
@@ -130,5 +145,10 @@ FIXTURE = with_every_port(Kafka, every_port, {"log.segment.delete.delay.ms": 0})
 SETUPS = {"kafka": Setup(FIXTURE, PORTS, {"topics": topics, "groups": groups})}
 
 PLANTED_BUGS = [
-    ("kafka", "clients, request", "bytes stay", Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"))
+    (
+        "kafka",
+        "clients, request",
+        "bytes stay",
+        Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"),
+    )
 ]

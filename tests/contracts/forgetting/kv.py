@@ -61,5 +61,11 @@ OTHERS = {
 SETUPS = {"kv": Setup(with_every_port(KeyValueStore, every_port), PORTS, OTHERS)}
 
 PLANTED_BUGS = [
-    ("kv", "resp, request", "buffers wait", Change(RedisConnection._drop_input, "self._reader = RequestReader()", "pass")),
+    (
+        "kv",
+        "resp, request",
+        "buffers wait",
+        Change(RedisConnection._drop_input, "self._reader = RequestReader()", "pass"),
+    ),
+    ("kv", "clients, reply", "buffers wait", Change(Site._serve, "if _has_large_body(response):", "if False:")),
 ]

@@ -5,6 +5,7 @@ import socketserver
 import threading
 from contextlib import suppress
 
+import psutil
 from h2.events import DataReceived, PingAckReceived
 
 from lab.faults.planted import Change
@@ -26,6 +27,7 @@ from tests.contracts.forgetting.cases import (
 )
 from tests.contracts.forgetting.counting import LARGE, read_until
 from tests.contracts.settings.lb import FromFile
+from tests.waiting import until
 
 FILE = """
 listeners = [
@@ -33,8 +35,10 @@ listeners = [
   {{ listen = {tls}, pool = "web", tls.certificate = "{certificate}" }},
   {{ listen = {http2}, pool = "web", http2 = true }},
   {{ listen = {tcp}, pool = "web", mode = "tcp" }},
+  {{ listen = {udp}, pool = "datagrams", mode = "udp" }},
 ]
 pools.web.backends = [{backend}]
+pools.datagrams = {{ backends = [{udp_backend}], timeouts.idle = "50ms" }}
 """
 RESPONSES = {
     b"GET /large": b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (2 * LARGE, FILLING),
@@ -60,10 +64,15 @@ class Balancer(FromFile):
 
 def balancer(folder, stack):
     backend = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Backend))
-    threading.Thread(target=backend.serve_forever).start()
+    threading.Thread(target=backend.serve_forever, args=(0.05,)).start()
     stack.callback(backend.shutdown)
     server = Balancer("")
     ports = {purpose: server._port(purpose) for purpose in ("tls", "http2", "tcp")}
+    for purpose in ("udp_backend", "udp"):
+        bound = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        bound.bind((server.host, 0))
+        ports[purpose] = server._reserved[purpose] = bound.getsockname()[1]
+    bound.close()  # the balancer binds this port itself
     server.text = FILE.format(backend=backend.server_address[1], certificate=self_signed(folder, "lb.test"), **ports)
     return server
 
@@ -100,6 +109,17 @@ def cancelled_streams(client):
             h2.wait_for(PingAckReceived)
 
 
+def unanswered_datagrams(client):
+    for _ in client.things():
+        with socket.socket(type=socket.SOCK_DGRAM) as sender:
+            sender.sendto(b"question", (client.server.host, client.port))
+
+
+def wait_for_udp_sessions(server):
+    """Wait until the idle timeout has closed the socket of each session."""
+    until(lambda: not any(each.raddr for each in psutil.Process(server.pid).net_connections("udp")))
+
+
 def cached_responses(client):
     with client.connected() as connection:
         for number in client.things():
@@ -113,20 +133,29 @@ def pools(client):
     server = client.server
     text = server.text
     for number in client.things():
-        server.text = f'{text}pools.p{number}.backends = [{server._port("no backend")}]\n'
+        server.text = f"{text}pools.p{number}.backends = [{server._port('no backend')}]\n"
         server._arguments()  # this writes the file
         web.call(server._port("admin"), "POST", "/api/reload")
     server.text = text
 
 
-PROXIED = Port(half_a_body("POST", "/"), leaves_during_reply(http("GET", "/large")), leaves_after_sending(http("GET", "/")))
+PROXIED = Port(
+    half_a_body("POST", "/"), leaves_during_reply(http("GET", "/large")), leaves_after_sending(http("GET", "/"))
+)
 PORTS = {
     **dict.fromkeys(("clients", "tls", "tcp"), PROXIED),
     "http2": Port(half_an_upload, half_a_download, cancelled_streams),
+    "udp": Port(Exempt("a datagram arrives whole"), Exempt("a datagram leaves whole"), unanswered_datagrams),
     "admin": admin_port(),
 }
-SETUPS = {"lb": Setup(balancer, PORTS, {"cached responses": cached_responses, "pools": pools})}
+OTHERS = {"cached responses": cached_responses, "pools": pools}
+SETUPS = {"lb": Setup(balancer, PORTS, OTHERS, before_count=wait_for_udp_sessions)}
 
 PLANTED_BUGS = [
-    ("lb", "clients, request", "objects stay", Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"))
+    (
+        "lb",
+        "clients, request",
+        "objects stay",
+        Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"),
+    )
 ]

@@ -1,6 +1,8 @@
 """What ends in minirabbit, alone and as a member of a cluster: connections, channels, and all that clients define."""
 
 import json
+from dataclasses import replace
+from functools import partial
 
 from lab.faults.planted import Change
 from lab.faults.rabbit.wire import FRAME_MAX, content, frame, method
@@ -75,9 +77,9 @@ def store_large(client):
     manage(client, "POST", "exchanges/%2F/amq.default/publish", message)
 
 
-def waiting_consumer(client):
+def waiting_consumer(client, **kept):
     """The consumer's queue is exclusive, and has a large message that is not committed."""
-    for number in client.things():
+    for number in client.things(**kept):
         with client.connected() as connection:
             log_in_for_a_transaction(connection)
             declare(connection, f"replies-{number}", exclusive=True)
@@ -85,11 +87,11 @@ def waiting_consumer(client):
             call(connection, *consume(f"replies-{number}"))
 
 
-def queues_and_exchanges(arguments=()):
+def queues_and_exchanges(arguments=(), **kept):
     def case(client):
         with client.connected() as connection:
             log_in(connection)
-            for name in map(str, client.things()):
+            for name in map(str, client.things(**kept)):
                 declare(connection, name, arguments=arguments)
                 call(connection, "exchange.declare", 0, name, "topic", False, True, False, False, False, {})
                 call(connection, "queue.bind", 0, name, name, f"{name}.*", False, {})
@@ -158,7 +160,8 @@ PORTS = {
 }
 OTHERS = {
     "queues and exchanges": queues_and_exchanges(),
-    "quorum queues": queues_and_exchanges({"x-queue-type": "quorum"}),
+    # The ledger describes each message of a segment of the log, until that segment is deleted.
+    "quorum queues": queues_and_exchanges({"x-queue-type": "quorum"}, kept_blocks=8, kept_types=("array", "tuple")),
     "channels": channels,
     "consumers with priorities": consumers_with_priorities,
     "users": users,
@@ -166,8 +169,13 @@ OTHERS = {
 }
 
 
+class PreloadedRabbit(Rabbit):
+    preloaded = ("minirabbit.management.site",)  # the server would import this in the middle of a case
+
+
 MEMBER_PORTS = {
-    "clients": CLIENTS,
+    # The entries of Raft's log stay until the next snapshot.
+    "clients": replace(CLIENTS, abandoned=partial(waiting_consumer, kept_blocks=8, kept_types=("Entry",))),
     "cluster": Port(
         leaves_after_sending((1000).to_bytes(4) + FILLING[:500]),  # before a hello, only small frames are read
         Exempt("only a member is answered"),
@@ -175,12 +183,19 @@ MEMBER_PORTS = {
     ),
 }
 SETUPS = {
-    "rabbit": Setup(with_every_port(Rabbit, every_port), PORTS, OTHERS),
-    "rabbit-cluster": Setup(lambda folder, stack: RabbitCluster(), MEMBER_PORTS, as_elsewhere=("management", "metrics")),
+    "rabbit": Setup(with_every_port(PreloadedRabbit, every_port), PORTS, OTHERS),
+    "rabbit-cluster": Setup(
+        lambda folder, stack: RabbitCluster(), MEMBER_PORTS, as_elsewhere=("management", "metrics")
+    ),
 }
 
 PLANTED_BUGS = [
     ("rabbit", "clients, request", "buffers wait", Change(Session.lost, "self.reader = Reader()", "pass")),
     ("rabbit", "users", "objects stay", Change(Catalog.delete_user, "host.destinations.pop(name, None)", "pass")),
-    ("rabbit", "consumers with priorities", "objects stay", Change(Subscribers._leave_line, "if not line:", "if False:")),
+    (
+        "rabbit",
+        "consumers with priorities",
+        "objects stay",
+        Change(Subscribers._leave_line, "if not line:", "if False:"),
+    ),
 ]

@@ -82,4 +82,6 @@ PORTS = {
 FIXTURE = with_every_port(lambda: RateLimiter(rules=RULES), every_port)
 SETUPS = {"ratelimit": Setup(FIXTURE, PORTS, {"keys": keys_that_are_reset})}
 
-PLANTED_BUGS = [("ratelimit", "grpc, abandoned", "objects stay", Change(envoy.grpc_server, "ReleasingServer(", "Server("))]
+PLANTED_BUGS = [
+    ("ratelimit", "grpc, abandoned", "objects stay", Change(envoy.grpc_server, "ReleasingServer(", "Server("))
+]

@@ -1,5 +1,7 @@
 """What ends in miniredis: its connections, those of a sentinel and of the cluster bus, and what clients name."""
 
+import socket
+
 from lab.faults.planted import Change
 from mini_infra.testing import Redis
 from mini_infra.testing.redis_ha import Sentinel
@@ -66,7 +68,7 @@ OTHERS = {
     "a request that is malformed at its end": leaves_after_sending(command(b"ECHO", FILLING, b"")[:-6] + b"?\r\n"),
     "a monitor": leaves_after_sending(b"MONITOR\r\n"),
     "keys": runs("SET s@ 1 EX 999; HSET h@ f 1; ZADD z@ 1 m; RPUSH l@ 1; SADD t@ 1; DEL s@ h@ z@ l@ t@"),
-    "groups of a stream": runs("XGROUP CREATE x g@ $ MKSTREAM; XREADGROUP GROUP g@ c@ STREAMS x >; XGROUP DESTROY x g@"),
+    "groups of a stream": runs("XGROUP CREATE x g@ $ MKSTREAM; XGROUP CREATECONSUMER x g@ c@; XGROUP DESTROY x g@"),
     "channels": runs("SUBSCRIBE c@; PSUBSCRIBE p@*; SSUBSCRIBE s@; UNSUBSCRIBE; PUNSUBSCRIBE; SUNSUBSCRIBE"),
     "users": runs("ACL SETUSER u@ on nopass ~k@* +get; ACL DELUSER u@"),
     "scripts": runs('EVAL "return @" 0; SCRIPT FLUSH'),
@@ -95,18 +97,26 @@ SENTINEL = Port(
     leaves_during_reply(command(b"PING", FILLING)),
     leaves_after_sending(lambda number: lines("SUBSCRIBE c@; PSUBSCRIBE p@*", number)),
 )
-QUIET = {"slowlog-log-slower-than": -1, "latency-tracking": False}
-"""What the slow log and the histograms keep has a bound, and depends on how busy the machine is."""
+
+
+def reset_statistics(server):
+    """Empty the slow log and the histograms of durations, which have bounds."""
+    with socket.create_connection((server.host, server.port), timeout=60) as connection:
+        connection.sendall(b"SLOWLOG RESET\r\nCONFIG RESETSTAT\r\n")
+        read_until(connection, b"+OK\r\n+OK\r\n")
+
+
+PORTS = {"clients": CLIENTS, "tls": CLIENTS, "admin": admin_port()}
 SETUPS = {
-    "redis": Setup(
-        with_every_port(Redis, every_port, QUIET), {"clients": CLIENTS, "tls": CLIENTS, "admin": admin_port()}, OTHERS
-    ),
+    "redis": Setup(with_every_port(Redis, every_port), PORTS, OTHERS, before_count=reset_statistics),
     "redis-cluster": Setup(cluster_node, {"bus": BUS}, as_elsewhere=("clients",)),
     "sentinel": Setup(lambda folder, stack: LoneSentinel(), {"clients": SENTINEL}),
 }
 
 CYCLE = Change(client_module.Client.lost, "session.connection = _ENDED", "pass")
-UNGUARDED = Change(main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(*GARBAGE_THRESHOLDS)")
+UNGUARDED = Change(
+    main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(*GARBAGE_THRESHOLDS)"
+)
 PLANTED_BUGS = [
     ("redis", "clients, request", "buffers wait", CYCLE),
     ("redis", "a monitor", "cycles are not counted", CYCLE, UNGUARDED),

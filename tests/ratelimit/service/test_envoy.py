@@ -166,7 +166,8 @@ async def test_malformed_addresses_share_one_limit():
 
 
 @pytest.mark.parametrize(
-    ("descriptors", "reason"), [([{"rule": "per"}], "there is no rule 'per'"), ([{}] * 101, "more than 100 descriptors")]
+    ("descriptors", "reason"),
+    [([{"rule": "per"}], "there is no rule 'per'"), ([{}] * 101, "more than 100 descriptors")],
 )
 async def test_a_bad_question_is_an_invalid_argument(descriptors, reason):
     async with envoys() as (ask, _):
