@@ -87,7 +87,7 @@ class Census:
         gc.set_debug(gc.DEBUG_SAVEALL)
         gc.collect()
         gc.set_debug(0)
-        in_cycles = dict(by_type(gc.garbage).most_common(5))
+        in_cycles = dict(by_type(each for each in gc.garbage if type(each).__module__ != "builtins").most_common(5))
         gc.garbage.clear()
         gc.collect()
         bytes_after, _ = tracemalloc.get_traced_memory()

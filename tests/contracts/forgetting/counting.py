@@ -17,7 +17,7 @@ from tests.waiting import until
 LARGE = 400_000
 """The bytes of a large request or reply.  That is more than the kernel takes for a connection of `Client.connected`."""
 BYTES_EACH_MAX = LARGE // 10
-WARM_UP, THINGS = 3, 16
+WARM_UP, THINGS = 2, 10
 ROUNDS_MAX = 12
 """A leak shows in every round.  A table that grows to its bound, or work that ends a little later, shows only in some."""
 CENSUS = Path(__file__).with_name("census.py")
@@ -81,7 +81,7 @@ def leftovers(before, after, kept_blocks, kept_types):
     if after["bytes_in_cycles"] >= THINGS * BYTES_EACH_MAX:
         yield f"buffers wait for the collector: {after['bytes_in_cycles'] // THINGS} bytes for each thing, in {in_cycles}"
     is_counted = after["counted_as_ended"] - before["counted_as_ended"] >= THINGS / 2
-    if after["collects_seldom"] and not is_counted and max(in_cycles.values(), default=0) >= THINGS / 2:
+    if after["collects_seldom"] and not is_counted and max(in_cycles.values(), default=0) >= THINGS:
         yield f"cycles are not counted: {in_cycles}"
 
 

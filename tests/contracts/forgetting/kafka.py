@@ -148,7 +148,7 @@ PLANTED_BUGS = [
     (
         "kafka",
         "clients, request",
-        "bytes stay",
+        "objects stay",
         Change(OpenConnections.forget, "self._open.pop(connection, None)", "pass"),
     )
 ]

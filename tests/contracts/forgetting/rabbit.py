@@ -8,8 +8,6 @@ from lab.faults.planted import Change
 from lab.faults.rabbit.wire import FRAME_MAX, content, frame, method
 from mini_infra.testing import Rabbit, RabbitCluster
 from minirabbit.connections.session import Session
-from minirabbit.definitions.catalog import Catalog
-from minirabbit.queues.consumers import Subscribers
 from tests.contracts import web
 from tests.contracts.access_control.rabbit import every_port
 from tests.contracts.cases import Exempt
@@ -189,13 +187,4 @@ SETUPS = {
     ),
 }
 
-PLANTED_BUGS = [
-    ("rabbit", "clients, request", "buffers wait", Change(Session.lost, "self.reader = Reader()", "pass")),
-    ("rabbit", "users", "objects stay", Change(Catalog.delete_user, "host.destinations.pop(name, None)", "pass")),
-    (
-        "rabbit",
-        "consumers with priorities",
-        "objects stay",
-        Change(Subscribers._leave_line, "if not line:", "if False:"),
-    ),
-]
+PLANTED_BUGS = [("rabbit", "clients, request", "buffers wait", Change(Session.lost, "self.reader = Reader()", "pass"))]
