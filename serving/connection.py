@@ -119,6 +119,8 @@ class Link(asyncio.BaseProtocol):
     transport: asyncio.Transport
     half_closable = False
     """Whether the connection stays open for writing after the peer has ended its direction."""
+    leaves_cycles = True
+    """Whether only the garbage collector can free the connection after its end, so that garbage.py must count it."""
     peer_ended = eof_written = False
     partner: Link | None = None
     """The connection that is not read while backpressure pauses writing to this one."""

@@ -66,7 +66,8 @@ class OpenConnections:
 
     def forget(self, connection: Link) -> None:
         self._open.pop(connection, None)
-        count_ended()
+        if connection.leaves_cycles:
+            count_ended()
         if not self._open and self._empty is not None and not self._empty.done():
             self._empty.set_result(None)
 
