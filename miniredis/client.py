@@ -43,6 +43,8 @@ DENIED = RedisError(
 class Client(Connection):
     """One client's connection: it passes bytes to the reader, and requests to the session.  It knows no command."""
 
+    leaves_cycles = False  # `lost` breaks them, because a full collection visits every key while all clients wait
+
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections, server.limits["normal"])
         self.server = server
@@ -222,6 +224,7 @@ class Client(Connection):
         # Without reference cycles, the connection and its buffers are freed at once, and not by the garbage collector.
         session.connection = _ENDED
         session.measure = _ENDED.buffered_bytes
+        session.replica = None
         self.reader.error = None  # its traceback refers to the reader
 
 

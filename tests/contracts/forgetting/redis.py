@@ -67,6 +67,7 @@ OTHERS = {
     "a transaction that is left open": leaves_after_sending(b"MULTI\r\n" + command(b"SET", b"key", FILLING)),
     "a request that is malformed at its end": leaves_after_sending(command(b"ECHO", FILLING, b"")[:-6] + b"?\r\n"),
     "a monitor": leaves_after_sending(b"MONITOR\r\n"),
+    "a replica that has only introduced itself": leaves_after_sending(b"REPLCONF listening-port 1\r\n"),
     "keys": runs("SET s@ 1 EX 999; HSET h@ f 1; ZADD z@ 1 m; RPUSH l@ 1; SADD t@ 1; DEL s@ h@ z@ l@ t@"),
     "groups of a stream": runs("XGROUP CREATE x g@ $ MKSTREAM; XGROUP CREATECONSUMER x g@ c@; XGROUP DESTROY x g@"),
     "channels": runs("SUBSCRIBE c@; PSUBSCRIBE p@*; SSUBSCRIBE s@; UNSUBSCRIBE; PUNSUBSCRIBE; SUNSUBSCRIBE"),

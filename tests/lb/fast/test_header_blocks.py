@@ -60,7 +60,7 @@ def test_valid_and_corrupt_blocks_decode_as_in_hpack():
 
 def test_an_entry_far_back_in_the_table_is_found():
     encoder, decoder = hpack.Encoder(), hpack.Decoder()
-    fields = [(b"%d" % number, b"") for number in range(100)]
+    fields = [(b"%d" % number, b"v") for number in range(100)]  # hpack 4.1 finds no entry with an empty value
     assert decode_block(decoder, encoder.encode(fields)) == fields
     assert (block := encoder.encode(fields))[0] == 0xFF
     assert decode_block(decoder, block) == fields

@@ -353,7 +353,7 @@ def test_the_sync_fast_path_shares_its_count_and_survives_lost_scripts_and_conne
         plain.hit(asks)  # this loads the script
         parsed.reset_mock()
         assert [store.hit(asks)[0].remaining for store in (fast, fast, plain)] == [7, 6, 5]
-        assert parsed.call_count == 1
+        assert parsed.call_count == (1 if redis.VERSION >= (5, 3) else 3)  # older versions get no fast path
         client.script_flush()
         assert fast.hit(asks)[0].remaining == 4
         client.connection_pool.disconnect()
