@@ -36,6 +36,8 @@ async def connect(server: Server, replica: Replica) -> None:
 class MasterConnection(Client):
     """Passes the master's bytes to the replica, and sends what the replica has queued in its session."""
 
+    leaves_cycles = True
+
     def __init__(self, server: Server, replica: Replica) -> None:
         super().__init__(server)
         self.connections = OpenConnections()
