@@ -43,6 +43,8 @@ DENIED = RedisError(
 class Client(Connection):
     """One client's connection: it passes bytes to the reader, and requests to the session.  It knows no command."""
 
+    leaves_cycles = False  # `lost` breaks them, because a full collection visits every key while all clients wait
+
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections, server.limits["normal"])
         self.server = server
@@ -215,8 +217,30 @@ class Client(Connection):
 
     def lost(self, why: Exception | str | None) -> None:
         """End the session, since its socket is closed."""
-        self.session.end()
+        session = self.session
+        session.end()
         self.server.engine.end_unit()
+
+        # Without reference cycles, the connection and its buffers are freed at once, and not by the garbage collector.
+        session.connection = _ENDED
+        session.measure = _ENDED.buffered_bytes
+        session.replica = None
+        self.reader.error = None  # its traceback refers to the reader
+
+
+class _EndedClient:
+    """Takes the place of a `Client` whose socket is closed.  Its session may still be scheduled in this turn."""
+
+    closing = True
+
+    def flush_session(self) -> None:
+        pass
+
+    def buffered_bytes(self) -> tuple[int, int]:
+        return 0, 0
+
+
+_ENDED = _EndedClient()
 
 
 def shown_address(name: Any) -> str:
