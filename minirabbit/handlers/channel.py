@@ -45,10 +45,11 @@ def open_again(channel: Channel, asked: ChannelOpen) -> None:
 
 
 @handles(ChannelClose)
-def close(channel: Channel, asked: ChannelClose) -> ChannelCloseOk:
+def close(channel: Channel, asked: ChannelClose) -> None:
     """The client ends the channel: its messages go back, and its number is free again."""
     channel.session.end_channels(channel)
-    return ChannelCloseOk()
+    # A returned reply would overtake the channel's last confirms, and no frame may follow Channel.CloseOk.
+    channel.send(ChannelCloseOk())
 
 
 @handles(ChannelFlow)
