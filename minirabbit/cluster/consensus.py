@@ -254,6 +254,8 @@ class Consensus:
                     self._holding = asyncio.get_running_loop().call_later(HOLD_SECONDS, self._stop_holding)
                 return
         elif isinstance(message, InstallSnapshot):
+            # A link from before an UPGRADE may lead to an earlier release, which would misread the snapshot.
+            self._member.network.renew_if_outdated(message.to)
             unsent_bytes = self._member.network.unsent_bytes(message.to)
             if unsent_bytes > len(message.chunk):
                 return  # Raft repeats a chunk after each heartbeat, and on a slow link the copies would pile up

@@ -25,6 +25,8 @@ GUARDED_FORMAT = 3
 """The same fields as FORMAT, under a number that minirabbit 0.4.0 and 0.5.0 refuse.  It guards a log that may have been
 written with `rabbitmq_version = 4.2`, which they would replay under the wrong rules (log_format.py).
 """
+UPGRADED_FORMAT = 4
+"""The same fields again, under a number that all releases up to 0.8.0 refuse.  It guards a log that may have an UPGRADE."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
@@ -34,7 +36,7 @@ class MemberFile:
 
     cluster_id   the id that the cluster got at its bootstrap; "" while this member does not know it
     may_vote     whether the log in this folder holds all votes and acknowledged entries of this member
-    is_guarded   whether the file has GUARDED_FORMAT, which it then keeps for good
+    format       FORMAT, GUARDED_FORMAT or UPGRADED_FORMAT.  It never goes down
     stopped_at   after a clean stop, the index of the last entry that was applied; otherwise 0
     """
 
@@ -48,7 +50,7 @@ class MemberFile:
         self.cluster_id = ""
         self.may_vote = False
         self.stopped_at = 0
-        self.is_guarded = False
+        self.format = FORMAT
         try:
             disk.mkdir(self._folder)
             self.lock = disk.lock(f"{self._folder}/lock")
@@ -90,7 +92,7 @@ class MemberFile:
             saved = dict(json.loads(self._disk.read(self._path)))
         except (ValueError, TypeError, RecursionError):
             saved = {}
-        if isinstance(saved.get("format"), int) and saved["format"] > GUARDED_FORMAT:
+        if isinstance(saved.get("format"), int) and saved["format"] > UPGRADED_FORMAT:
             raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")
         if saved.get("format") == 1:
             saved["stopped_at"] = 0
@@ -107,14 +109,14 @@ class MemberFile:
         self.cluster_id = saved["cluster_id"]
         self.may_vote = saved["may_vote"]
         self.stopped_at = saved["stopped_at"]
-        self.is_guarded = saved["format"] == GUARDED_FORMAT
+        self.format = max(saved["format"], FORMAT)
 
     def save(self, *, cluster_id: str | None = None, may_vote: bool | None = None, stopped_at: int = 0) -> None:
         """Set `stopped_at`, and the other values that are given.  They are durable on return.  Raises OSError."""
         cluster_id = self.cluster_id if cluster_id is None else cluster_id
         may_vote = self.may_vote if may_vote is None else may_vote
         saved = {
-            "format": GUARDED_FORMAT if self.is_guarded else FORMAT,
+            "format": self.format,
             "name": self.name,
             "members": self.members,
             "cluster_id": cluster_id,
@@ -126,8 +128,13 @@ class MemberFile:
         self.may_vote = may_vote
         self.stopped_at = stopped_at
 
-    def guard(self) -> None:
-        """Give the file GUARDED_FORMAT durably, unless it has it.  Raises OSError."""
-        if not self.is_guarded:
-            self.is_guarded = True
+    @property
+    def is_guarded(self) -> bool:
+        """Whether the file has a format that some earlier releases refuse."""
+        return self.format > FORMAT
+
+    def guard(self, format: int = GUARDED_FORMAT) -> None:
+        """Give the file this format durably, unless it has that or a later one.  Raises OSError."""
+        if self.format < format:
+            self.format = format
             self.save(stopped_at=self.stopped_at)

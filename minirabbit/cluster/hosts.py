@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast
 
+from minirabbit.cluster.log_format import SPARING_FORMAT
 from minirabbit.cluster.proxies import LOG, QueueProxy
 from minirabbit.queues.arguments import QUORUM
 from minirabbit.queues.held_letters import UNDER_WAY
@@ -72,7 +73,7 @@ class ClusterHost(VirtualHost):
         proxy = QueueProxy(self, name, home, member.forwarder.outboxes[home], **declared)
         replica.proxies[proxy.number] = proxy
         if home == LOG:
-            proxy.local = QuorumQueue(self._quorum_host, name, **declared)
+            proxy.local = ReplicatedQueue(self._quorum_host, name, **declared)
             replica.queues[proxy.number] = proxy.local
             proxy.local.survives = False  # so it does not use the message log; the Raft log keeps its messages
         elif home == member.id and member.home.is_reconciled:
@@ -108,6 +109,16 @@ class ClusterHost(VirtualHost):
         self._member.transit.send(cast(QueueProxy, target), letter, properties)
 
 
+class ReplicatedQueue(QuorumQueue):
+    """A quorum queue whose rules depend on the format of the log, so that it agrees with replicas of earlier releases."""
+
+    host: QuorumHost
+
+    @property
+    def spares_consumers(self) -> bool:
+        return self.host.log_format >= SPARING_FORMAT
+
+
 class QuorumHost(VirtualHost):
     """The host of a virtual host's quorum queues.  Nothing that it tells them differs from node to node."""
 
@@ -121,6 +132,11 @@ class QuorumHost(VirtualHost):
     @property
     def wall_ms(self) -> int:
         return self.now_ms - self._member.replica.ahead_ms
+
+    @property
+    def log_format(self) -> int:
+        """The format under whose rules the log is applied."""
+        return self._member.replica.log_format
 
     @property
     def default_delivery_limit(self) -> int | None:

@@ -41,6 +41,9 @@ PROTOCOL = "minirabbit-link"
 VERSION = 2
 GUARDED_VERSION = 3
 """The same protocol.  0.4.0 and 0.5.0 refuse it, so they get no log that may follow RabbitMQ 4.2 (log_format.py)."""
+UPGRADED_VERSION = 4
+"""The same protocol.  All releases up to 0.8.0 refuse it, so they get no snapshot of an upgraded log (log_format.py)."""
+VERSIONS = (VERSION, GUARDED_VERSION, UPGRADED_VERSION)
 HANDSHAKE_BYTES_MAX = 2048
 PAYLOAD_BYTES_MAX = 2**30
 CONNECT_S = 1.0
@@ -75,7 +78,7 @@ class Links:
     """All links of one member.
 
     cluster_id   returns the id of this member's cluster, or "" while it is not known
-    version      VERSION or GUARDED_VERSION, for the links that begin from now on
+    version      one of VERSIONS, for the links that begin from now on
     """
 
     def __init__(self, settings: RabbitSettings, random: Random, events: Events, cluster_id: Callable[[], str]) -> None:
@@ -145,6 +148,15 @@ class Links:
         if link := self.linked.pop(to, None):
             link.transport.abort()
             self.events.unlinked(to)
+
+    def renew_if_outdated(self, to: int) -> None:
+        """Break the link to a member if it began with a lower version than today's.  Nothing more is sent on it.
+
+        `unlinked` is called in a later turn.  The next handshake shows whether that member accepts the version.
+        """
+        link = self.linked.get(to)
+        if link is not None and link.version < self.version:
+            link.transport.abort()
 
     async def _keep_dialling(self, name: str, tls: ssl.SSLContext | None) -> None:
         """Dial a member whenever there is no connection to it."""
@@ -278,7 +290,7 @@ class Link(Frames):
         with suppress(ValueError, TypeError):
             fields = msgpack.unpackb(hello)
         match fields:
-            case [protocol, int(version), *_] if protocol == PROTOCOL and version not in (VERSION, GUARDED_VERSION):
+            case [protocol, int(version), *_] if protocol == PROTOCOL and version not in VERSIONS:
                 return f"its links have version {version}, and ours have version {self.version}"
             case [protocol, int(version), list(names), str(name), str(cluster_id), bytes()] if protocol == PROTOCOL:
                 if names != list(links.ids) or name not in names:

@@ -33,11 +33,11 @@ from minirabbit.cluster.changes import first_changes
 from minirabbit.cluster.commands import Event, NodeDown, batches, pack, unpack
 from minirabbit.cluster.forwarding import Forwarder
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, may_batch
+from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, SPARING_FORMAT, may_batch
 from minirabbit.cluster.log_time import DIFFERENCE_MIN_MS, LogTime
 from minirabbit.cluster.proposals import SENDER, Proposals
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import CLOCK, DOWN, LEADER, ROTATE, Replica, join_settings
+from minirabbit.cluster.replica import CLOCK, DOWN, LEADER, ROTATE, UPGRADE, Replica, join_settings
 from minirabbit.cluster.transit import Transit
 from minirabbit.definitions.document import BadDefinitions, items_of_files
 from minirabbit.errors import ConnectionForced
@@ -71,6 +71,7 @@ class Network(Protocol):
     def flush(self, to: int) -> None: ...
     def unsent_bytes(self, to: int) -> int: ...
     def drop(self, to: int) -> None: ...
+    def renew_if_outdated(self, to: int) -> None: ...
 
 
 class Log(Protocol):
@@ -124,6 +125,7 @@ class Member:
                  if the folder does not say, until this node has joined
     next_tick    is done at the next call of `tick`
     on_question  answers the management API of another node
+    on_upgraded  is called when the replica has applied an UPGRADE
     """
 
     network: Network
@@ -144,6 +146,7 @@ class Member:
         self.refusal = ""
         self.replayed = inf
         self.on_question: Callable[[bytes], bytes] = bytes  # a placeholder until the server sets it
+        self.on_upgraded: Callable[[], None] = lambda: None  # the same
         self.next_tick = Answer()
         self.document: Any = None  # the definitions that the first join loads
 
@@ -254,6 +257,16 @@ class Member:
             self.pause("a late join of an earlier run has replaced this one")
         else:
             self._open_outboxes()
+        self.upgrade_log()
+
+    def upgrade_log(self) -> None:
+        """On the leader, propose the rules of SPARING_FORMAT, as soon as all members know them.
+
+        A leader that has not joined yet may still be replaying old joins, which say nothing about today's members.
+        """
+        is_due = self.leader == self.id and self.has_joined and self.replica.log_format < SPARING_FORMAT
+        if is_due and not self.members_before(SPARING_FORMAT):
+            self.log.propose(SENDER.pack(LEADER, 0, UPGRADE) + pack(SPARING_FORMAT))
 
     def on_down(self, node: int, incarnation: int, lease_ms: int) -> None:
         """Take note that an incarnation has ended.  If it is only partitioned, it may go on serving for `lease_ms`."""
@@ -436,6 +449,7 @@ class Member:
         self._renew_lease()
         self._proposals.tick(self.now_ms)
         self.record_clock()
+        self.upgrade_log()
         self.transit.retry()
         self.replica.backlog.measure(self.settings.cluster_backlog_limit)
         self.send_status()

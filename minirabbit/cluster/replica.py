@@ -13,6 +13,7 @@ says their kind:
     DOWN     names the incarnations that are down.  If it names none, it only lets time pass
     CLOCK    says how far the log's time is ahead of the leader's wall clock
     ROTATE   lets time pass, and lets the next queue be the first to forward its dead letters
+    UPGRADE  names the format under whose rules the later entries are applied (log_format.py)
 
 A publish reaches its queue through three layers, which is why its call stack is deep.  Raft's driver hands over a committed
 entry, and knows nothing of queues.  This module and queue_server.py turn the entry into commands.  The queue is the same
@@ -67,6 +68,7 @@ LEADER = 0
 DOWN = 0
 CLOCK = 1
 ROTATE = 2
+UPGRADE = 3
 JOIN_SETTINGS = ("vhost_max", "cluster_queue_limit", "default_queue_type", "cluster_pause_after")
 """The settings that matter to the other nodes.  They may differ among nodes and among starts, so they are in the log."""
 
@@ -104,6 +106,7 @@ class Replica(QueueServer):
     last_change   the index of the last entry that changed a definition for a client
     cluster_id    the first incarnation that ever joined; 0 before that
     ahead_ms      how far the log's time is ahead of the leader's wall clock (log_time.py)
+    log_format    the format of the last UPGRADE, or OLDEST_FORMAT before the first
     incarnations  the latest one of each member
     proxies       all queues by their numbers; `queues` has the real quorum queues
     last_queue    the highest number that a queue has got
@@ -125,6 +128,7 @@ class Replica(QueueServer):
         self.cluster_id = 0
         self.last_queue = 0
         self.ahead_ms = 0
+        self.log_format = OLDEST_FORMAT
         self.incarnations: dict[int, Incarnation] = {}
         self.owners: dict[tuple[int, int], Owner] = {}
         self.proxies: dict[int, QueueProxy] = {}
@@ -203,17 +207,31 @@ class Replica(QueueServer):
             self.run(known, batch)
 
     def _apply_leaders_entry(self, kind: int, content: Any) -> None:
-        """Correct the log's clock, rotate held letters, or declare nodes down.  Raises UnknownEntry."""
+        """Correct the log's clock, rotate held letters, upgrade the log, or declare nodes down.  Raises UnknownEntry."""
         if kind == CLOCK:
             self.ahead_ms = content
         elif kind == ROTATE:
             self._rotate_held_letters()
+        elif kind == UPGRADE:
+            self._upgrade(content)
         elif kind == DOWN:
             for node, incarnation, lease_ms in content:
                 if self.incarnations[node].id == incarnation and self._take_down(node):
                     self.member.on_down(node, incarnation, lease_ms)
         else:
             raise UnknownEntry(f"the leader's kind {kind}")
+
+    def _upgrade(self, log_format: int) -> None:
+        """Apply the later entries under the rules of this format.  A repetition has no effect.  Raises UnknownEntry."""
+        if log_format > self.log_format:
+            self.use_log_format(log_format)
+            self.member.on_upgraded()
+
+    def use_log_format(self, log_format: int) -> None:
+        """Follow the rules of this format from now on.  Raises UnknownEntry."""
+        if log_format > LOG_FORMAT:
+            raise UnknownEntry(f"the log format {log_format}")
+        self.log_format = log_format
 
     def _stop_if_unknown(self, batch: Iterable[Command]) -> None:
         """Raise UnknownEntry if this version lacks one of the commands."""

@@ -6,8 +6,9 @@ One turn of the event loop has three steps:
 2  this node's classic queues carry out its own commands            the message log is written
 3  events reach the sessions; commands and events leave             then each client gets its output
 
-A member that may follow RabbitMQ 4.2 is *guarded*: its links and its folder have a version that old releases refuse, because
-they would apply the log under other rules (log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
+A member whose log is upgraded, or may follow RabbitMQ 4.2, is *guarded*: its links and its folder have a version that old
+releases refuse, because they would apply the log under other rules (log_format.py).  The *reserve* is space kept for a full
+disk (disk_space.py).
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import MemberFile
+from minirabbit.cluster.folder import FORMAT, GUARDED_FORMAT, UPGRADED_FORMAT, MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import GUARDED_VERSION, Links
+from minirabbit.cluster.links import GUARDED_VERSION, UPGRADED_VERSION, VERSION, Links
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.port import Port
@@ -52,6 +53,9 @@ STOP_CHECK_SECONDS = 0.01
 """A clean stop waits this long for a new leader and for open answers, and as long again for its departure to be committed."""
 WAITING_CHECKS = 6
 """A node that does not serve says why at every sixth regular check, unless the reason is the same as before."""
+FOLDER_FORMATS = {VERSION: FORMAT, GUARDED_VERSION: GUARDED_FORMAT, UPGRADED_VERSION: UPGRADED_FORMAT}
+"""For each version of the links, the format of the folder that keeps the same releases away."""
+LINK_VERSIONS = {format: version for version, format in FOLDER_FORMATS.items()}
 
 
 class MemberClient(Client):
@@ -97,8 +101,9 @@ class ClusterServer(Server):
         self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
         self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
-        if self._file.is_guarded or self.settings.rabbitmq_version != DEFAULT_VERSION.name:
-            self._links.version = GUARDED_VERSION
+        self._links.version = LINK_VERSIONS[self._file.format]
+        if self.settings.rabbitmq_version != DEFAULT_VERSION.name:
+            self._links.version = max(self._links.version, GUARDED_VERSION)
         await self._port.reserve()
         await self._links.listen()  # before the logs are read, so that others can tell a slow start from an absent node
 
@@ -123,6 +128,7 @@ class ClusterServer(Server):
                 raise Unreadable("its parts belong to different clusters")
 
             member.on_question = Reporter(self, member).answer
+            member.on_upgraded = self._on_upgraded
             self._member = member
             member.document = read_definitions(self.disk, settings)
             member.join()
@@ -240,20 +246,30 @@ class ClusterServer(Server):
         elif not self.over:
             super()._fail(error)
 
+    def _on_upgraded(self) -> None:
+        """Keep earlier releases away, before a snapshot can take the place of the UPGRADE at which they would stop."""
+        if self._file.format < UPGRADED_FORMAT:
+            logger.info("All members have been upgraded.  From now on, none can go back to 0.8.0 or earlier")
+        self._guard(UPGRADED_VERSION)
+
+    def _guard(self, version: int) -> bool:
+        """Raise the later links to this version, and the folder to its format.  If that fails, stop and return False."""
+        self._links.version = max(self._links.version, version)
+        try:
+            self._file.guard(FOLDER_FORMATS[version])
+        except OSError as error:
+            self._fail(error)
+            return False
+        return True
+
     # -- the links (links.Events) -----------------------------------------------------------------------------------
 
     def linked(self, member: int) -> None:
         """Take note of a new link.  If it is guarded, so is this member from now on, before any entry crosses it."""
         self.begin_turn()
-        if self._links.linked[member].version == GUARDED_VERSION:
-            self._links.version = GUARDED_VERSION
-            try:
-                self._file.guard()
-            except OSError as error:
-                self._fail(error)
-                return
-        self._consensus.on_linked(member)
-        self.broker.cluster.on_linked(member)
+        if self._guard(self._links.linked[member].version):
+            self._consensus.on_linked(member)
+            self.broker.cluster.on_linked(member)
 
     def unlinked(self, member: int) -> None:
         """Take note of a lost link."""

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 import msgpack
 
 from minirabbit.cluster.commands import batches, pack
+from minirabbit.cluster.log_format import OLDEST_FORMAT
 from minirabbit.cluster.queue_server import ConsumerStandIn
 from minirabbit.definitions import stored
 from minirabbit.message import Message
@@ -85,6 +86,8 @@ def capture(replica: Replica) -> Iterator[bytes]:
     }  # fmt: skip
     if replica.ahead_ms:
         head["ahead_ms"] = replica.ahead_ms
+    if replica.log_format != OLDEST_FORMAT:
+        head["log_format"] = replica.log_format
     if replica.services.version is not DEFAULT_VERSION:
         head["version"] = replica.services.version.name
 
@@ -205,6 +208,7 @@ def restore(replica: Replica, data: bytes) -> None:
     _set(replica, OF_THE_REPLICA, head["replica"])
     replica.services.now_ms = head["now_ms"]
     replica.ahead_ms = head.get("ahead_ms", 0)
+    replica.use_log_format(head.get("log_format", OLDEST_FORMAT))
     replica.use_version(head.get("version", DEFAULT_VERSION.name))
     replica.forget_everything(head["owners"])
 

@@ -3,6 +3,9 @@
     head [ expired | expired | lives | expired | lives ] tail
            dropped   dropped   a timer is set for its end; the one behind it waits until it is the head
 
+The two types of queue differ in what is too long.  A classic queue counts all ready messages, so a requeue into a full queue
+drops some.  A quorum queue first serves its consumers, and counts only the messages that none of them has room for.
+
 There may be a million messages to drop at once, for example after a policy has lowered the limit.  So one turn of the
 event loop does only a certain amount of this work (`Timers.work_left`).  If it is used up, a function here returns False,
 and a timer goes on in a later turn.  `spare` is the work that a caller wants to leave over for others.
@@ -34,11 +37,39 @@ altogether: the pile may come from another queue, and may never end."""
 
 def enforce(queue: Queue, spare: int = 0) -> bool:
     """Drop messages while the queue is too long, or its head has expired.  Return whether all of them are dropped."""
-    if queue.rules.overflow == DROP_HEAD:
-        while queue.ready and queue.rules.exceeded_by(queue.ready, queue.ready_bytes):
+    rules = queue.rules
+    if rules.overflow == DROP_HEAD and rules.exceeded_by(queue.ready, queue.ready_bytes):
+        spared = _prefetch_room(queue) if queue.spares_consumers else 0
+        while queue.ready > spared and _is_too_long(queue, spared):
             if not _drop_head(queue, MAXLEN, spare):
                 return False
     return not queue.may_expire or drop_expired(queue, spare)
+
+
+def _prefetch_room(queue: Queue) -> int:
+    """Return how many ready messages RabbitMQ would have sent already, because the prefetch limits allow it.
+
+    Here they wait while a consumer is paused: its socket is full, it lacks credit, or a long requeue is done in pieces.
+    The consumers of a closing channel are paused too, so nothing that they return is dropped before they are removed.
+    """
+    subscribers = queue.subscribers
+    active = subscribers.active
+    if (
+        active is not None and subscribers.is_yielding and not active.paused
+    ):  # it gets nothing, and neither does another
+        return 0
+    consumers = subscribers.consumers if active is None else [active]
+    return sum(consumer.prefetch - consumer.unacked for consumer in consumers)
+
+
+def _is_too_long(queue: Queue, spared: int) -> bool:
+    """Return whether the ready messages exceed a limit, without `spared` of them.
+
+    These are assumed to have the average size, because only the log may know the size of a waiting message.
+    """
+    counted = queue.ready - spared
+    counted_bytes = queue.ready_bytes * counted // queue.ready
+    return queue.rules.exceeded_by(counted, counted_bytes)
 
 
 def drop_expired(queue: Queue, spare: int = 0) -> bool:

@@ -310,8 +310,15 @@ class Queue(DeclaredQueue):
         for consumer in stalled:
             if consumer.queue is self:  # otherwise it was cancelled
                 self.subscribers.join(consumer)
+        if self.spares_consumers:
+            self.deliver_ready()
         limits.enforce(self)  # the returned messages may have expired, or may make the queue too long
         self.deliver_ready()
+
+    @property
+    def spares_consumers(self) -> bool:
+        """Whether the length limit spares the messages that consumers have room for.  A classic queue drops them too."""
+        return False
 
     def _put_back(self, entry: Entry, lost: bool) -> None:
         """Put a failed delivery back, ahead of all messages that were never delivered."""

@@ -14,7 +14,7 @@ channel held comes first in any case.
 
 With `x-dead-letter-strategy: at-least-once` the queue holds its dead letters until their targets have them (held_letters.py).
 
-Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` of RabbitMQ 3.13's rabbit_fifo.erl.
+Source: https://www.rabbitmq.com/docs/quorum-queues, and `return_one` and `checkout` of RabbitMQ 3.13's rabbit_fifo.erl.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import NotImplemented_
 from minirabbit.message import Message
+from minirabbit.queues import limits
 from minirabbit.queues.arguments import QUORUM
 from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.dead_letters import DELIVERY_LIMIT
@@ -95,6 +96,13 @@ class QuorumQueue(Queue):
         # The removal chooses that successor: by priority in the versions where an active consumer yields, and else by age.
         self.subscribers.by_priority = self.host.version.active_consumer_yields
         super().remove_consumer(consumer)
+        if self.spares_consumers:  # the messages that this consumer had room for count against the limit again
+            limits.enforce(self)
+
+    @property
+    def spares_consumers(self) -> bool:
+        """Whether the length limit spares the messages that consumers have room for (limits.py)."""
+        return True
 
     @property
     def consumer_count(self) -> int:

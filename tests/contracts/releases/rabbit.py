@@ -228,6 +228,7 @@ GUARDS = [
     Guard(("join setting: rabbitmq_version",), ("0.4.0", "0.5.0"), MemberFile.guard),
     Guard(("change join_again",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0"), Member._kind_of_join),
     Guard(("leader ROTATE",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0"), Member.let_time_pass),
+    Guard(("leader UPGRADE",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Member.upgrade_log),
 ]
 PLANTED_BUGS = {
     "a batch beside 0.4.0": Misread(

@@ -212,7 +212,7 @@ async def test_a_chunk_of_a_snapshot_is_not_sent_while_more_than_its_size_waits(
     bench.network.unsent_bytes.return_value = unsent_bytes
     bench.driver.send(chunk)
     bench.driver.send(beat)
-    assert bench.sent() == [sending(chunk)] * is_sent + [sending(beat)]
+    assert bench.sent() == [call.renew_if_outdated(3)] + [sending(chunk)] * is_sent + [sending(beat)]
 
 
 @pytest.mark.parametrize(

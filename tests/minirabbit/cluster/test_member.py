@@ -9,7 +9,7 @@ from minirabbit.cluster.member import BACKLOG, UNLINKED_MS
 from minirabbit.cluster.outbox import FULL_BYTES
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import LEADER
+from minirabbit.cluster.replica import DOWN, LEADER
 from minirabbit.errors import ConnectionForced
 from minirabbit.message import Message
 from minirabbit.queues.entry import ENTRY_OCTETS
@@ -272,7 +272,7 @@ def test_each_snapshot_ends_the_incarnation_and_the_classic_queues_keep_their_me
 
 def verdicts(node):
     """Return the node and the rest of the lease for each time that this node has declared another down."""
-    batches = [commands_of(entry) for entry in node.proposed if entry[0] == LEADER]
+    batches = [commands_of(entry) for entry in node.proposed if entry.startswith(SENDER.pack(LEADER, 0, DOWN))]
     return [(lost, lease_ms) for batch in batches for lost, _, lease_ms in batch]
 
 

@@ -213,7 +213,7 @@ def test_late_commands_for_what_is_gone_change_nothing(cluster):
 def test_a_corrupt_entry_is_logged_and_the_next_one_is_applied(cluster, caplog):
     cluster.log.append(b"damaged")
     cluster.settle()
-    assert (caplog.messages, cluster.b.client().declare("q", QUORUM)) == (["Entry 4 of the log failed"] * 3, 1)
+    assert (caplog.messages, cluster.b.client().declare("q", QUORUM)) == (["Entry 5 of the log failed"] * 3, 1)
     caplog.clear()
 
 

@@ -13,6 +13,9 @@ from minirabbit.handlers.table import HANDLERS
 from minirabbit.queues.arguments import WITH_EFFECT
 from minirabbit.routing.routes import KINDS
 
+LEADERS = ("ROTATE", "UPGRADE")
+"""The kinds of the leader's own entries that some releases lack."""
+
 
 def arguments(function):
     return [f"arguments={len(signature(function).parameters)}"]
@@ -41,7 +44,7 @@ def kinds():
         **commands_of(Home, "link command"),
         **{f"error {each.__name__}": [f"number={number}"] for number, each in enumerate(commands.ERRORS)},
         **commands_of(replica.Replica, "command"),
-        **{f"leader {name}": [f"number={number}"] for name, number in vars(replica).items() if name == "ROTATE"},
+        **{f"leader {name}": [f"number={number}"] for name, number in vars(replica).items() if name in LEADERS},
         **{f"change {name}": arguments(function) for name, function in changes.CHANGES.items()},
         **{f"change {name}": [] for name in joins()},
         **{f"section {name}": list(fields) for name, fields in SECTIONS.items()},

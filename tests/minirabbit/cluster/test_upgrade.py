@@ -1,0 +1,153 @@
+"""The rules of a new log format hold from one entry on, which the leader writes when all members know them.
+
+tests/released/test_rabbit_versions.py shows what the real releases do with an upgraded cluster.
+"""
+
+import asyncio
+import json
+from contextlib import contextmanager
+from unittest.mock import patch
+
+import pytest
+
+from minirabbit.cluster.commands import pack
+from minirabbit.cluster.folder import FORMAT, UPGRADED_FORMAT
+from minirabbit.cluster.links import UPGRADED_VERSION, VERSION
+from minirabbit.cluster.log_format import LOG_FORMAT, OLDEST_FORMAT, REJOIN_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.replica import LEADER, UPGRADE
+from minirabbit.wire import methods as m
+from raft.frames import UnknownEntry
+from tests.contracts.subject import play
+from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster
+from tests.minirabbit.cluster.whole_nodes import Nodes
+
+UPGRADE_SENDER = SENDER.pack(LEADER, 0, UPGRADE)
+
+
+@contextmanager
+def as_0_8_0():
+    """Let the nodes that join in this block name the format of that release."""
+    with patch("minirabbit.cluster.replica.LOG_FORMAT", REJOIN_FORMAT):
+        yield
+
+
+@pytest.fixture
+def old_cluster():
+    with as_0_8_0():
+        return Cluster()
+
+
+def restart(cluster, names):
+    for name in names:
+        cluster.start(name)
+        cluster.settle()
+
+
+def formats(cluster):
+    return [node.replica.log_format for node in cluster]
+
+
+def requeue_into_full_queue(node, name):
+    """Requeue two deliveries while three messages wait, and acknowledge the next two.  Return how many are left."""
+    client = node.client()
+    client.declare(name, QUORUM | {"x-max-length": 3})
+    client.call(m.BasicQos(prefetch_count=2))
+    client.consume(name)
+    client.fill(name, b"0", b"1", b"2", b"3", b"4")
+    client.call(m.BasicNack(2, multiple=True, requeue=True), m.BasicCancel("c"), m.BasicAck(4, multiple=True))
+    return node.queue(name).ready
+
+
+def test_a_new_cluster_upgrades_its_log_once(cluster):
+    cluster.wait(2000)
+    upgrades = [entry for node in cluster for entry in node.proposed if entry.startswith(UPGRADE_SENDER)]
+    assert (upgrades, formats(cluster)) == ([UPGRADE_SENDER + pack(SPARING_FORMAT)], [SPARING_FORMAT] * 3)
+
+
+def test_the_old_rules_hold_while_one_member_is_older_even_if_it_is_down(old_cluster):
+    restart(old_cluster, "ab")
+    old_cluster.c.is_frozen = True
+    old_cluster.wait(7000)
+    assert (requeue_into_full_queue(old_cluster.b, "q"), formats(old_cluster)) == (1, [OLDEST_FORMAT] * 3)
+
+
+def test_a_replay_applies_each_entry_under_the_rules_of_its_time(old_cluster):
+    before = requeue_into_full_queue(old_cluster.b, "before")
+    restart(old_cluster, "abc")
+    after = requeue_into_full_queue(old_cluster.b, "after")
+    restart(old_cluster, "c")
+    replayed = old_cluster.c
+    assert (before, after) == (replayed.queue("before").ready, replayed.queue("after").ready) == (1, 3)
+    assert replayed.replica.digest() == old_cluster.a.replica.digest()
+
+
+@pytest.mark.parametrize(("upgraded", "left"), [("ab", 1), ("abc", 3)])
+def test_a_snapshot_keeps_the_rules(old_cluster, upgraded, left):
+    restart(old_cluster, upgraded)
+    restored = old_cluster.start("b")
+    restored.member.restore(old_cluster.a.snapshot())
+    old_cluster.settle()
+    assert (requeue_into_full_queue(restored, "q"), old_cluster.a.queue("q").ready) == (left, left)
+
+
+def test_the_leader_repeats_an_upgrade_that_was_lost(old_cluster):
+    restart(old_cluster, "ab")
+    old_cluster.a.is_muted = True
+    restart(old_cluster, "c")
+    while_muted = formats(old_cluster)
+    old_cluster.a.is_muted = False
+    old_cluster.tick()
+    assert (while_muted, formats(old_cluster)) == ([OLDEST_FORMAT] * 3, [SPARING_FORMAT] * 3)
+
+
+def test_a_replica_stops_at_an_upgrade_to_a_later_format(cluster):
+    cluster.append(UPGRADE_SENDER + pack(LOG_FORMAT + 1))
+    with pytest.raises(UnknownEntry, match=f"has the log format {LOG_FORMAT + 1}, which is unknown"):
+        cluster.settle()
+
+
+def test_a_replica_refuses_a_snapshot_of_a_later_format(cluster):
+    with as_0_8_0(), pytest.raises(UnknownEntry, match=f"the log format {SPARING_FORMAT}"):
+        cluster.b.replica.restore(cluster.a.snapshot())
+
+
+# -- whole nodes ----------------------------------------------------------------------------------------------------------
+
+
+def guards_of(nodes):
+    """Return the format of each node's folder, and the version that it says in a hello."""
+    saved = {name: json.loads(nodes.disk(name).read("data/member.json")) for name in nodes.hosts}
+    return {(saved[name]["format"], nodes.servers[name]._links.version) for name in nodes.hosts}
+
+
+def test_folders_and_links_refuse_earlier_releases_only_after_the_last_member_is_upgraded():
+    async def scenario(nodes):
+        with as_0_8_0():
+            await nodes.start()
+        seen = []
+        for name in nodes.hosts:
+            await nodes.stop(name)
+            await nodes.start(name)
+            await nodes.elect("n1")  # a leader of 0.8.0 would propose no upgrade
+            await asyncio.sleep(2)
+            seen.append(guards_of(nodes))
+        await nodes.black_out()
+        return [*seen, guards_of(nodes)]
+
+    assert play(Nodes, scenario) == [{(FORMAT, VERSION)}] * 2 + [{(UPGRADED_FORMAT, UPGRADED_VERSION)}] * 2
+
+
+def test_only_a_link_from_before_the_upgrade_is_renewed():
+    async def scenario(nodes):
+        await nodes.start()
+        await asyncio.sleep(2)
+        links = nodes.servers["n1"]._links
+        seen = [links.linked[2]]
+        for _ in range(2):
+            await nodes.on("n1", lambda: links.renew_if_outdated(2))
+            await asyncio.sleep(2)
+            seen.append(links.linked[2])
+        return [link.version for link in seen], seen[1] is seen[2]
+
+    assert play(Nodes, scenario) == ([VERSION, UPGRADED_VERSION, UPGRADED_VERSION], True)
