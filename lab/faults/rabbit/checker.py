@@ -166,6 +166,10 @@ class Strike:
     at: float
 
 
+QUORUM_PREFETCH = 2000
+"""The prefetch of a consumer of a quorum queue that has set none."""
+
+
 class History:
     """All that the clients saw.
 
@@ -428,8 +432,15 @@ class History:
 
     def count(self, queue: Queue, ready: int) -> None:
         """Check the number of ready messages that the server has reported.  Raises Violated."""
-        if queue.most is not None and not queue.refuses and ready > queue.most:
-            raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {queue.most}")
+        if queue.most is None or queue.refuses:
+            return
+        allowed = queue.most
+        if (
+            queue.quorum
+        ):  # it also keeps what paused consumers have room for, and it may not know yet that one has ended
+            allowed += sum(reader.prefetch or QUORUM_PREFETCH for reader in self.readers if reader.queue == queue)
+        if ready > allowed:
+            raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {allowed}")
 
     # The check at the end
 

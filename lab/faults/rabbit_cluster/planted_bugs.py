@@ -6,6 +6,7 @@ from typing import Any
 from lab.faults.planted import Bug, Change
 from lab.faults.rabbit.clients import Pace
 from lab.faults.rabbit_cluster.scenario import Plan
+from lab.faults.rabbit_cluster.scenes import a_worker_returns_its_jobs
 from lab.faults.rabbit_cluster.simulated import SMALL_BACKLOG, Shape, judge_shape
 from minirabbit.cluster import handlers, snapshots
 from minirabbit.cluster.consensus import Consensus
@@ -66,7 +67,13 @@ BUGS = [
     Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
         Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
         verdict="different states|is lost", needs=under("news", "empty"), seed=5),
+    Bug("log-never-upgraded", "The log keeps the rules of 0.8.0, under which a requeue into a full queue drops messages.",
+        Change(Member.upgrade_log, "if is_due and", "if False and"),
+        verdict="never done", needs=a_worker_returns_its_jobs, seed=1),
     # Snapshots
+    Bug("snapshot-forgets-upgrade", "A snapshot does not restore the format of the log, so its node has older rules.",
+        Change(snapshots.restore, 'head.get("log_format", OLDEST_FORMAT)', "OLDEST_FORMAT"),
+        verdict="different states", needs=under("short", "kill", snapshot_after=1000), seed=1),
     Bug("snapshot-forgets-numbers", "A snapshot does not restore how many deliveries a channel has had.",
         Change(snapshots._restore_member, "channel.last_delivery = last_delivery", "pass"),
         verdict="different states", needs=under("news", "kill", snapshot_after=1000), seed=1),

@@ -1,7 +1,7 @@
 """`mini simulate rabbit-cluster`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
 
 The seed draws the number of nodes, their settings, the queues, the clients' habits, an outage, the storm's faults,
-a lost disk, graceful shutdowns, wrong clocks, and a sleep of all nodes.
+a lost disk, graceful shutdowns, wrong clocks, a sleep of all nodes, and a rolling upgrade.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
+from typing import Any
 from unittest.mock import patch
 
 from lab.faults.clocks import WrongClocks, draw_clocks
@@ -26,11 +27,14 @@ from lab.faults.redis_ha.invariants import after
 from lab.faults.simulated import meet_all, stop_request
 from minirabbit.cluster import commands, consensus, outbox, proxies, queue_server, snapshots, transit
 from minirabbit.cluster.changes import encode_change
+from minirabbit.cluster.log_format import REJOIN_FORMAT
+from minirabbit.cluster.replica import join_settings
 from minirabbit.cluster.server import ClusterServer
 from minirabbit.connections import fair_share
 from minirabbit.resources.alarms import Alarms
 from minirabbit.resources.machine import SteadyClock
 from minirabbit.settings.options import OPTIONS
+from minirabbit.settings.typed_settings import RabbitSettings
 from serving.listener import Tcp
 from serving.readers import read_arguments
 from simulation.world import Host, World
@@ -73,6 +77,7 @@ class Shape:
     loses_disk: bool = False  # after the storm, which may have emptied a folder too
     versions: tuple[str, ...] = ("3.13",)  # of RabbitMQ, for the first start of a node and for all later ones
     sleeps: bool = False  # all nodes at once, after all other faults
+    upgrades: bool = False  # until its first restart, each node joins with an earlier log format
 
 
 def draw_shape(world: World) -> Shape:
@@ -113,6 +118,7 @@ def draw_shape(world: World) -> Shape:
     shape = replace(shape, loses_disk=world.draw("lost disk", (False, False, True)))
     shape = replace(shape, versions=tuple(world.draw("versions", ("3.13", "4.2", "3.13 4.2", "4.2 3.13")).split()))
     shape = replace(shape, plan=plan, fuzzers=fuzzers, stops=stops, clocks=draw_clocks(world))
+    shape = replace(shape, upgrades=world.draw("rolling upgrade", (False, True)))
     return replace(shape, sleeps=world.draw("all sleep", (False, True)))
 
 
@@ -127,6 +133,7 @@ class SimulatedStage(nemesis.Cluster):
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
         self.missed_at = dict.fromkeys(self.nodes, 0.0)  # see `History`
+        self._restarted: set[str] = set()  # the names of the hosts
         self.declared_down: set[int] = set()
         self._unstopped: set[int] = set()  # the nodes whose last run has not ended in order
         members = ",".join(f"{name}={name}:{CLUSTER_PORT}" for name in map(self.host_name, self.nodes))
@@ -146,6 +153,8 @@ class SimulatedStage(nemesis.Cluster):
         if node in self._unstopped:
             note_missed()
         self._unstopped.add(node)
+        if node in self.servers:
+            self._restarted.add(host.name)
         options = (
             f"{self._options} {VERSIONS[self._versions[-1 if node in self.servers else 0]]} --node-name {host.name}"
         )
@@ -174,6 +183,12 @@ class SimulatedStage(nemesis.Cluster):
         await server.stop()
         if not exit_code and node not in self.broken_disks:
             self._unstopped.remove(node)
+
+    def join_settings_in_upgrade(self, settings: RabbitSettings) -> dict[str, Any]:
+        """Return the settings for a join.  A node's first run poses as 0.8.0, so the log is upgraded among the faults."""
+        if settings.node_name in self._restarted:
+            return join_settings(settings)
+        return join_settings(settings) | {"log_format": REJOIN_FORMAT}
 
     def set_policy(self, node: int, queue: str, definition: dict[str, object]) -> None:
         """Do on a node what its management API would do, which cannot be simulated."""
@@ -241,6 +256,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         if shape.small_limits:
             for limit in SMALL_LIMITS:
                 patches.enter_context(patch.object(*limit))
+        if shape.upgrades:
+            patches.enter_context(patch("minirabbit.cluster.member.join_settings", stage.join_settings_in_upgrade))
         for node in stage.nodes:
             stage.start(node)
         report = await run.run(rage_and_stop, fuzzers)
