@@ -1,4 +1,7 @@
-"""A restart with another `rabbitmq_version`, and what the releases do with a folder or a cluster that follows 4.2."""
+"""A restart with another `rabbitmq_version`, and what the releases do with a folder or a cluster that follows 4.2.
+
+The last test shows what they do with a cluster whose log is upgraded.
+"""
 
 from functools import partial
 
@@ -25,10 +28,23 @@ def sources(request, tmp_path_factory):
         child.kill()
 
 
+@pytest.fixture
+def before_upgrade(tmp_path_factory):
+    """Yield the last release that cannot upgrade a cluster's log."""
+    source = released(RELEASES["0.8.0"], tmp_path_factory)
+    yield source
+    for child in source.children:
+        child.kill()
+
+
 def refusal_of(child):
     until(lambda: not child.running, DEADLINE_S)
     assert child.exit_code == 1
     return child.last_lines()
+
+
+def wait_for_line(child, text):
+    until(lambda: text in child.log.read_text(), DEADLINE_S)
 
 
 def test_a_release_refuses_a_single_nodes_folder_while_it_may_hold_priorities(sources, tmp_path):
@@ -64,21 +80,66 @@ def test_a_release_refuses_a_single_nodes_folder_while_it_may_hold_priorities(so
     assert run(old, get=3) == b"708"
 
 
-def test_a_release_refuses_the_folder_and_the_links_of_a_cluster_that_has_met_the_setting(sources, tmp_path):
+def test_a_release_refuses_the_folder_and_the_links_of_a_cluster_that_has_met_the_setting(
+    sources, before_upgrade, tmp_path
+):
     old, new = sources
     cluster = Mixed(tmp_path)
-    for name, options in {ONE: FOUR, TWO: (), THREE: ()}.items():
-        cluster.launch(name, new, *options)
+    cluster.launch(ONE, new, *FOUR)
+    cluster.launch(TWO, before_upgrade)  # an upgraded log would be a second reason for a refusal
+    cluster.launch(THREE, new)
     cluster.wait_for(*cluster.names)
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
     assert "a later version has written it, in format 3" in refusal_of(cluster.children[THREE])
 
-    cluster.children[ONE].stop(DEADLINE_S)  # so the refusal comes from a member without the setting
+    # The refusal must come from a member of this tree that lacks the setting.
+    cluster.children[ONE].stop(DEADLINE_S)
+    cluster.children[TWO].stop(DEADLINE_S)
+    cluster.launch(THREE, new)
+    (tmp_path / TWO).rename(tmp_path / "lost")
+    cluster.launch(TWO, old)
+    wait_for_line(cluster.children[TWO], "its links have version 3, and ours have version 2")
+    assert not rabbit_answers(cluster.ports[TWO])
+
+
+def requeue_into_full_queue(cluster, queue):
+    """Requeue two deliveries while three messages wait.  Leave in the queue all that the consumer does not get next."""
+    with cluster.connected(ONE) as channel:
+        channel.queue_declare(queue, durable=True, arguments=QUORUM | {"x-max-length": 3})
+        channel.basic_qos(prefetch_count=2)
+        tag = channel.basic_consume(queue, lambda *_: None)
+        for body in "01234":
+            channel.basic_publish("", queue, body)
+        channel.basic_nack(2, multiple=True, requeue=True)
+        channel.queue_declare(queue, passive=True)  # its reply follows the next two deliveries
+        channel.connection.process_data_events()  # or pika would reject them at the cancel
+        channel.basic_cancel(tag)
+        channel.basic_ack(4, multiple=True)
+        return channel.queue_declare(queue, passive=True).method.message_count
+
+
+@pytest.mark.parametrize("sources", ["0.8.0"], indirect=True)
+def test_an_upgraded_cluster_replays_its_old_log_as_before_and_refuses_the_release(sources, tmp_path):
+    old, new = sources
+    cluster = Mixed(tmp_path)
+    for name, source in {ONE: new, TWO: new, THREE: old}.items():
+        cluster.launch(name, source)
+    cluster.wait_for(*cluster.names)
+    assert requeue_into_full_queue(cluster, "before") == 1
+
+    cluster.replace(THREE, new)
+    for name in cluster.names:
+        wait_for_line(cluster.children[name], "All members have been upgraded")
+    assert requeue_into_full_queue(cluster, "after") == 3
+    with cluster.connected(THREE) as channel:
+        counts = [channel.queue_declare(queue, passive=True).method.message_count for queue in ("before", "after")]
+    assert counts == [1, 3]
+
+    cluster.children[THREE].stop(DEADLINE_S)
+    cluster.launch(THREE, old)
+    assert "a later version has written it, in format 4" in refusal_of(cluster.children[THREE])
     (tmp_path / THREE).rename(tmp_path / "lost")
     cluster.launch(THREE, old)
-    until(
-        lambda: "its links have version 3, and ours have version 2" in cluster.children[THREE].log.read_text(),
-        DEADLINE_S,
-    )
+    wait_for_line(cluster.children[THREE], "its links have version 4, and ours have version 2")
     assert not rabbit_answers(cluster.ports[THREE])
