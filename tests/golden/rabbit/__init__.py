@@ -9,4 +9,5 @@ stories/       the stories with RabbitMQ's answers
 record.py      asks the real broker again and writes its answers into the stories
 four.py        the answers of RabbitMQ 4.2.5
 at_random.py   random operations against both brokers at once
+queue_scripts.py   the same for the limits, requeues and dead letters of both queue types, against RabbitMQ 4
 """
