@@ -66,7 +66,7 @@ BUGS = [
         verdict="different states", needs=under("delay"), seed=1),
     Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
         Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
-        verdict="different states|is lost", needs=under("news", "empty"), seed=5),
+        verdict="different states|is lost", needs=under("news", "empty"), seed=13),
     Bug("log-never-upgraded", "The log keeps the rules of 0.8.0, under which a requeue into a full queue drops messages.",
         Change(Member.upgrade_log, "if is_due and", "if False and"),
         verdict="never done", needs=a_worker_returns_its_jobs, seed=1),
