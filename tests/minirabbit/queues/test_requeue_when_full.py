@@ -139,3 +139,11 @@ def test_a_classic_queue_drops_what_a_requeue_makes_too_many(place):
     bench = Bench(place, "3.13", LIMITS["messages"], held=2)
     bench.worker.send(*nack_all(2))
     assert bench.drain(bench.worker) == bench.bodies[2:]
+
+
+@pytest.mark.parametrize(("version", "kept"), [("3.13", WAITING), ("4.2", WAITING + 1)])
+def test_a_full_quorum_queue_refuses_dead_letters_although_rabbitmq_accepts_them(place, version, kept):
+    bench = Bench(place, version, QUORUM | {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}, held=20)
+    full = QUORUM | LIMITS["messages"] | {"x-overflow": "reject-publish"}
+    bench.worker.send(m.QueueDeclare(queue="dead", durable=True, arguments=full), m.BasicNack(20, True, requeue=False))
+    assert bench.connect().call(m.QueueDeclare(queue="dead", passive=True)) == [m.QueueDeclareOk("dead", kept, 0)]
