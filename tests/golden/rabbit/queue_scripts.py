@@ -31,6 +31,8 @@ QUEUES = ("q0", "q1", "q2")
 WORKERS = {1: "q0", 2: "q0", 3: "q1", 4: "q1", 5: "q2", 6: "q2"}
 """The channels that take messages, and the queue of each."""
 PUBLISHER, CONTROL = 7, 8
+GET = "basic.get"
+"""The holder of a delivery that no consumer has got."""
 FENCE = "fence"
 """A quorum queue that keeps nothing.  All queues of RabbitMQ share one write-ahead log, so its confirm waits for them."""
 
@@ -80,6 +82,10 @@ def is_quorum(arguments):
     return arguments["x-queue-type"] == "quorum"
 
 
+def is_limited_classic(arguments):
+    return not is_quorum(arguments) and ("x-max-length" in arguments or "x-max-length-bytes" in arguments)
+
+
 class Script:
     """The steps of one seed.  They depend on the deliveries so far, because an ack of an unknown tag closes its channel."""
 
@@ -117,7 +123,10 @@ class Script:
 
     def have_one_holder(self, channel, tags):
         """Return whether these deliveries may return together.  Declared: RabbitMQ returns those of each consumer apart."""
-        return len({self.held[channel][tag] for tag in tags}) <= 1
+        holders = {self.held[channel][tag] for tag in tags}
+        if holders == {GET} and is_limited_classic(self.queues[WORKERS[channel]]):  # there, each Basic.Get is apart too
+            return len(tags) == 1
+        return len(holders) <= 1
 
     def publish(self, channel, number):
         queue = WORKERS[channel]
@@ -183,7 +192,7 @@ class Script:
     def note_deliveries(self, methods):
         for each in methods:
             if each.name == "basic.get_ok" or (each.name == "basic.deliver" and self.consumers[each.channel][1]):
-                self.held[each.channel][each.given["delivery_tag"]] = each.given.get("consumer_tag", "basic.get")
+                self.held[each.channel][each.given["delivery_tag"]] = each.given.get("consumer_tag", GET)
 
 
 # -- the two brokers ------------------------------------------------------------------------------------------------------
