@@ -130,7 +130,7 @@ class Server:
         try:
             from .service.envoy import RateLimitService, grpc_server
         except ImportError:
-            raise StartError(f"grpc-port needs grpclib: {install_command('grpclib')}") from None
+            raise StartError(f"grpc-port needs grpclib: {install_command('grpclib>=0.4.8,<=0.4.9')}") from None
         self._grpc = grpc_server(
             RateLimitService(lambda: self.rules_file.rules, self.decide, self.now_ms, self._async_store)
         )

@@ -54,10 +54,8 @@ def _prefetch_room(queue: Queue) -> int:
     """
     subscribers = queue.subscribers
     active = subscribers.active
-    if (
-        active is not None and subscribers.is_yielding and not active.paused
-    ):  # it gets nothing, and neither does another
-        return 0
+    if active is not None and subscribers.is_yielding and not active.paused:
+        return 0  # it gets nothing, and neither does another
     consumers = subscribers.consumers if active is None else [active]
     return sum(consumer.prefetch - consumer.unacked for consumer in consumers)
 

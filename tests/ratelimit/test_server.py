@@ -172,6 +172,7 @@ async def test_a_shadow_rule_reports_and_denies_nobody():
         ("GET", "/check", None, 405, "405: Method Not Allowed"),
         ("GET", "/nothing", None, 404, "404: Not Found"),
         ("GET", "/limits/nobody", None, 404, "no limit counts 'nobody'; keys look like NAME=VALUE, with one of: ip"),
+        ("GET", "/limits/no%0Abody", None, 404, "no limit counts 'no"),
         ("GET", "/limits/ip=%ff%ed%a0%80?rule=x", None, 404, "no limit of rule 'x' counts"),
         pytest.param("GET", "/busiest?top=" + "9" * 4301, None, 400, "top: expected 1 to 200", id="a huge top"),
         ("GET", "/busiest?top=0", None, 400, "top: expected 1 to 200"),

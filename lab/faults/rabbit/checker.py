@@ -435,9 +435,8 @@ class History:
         if queue.most is None or queue.refuses:
             return
         allowed = queue.most
-        if (
-            queue.quorum
-        ):  # it also keeps what paused consumers have room for, and it may not know yet that one has ended
+        if queue.quorum:
+            # It also keeps what paused consumers have room for, and it may not know yet that one has ended.
             allowed += sum(reader.prefetch or QUORUM_PREFETCH for reader in self.readers if reader.queue == queue)
         if ready > allowed:
             raise Violated(f"{ready} messages wait in {queue.name!r}, which may hold {allowed}")

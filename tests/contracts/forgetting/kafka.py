@@ -124,9 +124,8 @@ def groups(client):
 
     with client.connected() as connection:
         ask(connection, FindCoordinatorRequest(key="group"), 1)  # this creates the topic of the offsets
-        for name in map(
-            str, client.things(kept_blocks=4)
-        ):  # the group's records are in the index of the active segment
+        # The group's records are in the index of the active segment.
+        for name in map(str, client.things(kept_blocks=4)):
             member = until(lambda name=name: join(name))
             assert ask(connection, LeaveGroupRequest(group_id=name, member_id=member), 2).error_code == 0
             ask(connection, DeleteGroupsRequest(groups_names=[name]), 1)

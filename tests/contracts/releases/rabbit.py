@@ -222,7 +222,10 @@ HISTORIES = {
     "a rolling upgrade": History(
         rolling_upgrade,
         covers=("command *", "change *"),
-        left_out={"change join": "no release after 0.3.0 writes it"},
+        left_out={
+            "change join": "no release after 0.3.0 writes it",
+            "change join_again": "only a member that has paused writes it, and these must not pause",
+        },
     )
 }
 GUARDS = [
