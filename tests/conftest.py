@@ -1,5 +1,6 @@
 """The setup that all tests share."""
 
+import fcntl
 import gc
 import os
 import re
@@ -13,7 +14,7 @@ from serving.open_files import allow_many_files
 from serving.system import file_limits
 from tests.effort import THOROUGH, grows
 
-pytest_plugins = ["pytester", "tests.tiers", "tests.leftovers"]
+pytest_plugins = ["pytester", "tests.tiers", "tests.forks.plugin", "tests.leftovers"]
 
 # On a busy machine, Hypothesis must not fail a test for being slow.  Only a thorough run draws new examples each time.
 settings.register_profile(
@@ -58,6 +59,16 @@ def pytest_collection():
         return (yield)
     finally:
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector):
+    """Let only one worker at a time import a file.  The first one compiles it, and the others then find its bytecode."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 @pytest.hookimpl(trylast=True)

@@ -15,6 +15,7 @@ from contextlib import suppress
 import psutil
 import pytest
 
+from tests.forks import plugin as forks
 from tests.tiers import marks_of, tier_of
 
 EXIT_TIMEOUT_S = 10
@@ -48,7 +49,7 @@ class Leftovers:
 
     def processes(self):
         """Return the children and the daemons of this process, without their own children."""
-        parents, existing = {}, set(psutil.pids()) - {os.getpid()}
+        parents, existing = {}, set(psutil.pids()) - {os.getpid()} - forks.pids()
         for pid in existing - self.foreign_pids:
             with suppress(psutil.Error):
                 process = psutil.Process(pid)

@@ -9,7 +9,7 @@ from importlib.util import resolve_name
 
 import pytest
 
-from tests.test_layers import PACKAGES, ROOT, sources
+from tests.test_layers import PACKAGES, ROOT, import_statements, sources
 
 LARGEST_CYCLE = {
     "kvstore": 4,
@@ -35,10 +35,10 @@ def imports_within(package: str) -> dict[str, set[str]]:
     }
     arrows = {module: set() for module in paths}
     for module, path in paths.items():
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in import_statements(path):
             if isinstance(node, ast.Import):
                 arrows[module] |= {alias.name for alias in node.names}
-            elif isinstance(node, ast.ImportFrom):
+            else:
                 home = resolve_name("." * node.level + (node.module or ""), ".".join(path.relative_to(ROOT).parts[:-1]))
                 arrows[module] |= {
                     f"{home}.{each.name}" if f"{home}.{each.name}" in paths else home for each in node.names

@@ -14,7 +14,7 @@ import pytest
 from mini_former.attributes import former as former_names
 from mini_former.attributes import places_of
 from mini_former.tables import MOVED, NAMES, SPLIT
-from tests.test_layers import PACKAGES, ROOT, name_of, sources
+from tests.test_layers import PACKAGES, ROOT, import_statements, name_of, sources
 
 
 def python(*words, cwd):
@@ -89,7 +89,7 @@ def test_our_source_imports_only_present_names(package):
     for path in sources(package):
         if name_of(path).startswith("mini_infra/former/"):
             continue
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in import_statements(path):
             if isinstance(node, ast.ImportFrom):
                 module = resolve_name(
                     "." * node.level + (node.module or ""), ".".join(path.relative_to(ROOT).parts[:-1])

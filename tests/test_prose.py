@@ -6,7 +6,7 @@ from functools import cache
 
 import pytest
 
-from tests.test_layers import PACKAGES, name_of, sources
+from tests.test_layers import PACKAGES, name_of, sources, statements
 from tests.test_readmes import PAGES, prose
 
 LONG_FUNCTION_LINES = 40
@@ -26,14 +26,6 @@ RULES = {
 
 STRING_OR_COMMENT = re.compile(r"""(\"{3}|'{3}|["'])(?:\\.|(?!\1).)*\1|(#[^\n]*)""", re.DOTALL)
 """Finds the comments of a file much faster than `tokenize`.  It also matches strings, since they may hold a `#`."""
-
-
-def statements(node):
-    """Yield all statements below a node.  That is a tenth of what `ast.walk` visits."""
-    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
-        for child in getattr(node, field, ()):
-            yield child
-            yield from statements(child)
 
 
 @cache

@@ -8,7 +8,7 @@ from tests.test_layers import PACKAGES, name_of, sources
 
 THE_PLACE = {"serving/system.py", "durable/system.py"}
 DIFFERS = re.compile(
-    r"""^\s*(import\ ([\w.]+,\ )*|from\ )(fcntl|resource)\b
+    r"""^[ \t]*(import\ ([\w.]+,\ )*|from\ )(fcntl|resource)\b
     | ["']/(proc|sys)\b
     | \bprctl\b | \bCDLL\b | \bsysconf\b
     | \bselect\.epoll | \bfrom\ select\ import\ .*epoll | ["']epoll["'] | \bEpollSelector\b""",

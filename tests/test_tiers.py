@@ -45,6 +45,7 @@ def run(pytester, *options):
         ("", QUICK | {"test_prose", "test_both[real]", "test_worker"}),
         ("--tier quick", QUICK),
         ("--tier check", {"test_prose"}),
+        ("--tier quick --tier check --without-text", QUICK),
         ("--tier slow", {"test_both[real]", "test_page", "test_worker"}),
         ("--tier java", {"test_java"}),
         ("--tier quick --tier slow --only lb", {"test_page"}),

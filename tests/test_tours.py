@@ -19,6 +19,7 @@ The pages with `run: up` share one running lab.  A page with its own lab may als
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -26,7 +27,7 @@ import time
 
 import pytest
 
-from lab.processes.child import free_port
+from lab.processes.child import free_port, our_program
 from lab.up import control
 from mini_infra.learn.trace.catalogue import TRACES
 from mini_infra.servers import FIXTURES, TABLE
@@ -47,6 +48,7 @@ FURTHER_PORTS = (8081, 9429)
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
 LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
 ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
+PLAIN_CALL = re.compile(r"(?P<folder>\.venv/bin/)?mini (?P<words>([\w =:,./@+-]|'[^']*')+)")
 LAB_NAMED = re.compile(r"^Using \S+ of the lab in .*\n", re.M)
 DEADLINE_S = 60
 
@@ -68,6 +70,7 @@ class Reader:
     def put_mini_on_the_path(self, is_installed):
         missing = "echo 'mini: command not found'; exit 127"
         self.program("programs/mini", f'exec "{self.folder}/.venv/bin/mini" "$@"' if is_installed else missing)
+        self.has_mini = is_installed
 
     def program(self, path, line):
         (file := self.folder / path).parent.mkdir(parents=True, exist_ok=True)
@@ -95,7 +98,14 @@ class Reader:
 
     def shell(self, line):
         output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL, "text": True}
-        return subprocess.run(line, shell=True, cwd=self.folder, env=self.environment, timeout=120, **output).stdout
+        return subprocess.run(self.words_of(line), cwd=self.folder, env=self.environment, timeout=120, **output).stdout
+
+    def words_of(self, line):
+        """Return the command that runs a line.  A plain call of `mini` gets no shell, so that it can be forked."""
+        call = PLAIN_CALL.fullmatch(line)
+        if call and (self.has_mini or call["folder"]):
+            return our_program("cli.main", *shlex.split(call["words"]))
+        return ["sh", "-c", line]
 
     def with_own_ports(self, text):
         text = text.replace("localhost", "127.0.0.1")
@@ -131,7 +141,7 @@ class Learner(Reader):
 
     def __init__(self, folder):
         super().__init__(folder)
-        self.program("programs/mini", f'exec "{sys.executable}" -m cli.main "$@"')
+        self.put_mini_on_the_path(True)
         self.program("programs/python", f'exec "{sys.executable}" "$@"')
         self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
 

@@ -41,19 +41,23 @@ WITHOUT_FOLDER_MARK = (
 )
 """The files that are quick although their folder is slow."""
 TIER_OF_MARK = {"java": "java", "page": "slow", "slow": "slow"}
-CONVENTIONS = (
+OF_TEXT = (
     "tests/learn/test_pages.py",
-    "tests/released/test_names.py",
-    "tests/simulation/replay/test_libraries.py",
     "tests/test_cycles.py",
     "tests/test_layers.py",
-    "tests/test_moved.py",
     "tests/test_prose.py",
     "tests/test_published_figures.py",
-    "tests/test_readmes.py",
-    "tests/test_surface.py",
     "tests/test_systems.py",
     "tests/test_troubleshooting.py",
+)
+"""The conventions that only read the text of the pages and of the source.  One Python is enough for them."""
+CONVENTIONS = (
+    *OF_TEXT,
+    "tests/released/test_names.py",
+    "tests/simulation/replay/test_libraries.py",
+    "tests/test_moved.py",
+    "tests/test_readmes.py",
+    "tests/test_surface.py",
     "tests/test_typed_settings.py",
 )
 """The files that check imports, names, prose and the pinned libraries, and not what a server does."""
@@ -104,6 +108,7 @@ def pytest_addoption(parser):
         help="Run this tier; may be repeated.  By default, run all tests but those that need Java or Chromium.",
     )
     parser.addoption("--only", metavar="SUBJECT", help=f"Run the tests of one subject: {', '.join(SUBJECTS)}, raft ...")
+    parser.addoption("--without-text", action="store_true", help="Leave out the conventions that only read text.")
 
 
 def tier_of(marks):
@@ -174,6 +179,8 @@ def pytest_itemcollected(item):
 def is_chosen(item):
     tiers, subject, marks = item.config.getoption("tier"), item.config.getoption("only"), marks_of(item)
     if subject and not is_about(subject, item.nodeid):
+        return False
+    if item.config.getoption("without_text") and item.nodeid.startswith(OF_TEXT):
         return False
     if tiers:
         return tier_of_test(item) in tiers

@@ -3,13 +3,16 @@
 import asyncio
 import time
 
+POLL_MAX_S = 0.1
+
 
 def until(condition, deadline_s=60):
     """Block until `condition()` returns a true value, and return that value.  The deadline allows for a busy machine."""
-    end = time.monotonic() + deadline_s
+    began = time.monotonic()
     while not (result := condition()):
-        assert time.monotonic() < end, f"not within {deadline_s} s"
-        time.sleep(0.01)
+        waited_s = time.monotonic() - began
+        assert waited_s < deadline_s, f"not within {deadline_s} s"
+        time.sleep(min(0.01 + waited_s / 20, POLL_MAX_S))  # a look may cost a request, so a long wait looks less often
     return result
 
 

@@ -2,6 +2,7 @@
 
 A simulation with one shape can pass thousands of seeds, and miss what the first user meets with the default settings.  So
 lab/faults/NAME/simulated.py has a function `draw_shape(world)`, which takes every choice from `World.draw`.
+tests/lab/faults/test_seeds.py shows that a run reports its faults.
 """
 
 from importlib import import_module
@@ -37,14 +38,6 @@ def test_300_seeds_meet_every_shape_and_often_the_defaults(name):
     assert summary.met["settings"]["defaults"] >= len(SEEDS) / 6
     sizes = set(summary.met.get("nodes", ()))
     assert sizes == FIXED_SIZES[name] if name in FIXED_SIZES else "1" in sizes and len(sizes) >= 3
-
-
-@each_simulation
-def test_a_run_reports_its_faults_and_what_its_operator_did(name):
-    world = World(seed=1)
-    world.run(simulation(name).JUDGE, until=simulation(name).UNTIL_S)
-    assert any(world.met["fault"].values())
-    assert world.met["operator"]
 
 
 @each_simulation

@@ -22,11 +22,16 @@ import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from mini_infra import PARTS
+from lab.processes.child import our_program
 from mini_infra.testing import Kafka, KeyValueStore, Rabbit, Redis
 
 TIMEOUT_S = 60
 YEAR_2100 = 4102444800
+
+
+def http_client(port, path, **options):
+    """Return a client of plain HTTP.  It loads no CAs, which would take longer than its requests."""
+    return httpx.Client(base_url=f"http://127.0.0.1:{port}{path}", verify=False, **options)
 
 
 # Redis
@@ -142,7 +147,7 @@ def channel_of(port):
 
 def write_rabbit(port, management):
     rights = {"configure": ".*", "write": ".*", "read": ".*"}
-    with httpx.Client(base_url=f"http://127.0.0.1:{management}/api", auth=("guest", "guest")) as api:
+    with http_client(management, "/api", auth=("guest", "guest")) as api:
         api.put("/vhosts/bank").raise_for_status()
         api.put("/users/ann", json={"password": "secret", "tags": "administrator"}).raise_for_status()
         api.put("/permissions/bank/ann", json=rights).raise_for_status()
@@ -173,7 +178,7 @@ def read_rabbit(port, management):
         while bodies[-1] not in (b"new", None):
             bodies.append(channel.basic_get(name)[2])
     channel.connection.close()
-    with httpx.Client(base_url=f"http://127.0.0.1:{management}/api", auth=("ann", "secret")) as api:
+    with http_client(management, "/api", auth=("ann", "secret")) as api:
         return {**found, "policies": {each["name"]: each["policy"] for each in api.get("/queues/bank").json()}}
 
 
@@ -212,7 +217,7 @@ PRIORITIES_DELIVERED = [9, 5, 0, 7, 1]
 
 
 def write_kv(port):
-    with httpx.Client(base_url=f"http://127.0.0.1:{port}/buckets", headers={"Content-Type": "text/plain"}) as store:
+    with http_client(port, "/buckets", headers={"Content-Type": "text/plain"}) as store:
         properties = {"json": {"props": {"allow_mult": True}}, "headers": {"Content-Type": "application/json"}}
         store.put("/carts/props", **properties).raise_for_status()
         for item in ("milk", "eggs"):
@@ -224,7 +229,7 @@ def write_kv(port):
 
 
 def read_kv(port):
-    with httpx.Client(base_url=f"http://127.0.0.1:{port}/buckets", timeout=TIMEOUT_S) as store:
+    with http_client(port, "/buckets", timeout=TIMEOUT_S) as store:
         siblings = store.get("/carts/keys/ann").text.split()[1:]
         return {
             "siblings": {store.get("/carts/keys/ann", params={"vtag": each}).text for each in siblings},
@@ -254,12 +259,7 @@ def ports_of(server):
 @contextmanager
 def lab_in(folder):
     """Run `mini up` in `folder`, and yield the ports of each store's first node."""
-    mini = [
-        sys.executable,
-        "-P",
-        "-c",
-        f"import sys; sys.path.insert(0, {str(PARTS)!r}); from mini_infra import main; main()",
-    ]
+    mini = our_program("cli.main")
     ports = [f"--port={name}=0" for name in (*STORES, "ratelimit", "demo", "lb")]
     try:
         up = subprocess.run([*mini, "up", "-d", "--json", *ports], cwd=folder, capture_output=True, text=True)

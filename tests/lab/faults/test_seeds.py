@@ -3,7 +3,7 @@
 import os
 import subprocess
 import sys
-from functools import partial
+from functools import cache, partial
 from importlib import import_module
 
 import pytest
@@ -36,14 +36,15 @@ SEEDS = {
 }
 
 
-def run(words, seed, twice=False):
-    """Run one seed of `mini simulate WORDS` in this process, and return its failure or None."""
+@cache
+def run(words, seed, twice):
+    """Run one seed of `mini simulate WORDS` in this process, and return its result."""
     name, *options = words.split()
     simulated = import_module(f"lab.faults.{name.replace('-', '_')}.simulated")
     judge = getattr(simulated, "judge_miniredis" if name == "redis" else f"judge_{name.replace('-', '_')}")
     parsed = simulate.commands[name].make_context(name, list(options)).params
     chosen = {option: value for option, value in parsed.items() if f"--{option}" in options}
-    return run_seed(partial(judge, **chosen), seed, until=simulated.UNTIL_S, twice=twice).failure
+    return run_seed(partial(judge, **chosen), seed, until=simulated.UNTIL_S, twice=twice)
 
 
 def cases():
@@ -57,7 +58,15 @@ def cases():
 @pytest.mark.parametrize(("words", "seed"), list(cases()))
 def test_a_seed_violates_no_guarantee(words, seed):
     """The second seed runs twice, and both runs must have the same trace."""
-    assert run(words, seed, twice=seed == SEEDS[words][1]) is None
+    assert run(words, seed, twice=seed == SEEDS[words][1]).failure is None
+
+
+@pytest.mark.parametrize("name", simulate.commands)
+def test_a_run_reports_its_faults_and_what_its_operator_did(name):
+    result = run(name, 1, twice=False)
+    assert result.failure is None
+    assert any(result.met["fault"].values())
+    assert result.met["operator"]
 
 
 def test_every_simulation_has_seeds_here():

@@ -52,7 +52,10 @@ def test_a_suite_in_node_kills_its_server():
     assert ended.returncode == 0 and re.search(r"pass [1-9]", ended.stdout), ended
 
 
-def test_a_suite_in_go_reaches_three_brokers():
+def test_a_suite_in_go_reaches_three_brokers(monkeypatch):
+    # Most of this test's time goes into compiling Go's own library, so that is done without C and without optimisation.
+    monkeypatch.setenv("CGO_ENABLED", "0")
+    monkeypatch.setenv("GOFLAGS", "'-gcflags=all=-N -l -dwarf=false'")
     shutil.copytree(HERE / "go", ".", dirs_exist_ok=True)
     ended = mini_run("redis", "kafka", "rabbit", "--", "go", "test", "-count=1", "-vet=off", "-v", "./...")
     assert ended.returncode == 0 and ended.stdout.count("--- PASS") == 3, ended

@@ -1,0 +1,12 @@
+"""Lets a slow test start our programs as forks, because most of the CPU time of a short-lived server goes into imports.
+
+    test process ── Popen ──▶ fork server ── fork ──▶ a process that exits at once ── fork ──▶ the program
+          ▲                                                                                        │
+          └───────────────────────────────── adopts it, as a subreaper ◀───────────────────────────┘
+
+So the program is a real child of the test, with its own pid, files, signals and exit code.  Anything unusual about a command
+starts a new Python, as always.  So does every command in the quick tier, and on other systems than Linux.
+
+plugin.py      which programs are forked, and what is imported for each
+server.py      the fork server, and both ends of its socket
+"""

@@ -1,0 +1,60 @@
+"""A program that a slow test starts as a fork cannot be told from a new Python, except that it has imported its modules."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+from importlib.util import find_spec
+
+import psutil
+import pytest
+
+from lab.processes.child import Child
+from tests.forks import plugin
+from tests.systems import only_linux
+from tests.waiting import until
+
+STATE = """
+import json, os, sys
+state = [os.getppid(), os.getsid(0) == os.getpid(), os.getcwd(), os.environ["COLOUR"], sys.argv, input()]
+print(json.dumps([*state, sorted(os.listdir("/dev/fd")), "miniredis.main" in sys.modules]))
+sys.exit("the end")
+"""
+
+
+def as_redis(code):
+    """Return a command that runs `code`, and that looks like one of `mini redis`."""
+    return [sys.executable, "-P", "-c", code, "cli.main", "redis"]
+
+
+def state_of(folder, **options):
+    options |= {"cwd": folder, "env": os.environ | {"COLOUR": "red"}, "start_new_session": True}
+    ended = subprocess.run(as_redis(STATE), input="a line", capture_output=True, text=True, **options)
+    *state, is_fork = json.loads(ended.stdout)
+    return (state, ended.stderr, ended.returncode), is_fork
+
+
+def test_each_module_that_a_fork_server_imports_exists():
+    lists = [plugin.LIBRARIES_OF_EXAMPLES, *plugin.COMMANDS.values(), *plugin.FIXTURES.values()]
+    names = {name for modules in lists for name in modules}
+    assert [name for name in names if not find_spec(name)] == []
+
+
+@pytest.mark.slow
+@only_linux
+def test_a_fork_has_the_state_of_a_new_python_and_an_unusual_call_starts_a_new_one(tmp_path):
+    new, is_fork = state_of(tmp_path, preexec_fn=os.getpid)
+    assert not is_fork
+    assert state_of(tmp_path) == (new, True)
+
+
+@pytest.mark.slow
+@only_linux
+def test_a_fork_can_be_paused_and_killed(tmp_path):
+    child = Child("sleeper", as_redis("import signal; signal.pause()"), tmp_path / "log")
+    child.start()
+    child.pause()
+    until(lambda: psutil.Process(child.pid).status() == psutil.STATUS_STOPPED)
+    child.kill()
+    assert child.exit_code == -signal.SIGKILL
