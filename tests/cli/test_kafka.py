@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from cli.kafka import WORDS
 from cli.main import main
-from lab.processes.child import ROOT, free_ports
+from lab.processes.child import ROOT, free_ports, our_program
 from lab.processes.kafka import mini_kafka_cluster
 
 NOBODY = "127.0.0.1:1"
@@ -263,7 +263,7 @@ def test_a_record_can_be_an_argument_on_either_side_of_the_topic_flag(mini):
 
 
 def started(*words, **options):
-    command = [sys.executable, "-m", "cli.main", "kafka", *words]
+    command = our_program("cli.main", "kafka", *words)
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, **options)
 
 

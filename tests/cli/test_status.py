@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from cli.addresses import in_the_lab
 from cli.kafka.status import paragraphs
 from cli.main import main
-from lab.processes.child import ROOT
+from lab.processes.child import ROOT, our_program
 from lab.up import control
 from lab.up.events import Logs
 from tests.waiting import until
@@ -24,7 +24,7 @@ SERVERS = ("redis", "kafka", "rabbit", "ratelimit", "demo", "lb")
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     """Run one lab for all tests, and yield its data folder."""
-    data, mini = tmp_path_factory.mktemp("project") / "data", [sys.executable, "-m", "cli.main"]
+    data, mini = tmp_path_factory.mktemp("project") / "data", our_program("cli.main")
     ports = [f"--port={server}=0" for server in SERVERS]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MINI_RATELIMIT_STORE_TIMEOUT_MS", "1000")

@@ -32,7 +32,7 @@ COMMANDS = {
     **SERVERS,
     **dict.fromkeys(("up", "example"), WHOLE_LAB),
     **dict.fromkeys(("down", "ps", "wait", "events", "logs", "start", "stop", "restart"), COMMANDS_OF_A_LAB),
-    **dict.fromkeys(("kill", "pause", "resume", "partition", "slow", "heal", "wipe"), COMMANDS_OF_A_LAB),
+    **dict.fromkeys(("kill", "pause", "resume", "partition", "slow", "heal", "wipe", "traffic"), COMMANDS_OF_A_LAB),
 }
 """The modules for each command of `mini`."""
 FIXTURES = {

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.processes.child import free_port
+from lab.processes.child import free_port, our_program
 from minikafka.log.full_disk import RESERVE_BYTES
 from minikafka.main import build, known_variables, main
 from minikafka.records.batch import build_batch, read_records, walk
@@ -30,7 +30,7 @@ FREE = "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
 
 
 def command(*arguments: str) -> list[str]:
-    return [sys.executable, "-m", "cli.main", "kafka", "start", *arguments]
+    return our_program("cli.main", "kafka", "start", *arguments)
 
 
 @pytest.mark.parametrize(

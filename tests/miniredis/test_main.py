@@ -5,14 +5,13 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
 
-from lab.processes.child import PORT_TAKEN, Child, free_port
+from lab.processes.child import PORT_TAKEN, Child, free_port, our_program
 from lab.processes.redis import mini_redis, mini_redis_command, redis_answers
 from tests.waiting import until
 
@@ -23,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 
 def started(*arguments: str) -> tuple[int, str]:
     """(exit code, all that was printed) of a start that fails."""
-    command = [sys.executable, "-m", "cli.main", "redis", "start", "--port", str(free_port()), *arguments]
+    command = our_program("cli.main", "redis", "start", "--port", str(free_port()), *arguments)
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=30)
     return done.returncode, done.stdout + done.stderr
 

@@ -4,13 +4,13 @@ import json
 import signal
 import socket
 import subprocess
-import sys
 from contextlib import contextmanager
 from random import Random
 from urllib.request import urlopen
 
 import pytest
 
+from lab.processes.child import our_program
 from ratelimit.config.reload import RulesFile
 from ratelimit.main import arguments_of, main, warn_of_new_options
 from ratelimit.server import store_of
@@ -26,7 +26,7 @@ def started(folder, rules, *arguments):
     """Run a service, and yield its process, its URL and its log."""
     (folder / "rules.toml").write_text(rules)
     ready, log = folder / "ready", folder / "log"
-    command = [sys.executable, "-m", "cli.main", "ratelimit", "start", str(folder / "rules.toml"), *arguments]
+    command = our_program("cli.main", "ratelimit", "start", str(folder / "rules.toml"), *arguments)
     with log.open("w") as output:
         process = subprocess.Popen([*command, "--ready-file", str(ready)], stdout=output, stderr=subprocess.STDOUT)
     try:
@@ -40,7 +40,7 @@ def started(folder, rules, *arguments):
 
 def refused(*arguments):
     """Return the exit code and output of a start that fails."""
-    command = [sys.executable, "-m", "cli.main", "ratelimit", "start", *arguments]
+    command = our_program("cli.main", "ratelimit", "start", *arguments)
     done = subprocess.run(command, capture_output=True, text=True, timeout=30)
     return done.returncode, done.stdout + done.stderr
 

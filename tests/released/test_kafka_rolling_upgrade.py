@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.faults.kafka.real import EVERY_S, PARTITIONS, TOPIC
+from lab.faults.kafka.real import PARTITIONS, TOPIC
 from lab.faults.kafka.real_clients import Load, confluent, create_topic
 from lab.faults.kafka.real_cluster import NODES
 from lab.processes.child import ROOT, our_program
@@ -22,6 +22,8 @@ from tests.released.sources import Source, released
 RELEASED = "4cbee93"
 TODAY = Source(ROOT)
 TIMEOUT_S = 60.0
+EVERY_S = 0.05
+"""The pause between two records of a producer.  Each restart of a broker still meets dozens of them."""
 
 
 class RollingCluster(MixedCluster):

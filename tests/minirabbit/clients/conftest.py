@@ -1,6 +1,7 @@
 """Each test of this folder runs against a single node, and through a follower of a cluster.
 
-All tests share these processes, so each test keeps to queues of its own.
+The tests of one file share these processes, so each test keeps to queues of its own.  They end with their file, because an
+idle cluster takes CPU time too.
 """
 
 from itertools import count
@@ -13,13 +14,13 @@ from mini_infra.testing import RabbitCluster
 _numbers = count(1)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def single_node():
     with mini_rabbit() as peer:
         yield peer
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def cluster():
     with RabbitCluster() as cluster:
         yield cluster

@@ -7,7 +7,6 @@ import asyncio
 import json
 import os
 import subprocess
-import sys
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from unittest.mock import ANY
@@ -21,7 +20,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from cli.main import main
-from lab.processes.child import python_path
+from lab.processes.child import our_program, python_path
 from lab.status import kafka as kafka_status
 from lab.up import control
 from lab.up.traffic import CLIENTS, Traffic, kafka, kv
@@ -57,7 +56,7 @@ class Lab:
         self.folder, self.data, self.rows = folder, folder / "data", []
 
     def mini(self, *words):
-        command = [sys.executable, "-m", "cli.main", *words]
+        command = our_program("cli.main", *words)
         environment = {"PYTHONPATH": python_path(), "PATH": os.environ["PATH"]}
         return subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=120)
 
