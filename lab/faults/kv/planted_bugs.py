@@ -116,7 +116,7 @@ BUGS = [
     # Membership
     Bug("new-owner-serves-early", "A new owner serves reads before it has received its keys.",
         Change(Changes._receive, "await self._anti_entropy.exchange(name, ring.version)", "pass"),
-        verdict="lost Write", needs=under("join", "leave"), seed=5),
+        verdict="lost Write", needs=under("join", "leave"), seed=10),
     Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
         Change(Write.ask, "self.peers.call(name, PUT,",
                "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"

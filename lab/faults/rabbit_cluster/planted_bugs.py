@@ -54,7 +54,7 @@ BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
         Change(Replica._apply_batch, "number == known.last_number + 1", "number <= known.last_number + 1"),
-        verdict="delivered before", needs=under("news", "reset"), seed=1),
+        verdict="delivered before", needs=under("news", "reset"), seed=3),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
         verdict="no progress during an outage", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
@@ -103,7 +103,7 @@ BUGS = [
     # Queues
     Bug("prefetch-not-sent", "The prefetch of a consumer does not reach its quorum queue.",
         Change(handlers.consume, "prefetch = prefetch or QUORUM_PREFETCH", "prefetch = QUORUM_PREFETCH"),
-        verdict="more than its prefetch", needs=under("solo"), seed=2),
+        verdict="more than its prefetch", needs=under("solo"), seed=3),
     Bug("count-from-replica", "A passive declare is answered by the client's own node, and so overtakes the acks before it.",
         Change(handlers.declare, 'yield from ask(queue, "count", queue.number)', "(queue.local or queue).ready, 0"),
         verdict="it came back", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),

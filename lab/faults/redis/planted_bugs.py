@@ -104,7 +104,7 @@ BUGS = [
         Change(Engine.propagate_instead, "self.replaced = True",
                'if requests and (b"PXAT" in requests[0] or b"PEXPIREAT" in requests[0]):\n'
                "    return\nself.replaced = True"),
-        verdict="after its deadline", needs=CRASHES, seed=1),
+        verdict="after its deadline", needs=CRASHES, seed=2),
     Bug("setex-logged-as-sent", "SETEX alone is logged with its seconds instead of its deadline.",
         Change(strings.setex, "return OK",
                'if db.engine.pending:\n    db.engine.pending[-1] = db.index, (b"SETEX", key, seconds, value)\nreturn OK'),
@@ -175,7 +175,7 @@ BUGS = [
         verdict="of the library", needs=STREAMS, seed=1),
     Bug("busy-function-logged-early", "Another client's command writes the first half of a busy function to the log.",
         Change(Engine.end_unit, "if self.interrupted:", "if False:"),
-        verdict="only half", needs=STREAMS, seed=27),
+        verdict="only half", needs=STREAMS, seed=35),
     Bug("half-a-function", "A shutdown in the middle of a function logs the first half of its writes.",
         Change(Engine.abandon_unit, "self.pending = []", "return self.stop_scripts()"),
         verdict="only half of a function", needs=STREAMS, seed=10),
