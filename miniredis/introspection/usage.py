@@ -26,8 +26,8 @@ INTEGERS = {
 DOUBLES = {"score", "longitude", "latitude", "radius", "width", "height", "min-score", "max-score"}
 KEYS = {"key", "key1", "key2", "newkey", "source", "destination", "destkey", "sourcekey"}
 
-ONCE_OR_MORE = re.compile(r"(?<=[ \[<])(?P<words>[^\[\]]+) \[(?P=words) \.\.\.\]")
-"""Words that are followed by their own repetition, as in `key value [key value ...]`."""
+REPEATED_WORDS = re.compile(r"\[([^\[\]]+) \.\.\.\]")
+"""Finds `key value` in `[key value ...]`."""
 
 
 @dataclass
@@ -74,9 +74,17 @@ class Argument:
 
 def arguments_of(usage: str, words_of_name: int) -> list[Argument]:
     """Return the arguments of a usage line whose first `words_of_name` words are the command."""
-    line = ONCE_OR_MORE.sub(r"<\g<words> ...>", usage)  # `<key ...>` means the same, and names its words only once
+    line = _with_short_repetitions(usage)
     tokens = re.findall(r"\[|\]|<|>|\||\.\.\.|[^\s\[\]<>|]+", line)[words_of_name:]
     return _Reader(tokens).sequence()
+
+
+def _with_short_repetitions(line: str) -> str:
+    """Return a usage line with `<key ...>` for each `key [key ...]`.  That means the same, and names its words once."""
+    for words in REPEATED_WORDS.findall(line):
+        for before in " [<":
+            line = line.replace(f"{before}{words} [{words} ...]", f"{before}<{words} ...>")
+    return line
 
 
 class _Reader:
