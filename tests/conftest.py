@@ -64,7 +64,7 @@ def pytest_collection():
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector):
     """Let only one worker at a time import a file.  The first one compiles it, and the others then find its bytecode."""
-    if not isinstance(collector, pytest.Module):
+    if not (isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput")):
         return (yield)
     with collector.path.open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)
