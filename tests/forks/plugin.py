@@ -92,11 +92,16 @@ def connection_for(modules, environment):
     return RUNNING[key][1]
 
 
+def is_customised(environment):
+    """Return whether a new Python would first run a `sitecustomize` of the test's, such as the imitation of macOS."""
+    return any(Path(folder, "sitecustomize.py").exists() for folder in server.path_of(environment))
+
+
 def fork_or_exec(*arguments):
     """Start the child of a `Popen`, and return its pid."""
     order = server.order_for(arguments)
     modules = order and modules_for(order.words)
-    if not modules:
+    if not modules or is_customised(order.environment):
         return server.FORK_EXEC(*arguments)
     with LOCK:
         return server.send(connection_for(modules, order.environment), order)

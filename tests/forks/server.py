@@ -141,8 +141,10 @@ def serve(connection):
                 os._exit(0)
             if _fork_an_orphan():
                 order = Order(*json.loads(message))._replace(files=files)
-                _take_state(order)
-                connection.send(b"%d" % os.getpid())
+                try:
+                    _take_state(order)
+                finally:  # after a failure, the test must not wait forever for the pid
+                    connection.send(b"%d" % os.getpid())
                 return order
             for file in files:
                 os.close(file)
