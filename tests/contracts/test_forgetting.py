@@ -28,7 +28,8 @@ BUGS = [
 def counted(request, tmp_path_factory):
     """Run the server of the setup that the parameter names.  All its cases share it."""
     with Counted(SETUPS[request.param], tmp_path_factory.mktemp("forgetting")) as counted:
-        server, setup = counted.server, counted.setup
+        server = counted.server
+        setup = counted.setup
         known = {server._port(purpose) for purpose in (*setup.ports, *setup.as_elsewhere)}
         assert ports_of(server.pid) <= known, "every port needs cases"
         yield counted

@@ -75,7 +75,8 @@ async def send(subject, text):
     await subject.pipeline(
         (as_bytes(text if word == "?" else word for word in each.split()) for each in COMMANDS), "n1"
     )
-    name, field = quote(text, safe=""), quote(text, safe=" %{}$()?")
+    name = quote(text, safe="")
+    field = quote(text, safe=" %{}$()?")
     for asked in (
         ("PUT", f"/buckets/{name}/keys/{name}?returnbody=true", b"odd", {"content-type": "text/plain"}),
         ("PUT", "/buckets/odd/keys/odd?returnbody=true", b"odd", {"content-type": field, "x-riak-meta-odd": field}),

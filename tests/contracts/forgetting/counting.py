@@ -28,7 +28,9 @@ class Counted:
     """The server of a setup, which runs with census.py and with these `changes`.  Of a cluster, the first node counts."""
 
     def __init__(self, setup, folder, changes=()):
-        self.setup, self._folder, self._changes = setup, folder, changes
+        self.setup = setup
+        self._folder = folder
+        self._changes = changes
 
     def __enter__(self):
         with ExitStack() as stack:
@@ -89,9 +91,12 @@ class Client:
     """What a case gets.  It connects to the port for `purpose`, with TLS if "tls" is in that."""
 
     def __init__(self, counted, purpose, rounds_max=ROUNDS_MAX):
-        self.server, self.settle = counted.server, counted.settle
-        self.purpose, self.port = purpose, counted.server._port(purpose)
-        self._counted, self._rounds_max = counted, rounds_max
+        self.server = counted.server
+        self.settle = counted.settle
+        self.purpose = purpose
+        self.port = counted.server._port(purpose)
+        self._counted = counted
+        self._rounds_max = rounds_max
         self._number = 0
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE

@@ -155,7 +155,8 @@ async def test_a_header_that_is_not_utf_8_is_counted_as_latin_1(monkeypatch):
     async with envoys() as (ask, _):
         first = await ask({"x-tenant": "café"})
         monkeypatch.setattr(TableCodec, "encode", lambda _, message, kind: kind.encode(message).replace(b"?", b"\xe9"))
-        same, other = await ask({"x-tenant": "caf?"}), await ask({"x-tenant": "th?"})
+        same = await ask({"x-tenant": "caf?"})
+        other = await ask({"x-tenant": "th?"})
     assert [answer["overall_code"] for answer in (first, same, other)] == [envoy.OK, envoy.OVER_LIMIT, envoy.OK]
 
 

@@ -27,7 +27,8 @@ FRAME_BYTES = 16 * 1024
 
 class Caller:
     def __init__(self, reader, writer):
-        self._reader, self._writer = reader, writer
+        self._reader = reader
+        self._writer = writer
         self.codec = H2Connection(H2Configuration(header_encoding="ascii"))
         self.codec.initiate_connection()
 
