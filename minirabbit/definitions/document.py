@@ -157,10 +157,10 @@ REQUIRED_OR_NULL = object()
 SECTIONS: dict[str, dict[str, tuple[Callable[[Any], Any], Any]]] = {
     "users": {
         "name": (text, REQUIRED),
-        "password_hash": (text, ""),
+        "password_hash": (text_or_number, ""),
         "hashing_algorithm": (text, ""),
         "password": (text_or_number, None),
-        "tags": (tags, REQUIRED),
+        "tags": (tags, REQUIRED_OR_NULL),
         "limits": (table, None),  # without this field, a user keeps its limits
     },
     "vhosts": {
@@ -292,7 +292,7 @@ def _read(where: str, entry: dict[str, Any], name: str, read: Callable[[Any], An
     value = entry.get(name)
     if value is None:
         if default is REQUIRED_OR_NULL and name in entry:
-            return None
+            return read(None)
         if default in (REQUIRED, REQUIRED_OR_NULL):
             hint = "; a document of one virtual host can only be imported into one" if name == "vhost" else ""
             raise BadDefinitions(f"{where} has no {name}{hint}")

@@ -85,6 +85,7 @@ def test_fields_that_are_absent_have_their_defaults():
     [
         ("queues", {"name": "q", "vhost": "/"}, {"durable": "false", "arguments": ""}, {"durable": False}),
         ("users", {"name": "ann"}, {"password": 1234, "tags": False}, {"password": "1234", "tags": []}),
+        ("users", {"name": "ann"}, {"password_hash": 1234, "tags": None}, {"password_hash": "1234", "tags": []}),
         ("vhosts", {"name": "shop"}, {"default_queue_type": False}, {}),
     ],
 )
