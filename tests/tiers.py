@@ -24,6 +24,7 @@ from pathlib import Path
 
 import pytest
 
+from lab.faults.mechanisms import ROWS
 from mini_infra.testing.remote import Remote
 
 MARK_OF_FOLDER = {
@@ -70,6 +71,10 @@ SUBJECTS = {
     "ratelimit": r"ratelimit|idempotency",
 }
 """The words in a test's id that make it a test of a server.  Any other subject, such as `raft`, is its own word."""
+MECHANISM_FILES = {
+    f"{server}-mechanisms": tuple(file for row in rows for file in row._test_files) for server, rows in ROWS.items()
+}
+"""The subjects that are a list of files: the tests of the mechanisms that the README links."""
 FROM_TABLES = (
     *CONVENTIONS,
     "tests/cli/test_main.py",
@@ -123,7 +128,9 @@ def tier_of_test(item):
 
 
 def is_about(subject, test_id):
-    """Return whether a word of the subject occurs in the id of a test."""
+    """Return whether the id of a test has a file or a word of the subject."""
+    if subject in MECHANISM_FILES:
+        return test_id.startswith(MECHANISM_FILES[subject])
     words = SUBJECTS.get(subject, re.escape(subject))
     return re.search(rf"(?<![a-z])({words})(?![a-z])", test_id.lower()) is not None
 
@@ -154,6 +161,8 @@ def may_have_tier(tier, path, text):
 
 def may_be_about(subject, path, text):
     """Return whether the file with this path and text may have a test of a subject.  Any file may, if that is no server."""
+    if subject in MECHANISM_FILES:
+        return is_about(subject, path)
     if subject not in SUBJECTS or path.startswith(FROM_TABLES) or is_about(subject, path):
         return True
     has_cases = re.search("parametrize|params=", text)

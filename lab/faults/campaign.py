@@ -90,8 +90,10 @@ def run(
         print(f"No seed was run now: {resume} says that all have passed at this commit.", file=sys.stderr)
     else:
         _print_guarantees(name)
-        for line in mechanisms.untested_by("simulate", name.split()[0]):
-            print(wrapped(line, indent=4), file=sys.stderr)
+        subject = name.split()[0]
+        other_commands = [wrapped(line, indent=4) for line in mechanisms.untested_by("simulate", subject)]
+        for line in other_commands + mechanisms._test_hint(subject):
+            print(line, file=sys.stderr)
         print(f"To read one seed: {mini()} simulate {name} --replay {first_seed} --story", file=sys.stderr)
     return 0
 

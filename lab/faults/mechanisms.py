@@ -1,13 +1,18 @@
-"""For each mechanism on the README's front page: the command to run after an edit, and a classic mistake that it catches.
+"""For each mechanism on the README's front page: the tests and the command to run after an edit.
 
-The command is a chaos test if that shows the mistake, and else a simulation.  A mechanism that no fault concerns has a
-test file.  docs/server-chaos.md shows this table, and `make test-thorough` plants each bug under its command.
+The tests show which rule has changed, and the command shows whether a guarantee breaks.  It is a chaos test if that
+catches a classic mistake, and else a simulation.  A mechanism that no fault concerns has only its tests.
+docs/server-chaos.md shows this table, and `make test-thorough` plants each bug under its command.
 """
 
+import shlex
+from pathlib import Path
 from typing import NamedTuple
 
 from lab.plurals import listed
 from lab.terminal import mini
+
+_ROOT = Path(__file__).resolve().parents[2]
 
 
 class Row(NamedTuple):
@@ -23,6 +28,11 @@ class Row(NamedTuple):
         program, *words = self.command.split()
         return words[1] if program == "mini" else ""
 
+    @property
+    def _test_files(self) -> list[str]:
+        """The files that test the rules of this mechanism, relative to the project's folder."""
+        return [f"tests/{file}" for file in _TEST_FILES[self.mechanism]]
+
 
 ROWS = {
     "redis": (
@@ -32,7 +42,7 @@ ROWS = {
         Row("append-only file", "mini simulate redis --seeds 60", "new-file-without-select"),
         Row("snapshots", "mini chaos redis", "deadline-not-saved"),
         Row("replication", "mini chaos redis-ha", "wait-counts-sent"),
-        Row("Sentinel", "mini simulate redis-ha --seeds 10", "old-master-stays"),
+        Row("Sentinel", "mini chaos redis-ha", "lowest-offset-wins"),
         Row("Cluster", "mini simulate redis-cluster --seeds 20", "asking-not-required"),
     ),
     "kafka": (
@@ -76,6 +86,50 @@ ROWS = {
 }
 """The rows of each server."""
 
+_TEST_FILES = {
+    "RESP": ["miniredis/wire/test_requests.py"],
+    "expiry": ["miniredis/keyspace/test_expiry.py"],
+    "pub/sub": ["miniredis/commands/test_pubsub.py"],
+    "append-only file": ["miniredis/persistence/test_aof.py"],
+    "snapshots": ["miniredis/persistence/test_snapshotter.py"],
+    "replication": [
+        "miniredis/replication/test_master.py",
+        "miniredis/replication/test_resyncs.py",
+        "miniredis/replication/test_masters_timers.py",
+    ],
+    "Sentinel": ["miniredis/sentinel/test_failover.py"],
+    "Cluster": ["miniredis/cluster/test_routing.py"],
+    "partitions and offsets": ["minikafka/log/test_partition_log.py"],
+    "consumer groups": ["minikafka/groups/test_membership.py", "minikafka/groups/test_joining.py"],
+    "followers and in-sync replicas (ISR)": ["minikafka/replication/test_rules.py"],
+    "leader election": ["minikafka/controller/test_elections.py"],
+    "compaction": ["minikafka/compaction/test_cleaning.py"],
+    "direct and fanout exchanges": ["minirabbit/routing/test_routes.py"],
+    "topic routing": ["minirabbit/routing/test_topic_tree.py"],
+    "acknowledgements": ["minirabbit/queues/test_queue.py"],
+    "dead letters": ["minirabbit/queues/test_dead_letters.py"],
+    "quorum queues": ["minirabbit/cluster/test_replica.py"],
+    "consistent hashing": ["hashring/test_ring.py"],
+    "quorums": ["kvstore/test_ring.py", "kvstore/test_cluster.py"],
+    "vector clocks": ["kvstore/test_versions.py"],
+    "gossip": ["kvstore/test_cluster.py"],
+    "hinted handoff": ["kvstore/guards/test_hints.py"],
+    "Merkle trees": ["kvstore/test_cluster.py"],
+    "layer 4": ["lb/test_transport.py"],
+    "layer 7": ["lb/test_http.py"],
+    "round robin": ["lb/test_choosing.py"],
+    "least connections": ["lb/test_choosing.py"],
+    "IP hash": ["lb/test_choosing.py"],
+    "health checks": ["lb/test_resilience.py"],
+    "cache": ["lb/cache/test_rfc9111.py", "lb/cache/test_fetches.py"],
+    "token bucket": ["ratelimit/test_algorithms.py"],
+    "fixed window": ["ratelimit/test_algorithms.py"],
+    "sliding window": ["ratelimit/test_algorithms.py"],
+    "shared limits": ["ratelimit/stores/test_redis.py"],
+    "idempotency keys": ["ratelimit/idempotency/test_handler.py"],
+}
+"""The files under tests/ for each mechanism.  `make test ONLY=redis-mechanisms` runs those of one server."""
+
 
 def rows_beside(verb: str, subject: str) -> list[Row]:
     """Return the rows of the server that `mini VERB SUBJECT` tests, but only those with another command of mini."""
@@ -96,3 +150,18 @@ def untested_by(verb: str, subject: str) -> list[str]:
             mechanisms.append("more faults")
         lines.append(f"  {listed(mechanisms)}: `{mini()}{command.removeprefix('mini')}`")
     return ["Not tested here, or only in part:", *lines] if lines else []
+
+
+def _test_hint(subject: str) -> list[str]:
+    """Return the lines with which a pass of `subject` names the command that tests its server's mechanisms.
+
+    The command is `make`, because that also installs pytest.  An installed mini has no tests, and gets no lines.
+    """
+    servers = [server for server, rows in ROWS.items() if any(row.subject == subject for row in rows)]
+    if not servers or not (_ROOT / "tests").is_dir():
+        return []
+    make = "make" if _ROOT.samefile(".") else f"make -C {shlex.quote(str(_ROOT))}"
+    return [
+        "An edit can break a rule and still keep the guarantees. To test the rules:",
+        f"  `{make} test ONLY={servers[0]}-mechanisms`",
+    ]

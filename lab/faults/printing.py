@@ -76,7 +76,8 @@ def untested(blind_spot: str, server: str, is_short: bool) -> list[str]:
     lines = mechanisms.untested_by("chaos" if is_short else "", server)
     if blind_spot and not any(f" simulate {server} " in line for line in lines):
         lines.insert(0, blind_spot)
-    return [wrapped(line, indent=4 if line.startswith(" ") else 0) for line in lines]
+    lines = [wrapped(line, indent=4 if line.startswith(" ") else 0) for line in lines]
+    return lines + mechanisms._test_hint(server)
 
 
 def untested_by_all(servers: Collection[str]) -> str:
@@ -86,5 +87,5 @@ def untested_by_all(servers: Collection[str]) -> str:
     others = sum(row.command not in commands for row in rows)
     return wrapped(
         f"Not tested here, or only in part: power failures, and {others} of {len(rows)} mechanisms. "
-        f"`{mini()} book docs/server-chaos.md` has a command for each."
+        f"`{mini()} book docs/server-chaos.md` has tests and a command for each."
     )

@@ -101,6 +101,8 @@ def test_seeds_that_pass_say_which_faults_they_met_and_what_held():
         *(f"  {promise}" for promise in PROMISES["lb"]),
         "Not tested here, or only in part:",
         "  cache: `mini simulate cache --seeds 20`",
+        "An edit can break a rule and still keep the guarantees. To test the rules:",
+        "  `make test ONLY=lb-mechanisms`",
     ]
     assert max(map(len, lines)) <= 80
 

@@ -1,15 +1,18 @@
 """Each mechanism of the README has a command, and that command catches a reader's edit."""
 
 import re
+import shlex
 from importlib import import_module
 
 import pytest
 
+from lab.faults import mechanisms
 from lab.faults.mechanisms import ROWS
 from lab.faults.planted import ROOT, Bug, bugs_of
 from simulation.runner import run_seed
 from tests.effort import THOROUGH
 from tests.lab.faults.edited import copy_source, run_mini, write_changes
+from tests.tiers import is_about, may_be_about, may_have_tier
 
 ALL_ROWS = [row for rows in ROWS.values() for row in rows]
 WITH_A_BUG = [row for row in ALL_ROWS if row.bug]
@@ -25,8 +28,10 @@ def test_the_table_has_the_mechanisms_of_the_front_page(server):
 
 def test_the_manual_shows_the_table():
     manual = (ROOT / "docs/server-chaos.md").read_text()
-    shown = re.findall(r"(?m)^\|[^|]*\| ([^|]+) \| `((?:mini|pytest) [^`]+)` \| (?:`([\w-]+)` )?\|$", manual)
-    assert shown == ALL_ROWS
+    shown = re.findall(r"(?m)^\|[^|]*\| ([^|]+) \| (\[test_[^|]+) \| (?:`(.+)` )?\| (?:`(.+)` )?\|$", manual)
+    assert [(name, re.findall(r"\(\.\./(.+?)\)", links), command, bug) for name, links, command, bug in shown] == [
+        (row.mechanism, row._test_files, row.command if row.bug else "", row.bug) for row in ALL_ROWS
+    ]
 
 
 @pytest.mark.parametrize("row", ALL_ROWS, ids=lambda row: row.mechanism)
@@ -35,7 +40,28 @@ def test_a_row_has_a_plain_command_and_its_bug_or_a_test_file(row):
         assert row.bug in bugs_of(row.subject)
         assert "--bug" not in row.command
     else:
-        assert (ROOT / row.command.removeprefix("pytest ")).is_file()
+        assert row.command.removeprefix("pytest ") in row._test_files
+
+
+@pytest.mark.parametrize("row", WITH_A_BUG, ids=lambda row: row.mechanism)
+def test_a_pass_names_a_command_that_runs_the_test_files_of_its_row(row):
+    subject = re.search(r" test ONLY=(\S+)`", mechanisms._test_hint(row.subject)[-1])[1]
+    for file in row._test_files:
+        text = (ROOT / file).read_text()
+        assert may_have_tier("quick", file, text)
+        assert may_be_about(subject, file, text)
+    assert not is_about(subject, "tests/lab/faults/test_mechanisms.py::test_it[redis]")
+
+
+def test_the_named_command_works_from_another_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    command = mechanisms._test_hint("cache")[-1].strip(" `")
+    assert shlex.split(command) == ["make", "-C", str(ROOT.resolve()), "test", "ONLY=lb-mechanisms"]
+
+
+def test_a_mini_without_tests_names_none(tmp_path, monkeypatch):
+    monkeypatch.setattr(mechanisms, "_ROOT", tmp_path)
+    assert mechanisms._test_hint("redis") == []
 
 
 @pytest.mark.slow

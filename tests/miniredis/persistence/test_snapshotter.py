@@ -23,7 +23,7 @@ SNAPSHOTTERS = {
     "fork": ForkSnapshotter,
     "steps": lambda disk=None: StepSnapshotter(disk or RealDisk(), asyncio.get_running_loop().call_later, tick=0.0),
 }
-each_kind = pytest.mark.parametrize("kind", [pytest.param("fork", marks=pytest.mark.slow), "steps"])
+each_kind = pytest.mark.parametrize("kind", [pytest.param("fork", marks=pytest.mark.smoke), "steps"])
 
 
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
@@ -106,7 +106,7 @@ def test_a_cancelled_snapshot_leaves_no_file_and_is_not_heard_of_again(run, tmp_
 # -- the child -----------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_progress_is_told_while_the_child_writes(run, tmp_path):
     def chunks(progress):
         for _ in range(3):
@@ -126,7 +126,7 @@ def test_progress_is_told_while_the_child_writes(run, tmp_path):
     assert told <= {(0, 0), (10, 5 << 20), (20, 10 << 20), (30, 15 << 20)}
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_a_child_that_fails_says_why(run, tmp_path):
     def chunks(progress):
         yield b"first"
@@ -137,7 +137,7 @@ def test_a_child_that_fails_says_why(run, tmp_path):
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_a_child_that_is_killed_is_a_failed_snapshot(run, tmp_path):
     def chunks(progress):
         yield b"first"
@@ -148,7 +148,7 @@ def test_a_child_that_is_killed_is_a_failed_snapshot(run, tmp_path):
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_a_child_that_leaves_without_a_word_is_a_failed_snapshot(run, tmp_path):
     def chunks(progress):
         os._exit(0)
@@ -157,7 +157,7 @@ def test_a_child_that_leaves_without_a_word_is_a_failed_snapshot(run, tmp_path):
     assert outcome[0] == "the child ended with 0"
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_the_child_holds_no_descriptor_but_its_pipe_and_its_file(run, tmp_path):
     listener = socket.create_server(("127.0.0.1", 0))
 
@@ -171,7 +171,7 @@ def test_the_child_holds_no_descriptor_but_its_pipe_and_its_file(run, tmp_path):
     assert len(descriptors) == 6  # the pipe, the file, and the folder that is being listed
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_the_parents_signal_handlers_do_not_run_in_the_child(run, tmp_path):
     handled = tmp_path / "handled"
 
@@ -210,7 +210,7 @@ asyncio.run(main(sys.argv[1]))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.smoke
 def test_a_parent_killed_during_a_snapshot_leaves_no_child_and_a_free_port(tmp_path):
     parent = subprocess.Popen([sys.executable, "-c", PARENT, str(tmp_path / "temp")], stdout=subprocess.PIPE)
     try:
