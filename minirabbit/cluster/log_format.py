@@ -9,6 +9,7 @@ one.  So a new kind of entry needs a new format, and is written only when the la
     3       0.6.0                                its settings have `log_format`
     4       0.8.0    join_again, ROTATE          the same
     5       0.9.0    UPGRADE                     the same
+    6       0.10.0                               the same
 
 Every release copies the settings of a join into its snapshots, so the format survives there too.  Only a member of 0.5.0
 in a snapshot of 0.4.0 or 0.5.0 has no sign.  Until it joins again, it counts as 0.4.0.
@@ -18,11 +19,12 @@ rules of 3.13, so they are kept away.  A member with that setting says GUARDED_V
 Both ends of such a link give their folders GUARDED_FORMAT, which they refuse too, and say that version from then on.
 
 A correction can change what the old entries do, too.  In SPARING_FORMAT, the length limit of a quorum queue spares the
-messages that its consumers have room for.  All replicas must drop the same messages, also when they replay an old log.  So
-the log has a format of its own, `Replica.log_format`.  The leader raises it with an UPGRADE when all members know it.
+messages that its consumers have room for.  In _SIZES_FORMAT, it subtracts their real sizes instead of the average.  All
+replicas must drop the same messages, also when they replay an old log.  So the log has a format of its own,
+`Replica.log_format`.  The leader raises it with an UPGRADE when all members know it.
 
-An earlier release stops at that entry, but would overlook the format in a snapshot.  So it is kept away in the same manner: a
-member that has applied the entry says UPGRADED_VERSION in its hellos, and its snapshots cross only links of that version.
+An earlier release stops at that entry, but may overlook the format in a snapshot.  So it is kept away in the same manner: a
+member that has applied the entry says a higher version in its hellos, and its snapshots cross only links of that version.
 
 Source: RabbitMQ's feature flags and Kafka's `metadata.version` solve the same problem.
 """
@@ -40,7 +42,8 @@ OLDEST_FORMAT = 2
 BATCH_FORMAT = 3
 REJOIN_FORMAT = 4
 SPARING_FORMAT = 5
-LOG_FORMAT = SPARING_FORMAT
+_SIZES_FORMAT = 6
+LOG_FORMAT = _SIZES_FORMAT
 """The latest format that this version can apply."""
 
 

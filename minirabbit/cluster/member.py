@@ -33,7 +33,7 @@ from minirabbit.cluster.changes import first_changes
 from minirabbit.cluster.commands import Event, NodeDown, batches, pack, unpack
 from minirabbit.cluster.forwarding import Forwarder
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, SPARING_FORMAT, may_batch
+from minirabbit.cluster.log_format import _SIZES_FORMAT, BATCH_FORMAT, REJOIN_FORMAT, SPARING_FORMAT, may_batch
 from minirabbit.cluster.log_time import DIFFERENCE_MIN_MS, LogTime
 from minirabbit.cluster.proposals import SENDER, Proposals
 from minirabbit.cluster.proxies import LOG
@@ -260,13 +260,15 @@ class Member:
         self.upgrade_log()
 
     def upgrade_log(self) -> None:
-        """On the leader, propose the rules of SPARING_FORMAT, as soon as all members know them.
+        """On the leader, propose the rules of the latest format that all members know.
 
         A leader that has not joined yet may still be replaying old joins, which say nothing about today's members.
         """
-        is_due = self.leader == self.id and self.has_joined and self.replica.log_format < SPARING_FORMAT
-        if is_due and not self.members_before(SPARING_FORMAT):
-            self.log.propose(SENDER.pack(LEADER, 0, UPGRADE) + pack(SPARING_FORMAT))
+        for log_format in (_SIZES_FORMAT, SPARING_FORMAT):
+            is_due = self.leader == self.id and self.has_joined and self.replica.log_format < log_format
+            if is_due and not self.members_before(log_format):
+                self.log.propose(SENDER.pack(LEADER, 0, UPGRADE) + pack(log_format))
+                return
 
     def on_down(self, node: int, incarnation: int, lease_ms: int) -> None:
         """Take note that an incarnation has ended.  If it is only partitioned, it may go on serving for `lease_ms`."""

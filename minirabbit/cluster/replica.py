@@ -237,6 +237,8 @@ class Replica(QueueServer):
         if log_format > LOG_FORMAT:
             raise UnknownEntry(f"the log format {log_format}")
         self.log_format = log_format
+        for queue in self.queues.values():
+            queue._room = None  # that sum was counted under the earlier rules
 
     # -- members come and go ----------------------------------------------------------------------------------------
 

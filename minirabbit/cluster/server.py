@@ -23,9 +23,10 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import FORMAT, GUARDED_FORMAT, UPGRADED_FORMAT, MemberFile
+from minirabbit.cluster.folder import _LATEST_FORMAT, FORMAT, GUARDED_FORMAT, UPGRADED_FORMAT, MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import GUARDED_VERSION, UPGRADED_VERSION, VERSION, Links
+from minirabbit.cluster.links import _SIZES_VERSION, GUARDED_VERSION, UPGRADED_VERSION, VERSION, Links
+from minirabbit.cluster.log_format import _SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.port import Port
@@ -53,9 +54,16 @@ STOP_CHECK_SECONDS = 0.01
 """A clean stop waits this long for a new leader and for open answers, and as long again for its departure to be committed."""
 WAITING_CHECKS = 6
 """A node that does not serve says why at every sixth regular check, unless the reason is the same as before."""
-FOLDER_FORMATS = {VERSION: FORMAT, GUARDED_VERSION: GUARDED_FORMAT, UPGRADED_VERSION: UPGRADED_FORMAT}
+FOLDER_FORMATS = {
+    VERSION: FORMAT,
+    GUARDED_VERSION: GUARDED_FORMAT,
+    UPGRADED_VERSION: UPGRADED_FORMAT,
+    _SIZES_VERSION: _LATEST_FORMAT,
+}
 """For each version of the links, the format of the folder that keeps the same releases away."""
 LINK_VERSIONS = {format: version for version, format in FOLDER_FORMATS.items()}
+_UPGRADES = {SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"), _SIZES_FORMAT: (_SIZES_VERSION, "0.9.0")}
+"""For each format that an UPGRADE may name: the version of the later links, and the last release that refuses it."""
 
 
 class MemberClient(Client):
@@ -248,9 +256,10 @@ class ClusterServer(Server):
 
     def _on_upgraded(self) -> None:
         """Keep earlier releases away, before a snapshot can take the place of the UPGRADE at which they would stop."""
-        if self._file.format < UPGRADED_FORMAT:
-            logger.info("All members have been upgraded.  From now on, none can go back to 0.8.0 or earlier")
-        self._guard(UPGRADED_VERSION)
+        version, release = _UPGRADES[self.broker.cluster.replica.log_format]
+        if self._file.format < FOLDER_FORMATS[version]:
+            logger.info("All members have been upgraded.  From now on, none can go back to %s or earlier", release)
+        self._guard(version)
 
     def _guard(self, version: int) -> bool:
         """Raise the later links to this version, and the folder to its format.  If that fails, stop and return False."""

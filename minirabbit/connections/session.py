@@ -425,7 +425,7 @@ class Session:
     def _pause_consumers(self, paused: bool) -> None:
         for channel in self.channels.values():
             for subscription in channel.subscriptions.values():
-                subscription.paused = paused
+                subscription._set_paused(paused)
             if not paused:
                 channel.wake_all()
 
@@ -457,7 +457,7 @@ class Session:
                 try:
                     check_right(self.user, "read", channel.vhost.name, "queue", consumer.queue.name)
                 except AccessRefused as error:
-                    consumer.paused = True
+                    consumer._begin_to_close()
                     refusals[channel.number] = error
         return refusals
 
@@ -482,7 +482,7 @@ class Session:
 
         # The consumers are removed last, so that a single active consumer's successor gets the returned messages first.
         for consumer in consumers:
-            consumer.paused = True
+            consumer._begin_to_close()
         self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))  # only requeues
         self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))  # only removes consumers
         if forwarder is not None:

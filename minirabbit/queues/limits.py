@@ -3,8 +3,8 @@
     head [ expired | expired | lives | expired | lives ] tail
            dropped   dropped   a timer is set for its end; the one behind it waits until it is the head
 
-The two types of queue differ in what is too long.  A classic queue counts all ready messages, so a requeue into a full queue
-drops some.  A quorum queue first serves its consumers, and counts only the messages that none of them has room for.
+The two types of queue differ in what is too long.  A requeue into a full classic queue drops messages, whereas a quorum queue
+first serves its consumers.  Neither counts the messages that wait only because a consumer is paused (_sparing.py).
 
 There may be a million messages to drop at once, for example after a policy has lowered the limit.  So one turn of the
 event loop does only a certain amount of this work (`Timers.work_left`).  If it is used up, a function here returns False,
@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from minirabbit.queues._sparing import Room
 from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
 from minirabbit.queues.rules import DROP_HEAD
 from minirabbit.queues.timers import WORK_FOR_CLIENTS
@@ -39,35 +40,36 @@ def enforce(queue: Queue, spare: int = 0) -> bool:
     """Drop messages while the queue is too long, or its head has expired.  Return whether all of them are dropped."""
     rules = queue.rules
     if rules.overflow == DROP_HEAD and rules.exceeded_by(queue.ready, queue.ready_bytes):
-        spared = _prefetch_room(queue) if queue.spares_consumers else 0
+        spared = _count_spared(queue)
         while queue.ready > spared and _is_too_long(queue, spared):
             if not _drop_head(queue, MAXLEN, spare):
                 return False
     return not queue.may_expire or drop_expired(queue, spare)
 
 
-def _prefetch_room(queue: Queue) -> int:
-    """Return how many ready messages RabbitMQ would have sent already, because the prefetch limits allow it.
-
-    Here they wait while a consumer is paused: its socket is full, it lacks credit, or a long requeue is done in pieces.
-    The consumers of a closing channel are paused too, so nothing that they return is dropped before they are removed.
-    """
+def _count_spared(queue: Queue) -> int:
+    """Return how many ready messages RabbitMQ would have sent already, because the prefetch limits allow it."""
     subscribers = queue.subscribers
     active = subscribers.active
-    if active is not None and subscribers.is_yielding and not active.paused:
-        return 0  # it gets nothing, and neither does another
-    consumers = subscribers.consumers if active is None else [active]
-    return sum(consumer.prefetch - consumer.unacked for consumer in consumers)
+    if active is not None:
+        if subscribers.is_yielding and not active.paused:
+            return 0  # it gets nothing, and neither does another
+        return queue._spared_for(active)
+
+    if queue._room is None:  # the queue is full for the first time.  From now on, it keeps this sum up to date
+        queue._room = Room()
+        for consumer in subscribers.consumers:
+            queue._recount(consumer)
+    return queue._room.total
 
 
 def _is_too_long(queue: Queue, spared: int) -> bool:
-    """Return whether the ready messages exceed a limit, without `spared` of them.
-
-    These are assumed to have the average size, because only the log may know the size of a waiting message.
-    """
-    counted = queue.ready - spared
-    counted_bytes = queue.ready_bytes * counted // queue.ready
-    return queue.rules.exceeded_by(counted, counted_bytes)
+    """Return whether the ready messages exceed a limit, without `spared` of them."""
+    size_bytes = queue.ready_bytes
+    max_bytes = queue.rules.max_bytes
+    if spared and max_bytes is not None and size_bytes > max_bytes:
+        size_bytes = queue._bytes_without(spared)
+    return queue.rules.exceeded_by(queue.ready - spared, size_bytes)
 
 
 def drop_expired(queue: Queue, spare: int = 0) -> bool:

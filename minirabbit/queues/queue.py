@@ -32,6 +32,7 @@ from mini_former import keep_former_names
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
+from minirabbit.queues._sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
@@ -71,8 +72,8 @@ class Queue(DeclaredQueue):
     """
 
     __slots__ = (
-        "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "logged_unacked", "may_expire", "ready",
-        "ready_bytes", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at", "waiting",
+        "_last_position", "_room", "expiry_at_ms", "far_bytes", "held_letters", "host", "logged_unacked", "may_expire",
+        "ready", "ready_bytes", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -104,6 +105,7 @@ class Queue(DeclaredQueue):
         self.unacked_bytes = 0
         self.logged_unacked: dict[int, Entry] = {}  # those that the log holds, by their numbers
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
+        self._room: Room | None = None  # what the length limit spares for them; None until the queue has been full
 
         # Time limits, and dead letters.
         self.may_expire = False  # whether a ready message may have a time to live
@@ -221,6 +223,8 @@ class Queue(DeclaredQueue):
             consumer.unacked += 1
             if consumer.budget is not None:  # the prefetch limit that all consumers of its channel share
                 consumer.budget.unacked += 1
+            if self._room is not None:
+                self._recount(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 
     def get(self, no_ack: bool) -> Entry | None:
@@ -258,6 +262,8 @@ class Queue(DeclaredQueue):
             consumer.unacked -= 1
             if consumer.budget is not None:
                 consumer.budget.unacked -= 1
+            if self._room is not None:
+                self._recount(consumer)
         if entry.number:  # the message is logged
             del self.logged_unacked[entry.number]
 
@@ -357,8 +363,28 @@ class Queue(DeclaredQueue):
 
     @property
     def spares_consumers(self) -> bool:
-        """Whether the length limit spares the messages that consumers have room for.  A hook: only a quorum queue does."""
+        """Whether the length limit spares all messages that consumers have room for.  A hook: only a quorum queue does."""
         return False
+
+    def _spared_for(self, consumer: Consumer) -> int:
+        """Return how many ready messages the length limit spares for a consumer (_sparing.py).  A hook."""
+        if not consumer.paused or consumer._is_closing:
+            return 0
+        if consumer.no_ack:
+            return UNSENT_MAX
+        channel_limit = 0 if consumer.budget is None else consumer.budget.limit
+        free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
+        return min([UNSENT_MAX, *free_places])
+
+    def _recount(self, consumer: Consumer) -> None:
+        """Update the sum of the spared messages, because a consumer has come, changed or gone."""
+        if self._room is not None:
+            spared = self._spared_for(consumer) if consumer.queue is self else 0
+            self._room.set(consumer, spared)
+
+    def _bytes_without(self, spared: int) -> int:
+        """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
+        return counted_bytes(self.waiting._all_lines(), self.ready, self.ready_bytes, spared)
 
     def _choose_line(self, priority: int) -> int:
         """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
@@ -372,6 +398,7 @@ class Queue(DeclaredQueue):
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
         self.subscribers.add(consumer)
+        self._recount(consumer)
         self.deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
@@ -380,7 +407,10 @@ class Queue(DeclaredQueue):
             return
         consumer.queue = None
         self.subscribers.remove(consumer)
+        self._recount(consumer)
         self.deliver_ready()  # another one may have become the single active consumer
+        if self.kind == CLASSIC and self.rules.exceeded_by(self.ready, self.ready_bytes):
+            limits.enforce(self)  # the messages that were spared for this consumer count again
         if not self.subscribers.consumers:
             self.touch()
             if self.auto_delete:
@@ -457,6 +487,7 @@ class Queue(DeclaredQueue):
 
         consumers = self.consumers
         self.subscribers = Subscribers()
+        self._room = None
         for consumer in consumers:
             consumer.queue = None
             consumer.cancelled()

@@ -22,10 +22,11 @@ from array import array
 from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from itertools import chain
+from itertools import chain, repeat
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from minirabbit.queues._sparing import Sizes
 from minirabbit.queues.entry import Entry
 
 if TYPE_CHECKING:
@@ -107,7 +108,7 @@ class FarNumbers:
 class Line:
     """The waiting messages of a queue, or of one priority in it."""
 
-    __slots__ = ("_at_once", "_priority", "_queue", "far", "near", "returned", "returned_far")
+    __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "far", "near", "returned", "returned_far")
 
     def __init__(self, queue: Queue, priority: int = 0) -> None:
         self._queue = queue
@@ -117,6 +118,7 @@ class Line:
         self.returned_far: list[tuple[int, int]] = []  # a heap of the positions and numbers of those paged out
         self.near: deque[Entry] = deque()
         self.far = FarNumbers()
+        self._sizes: Sizes | None = None  # of `near` and `far`; None until a limit of bytes needs them
 
     def add(self, entry: Entry) -> None:
         """Put a message at the end of the queue.
@@ -124,6 +126,9 @@ class Line:
         It stays in memory (`near`), unless the queue is long or memory is short.  Then it may be paged out: only its
         number in the log is kept (`far`).
         """
+        if self._sizes is not None:
+            self._sizes.add(len(entry.message.body), self._length)
+
         near = len(self.near)
         far = self.far
         queue = self._queue
@@ -192,12 +197,15 @@ class Line:
         paged = self.returned_far
         count = min(self._at_once, len(paged))
         to_read = [heappop(paged) for _ in range(count)]
-        entries = self._read([number for _, number in to_read])
+        entries: list[Entry] = []
+        try:
+            entries = self._read([number for _, number in to_read])
+        finally:  # a read that fails must lose no message
+            for unread in to_read[len(entries) :]:
+                heappush(paged, unread)
         for entry, (position, _) in zip(entries, to_read, strict=False):
             entry.place = position
             heappush(self.returned, entry)
-        for unread in to_read[len(entries) :]:
-            heappush(paged, unread)
 
     def _read(self, numbers: Sequence[int]) -> list[Entry]:
         """Return entries for the first of these numbers: at least one, and all of them if the bodies are small."""
@@ -244,6 +252,27 @@ class Line:
         """How many messages wait as numbers."""
         return self.far.count + len(self.returned_far)
 
+    def _all_lines(self) -> list[Line]:
+        """Return the line of each priority."""
+        return [self]
+
+    @property
+    def _length(self) -> int:
+        """The number of messages, without the returned ones."""
+        return len(self.near) + self.far.count
+
+    def _bytes_behind(self, count: int) -> int:
+        """Return the bytes of the messages behind the first `count`, without the returned ones.
+
+        Messages that only the log holds at the first call are assumed to have their average size.
+        """
+        if self._sizes is None:
+            queue = self._queue
+            far_size = queue.far_bytes // max(1, queue.waiting.count_far())
+            near_sizes = (len(entry.message.body) for entry in self.near)
+            self._sizes = Sizes(chain(near_sizes, repeat(far_size, self.far.count)))
+        return self._sizes.of_last(self._length - count)
+
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
         in_memory = map(attrgetter("number"), self.in_memory())
@@ -254,6 +283,7 @@ class Line:
         self.returned.clear()
         self.returned_far.clear()
         self.near.clear()
+        self._sizes = None
         return numbers
 
 
@@ -324,6 +354,10 @@ class PriorityLines:
     def count_far(self) -> int:
         """How many messages wait as numbers."""
         return sum(line.count_far() for line in self.lines.values())
+
+    def _all_lines(self) -> list[Line]:
+        """Return the line of each priority."""
+        return list(self.lines.values())
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""

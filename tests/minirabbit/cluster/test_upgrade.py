@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import pytest
 
-from minirabbit.cluster.commands import pack
-from minirabbit.cluster.folder import FORMAT, UPGRADED_FORMAT
-from minirabbit.cluster.links import UPGRADED_VERSION, VERSION
+from minirabbit.cluster.commands import CREDIT_BYTES, pack
+from minirabbit.cluster.folder import _LATEST_FORMAT, FORMAT
+from minirabbit.cluster.links import _SIZES_VERSION, VERSION
 from minirabbit.cluster.log_format import LOG_FORMAT, OLDEST_FORMAT, REJOIN_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.replica import LEADER, UPGRADE
@@ -62,7 +62,7 @@ def requeue_into_full_queue(node, name):
 def test_a_new_cluster_upgrades_its_log_once(cluster):
     cluster.wait(2000)
     upgrades = [entry for node in cluster for entry in node.proposed if entry.startswith(UPGRADE_SENDER)]
-    assert (upgrades, formats(cluster)) == ([UPGRADE_SENDER + pack(SPARING_FORMAT)], [SPARING_FORMAT] * 3)
+    assert (upgrades, formats(cluster)) == ([UPGRADE_SENDER + pack(LOG_FORMAT)], [LOG_FORMAT] * 3)
 
 
 def test_the_old_rules_hold_while_one_member_is_older_even_if_it_is_down(old_cluster):
@@ -91,6 +91,38 @@ def test_a_snapshot_keeps_the_rules(old_cluster, upgraded, left):
     assert (requeue_into_full_queue(restored, "q"), old_cluster.a.queue("q").ready) == (left, left)
 
 
+def fill_beside_busy_worker(node, name):
+    """Publish ten large messages for a worker that has room but does not read, and ten small ones.  Return the loss."""
+    worker = node.client()
+    worker.declare(name, QUORUM | {"x-max-length-bytes": 100})
+    worker.call(m.BasicQos(prefetch_count=20))
+    worker.consume(name)
+    worker.session.pause_output()
+    node.client().fill(name, *[bytes(CREDIT_BYTES // 10)] * 10, *[bytes(100)] * 10, *[b"s"] * 10)
+    return 20 - node.queue(name).ready
+
+
+def test_real_sizes_count_only_after_the_last_member_has_left_0_9_0_also_in_a_replay():
+    with patch("minirabbit.cluster.replica.LOG_FORMAT", SPARING_FORMAT):
+        cluster = Cluster()
+    restart(cluster, "ab")
+    assert (fill_beside_busy_worker(cluster.b, "before"), formats(cluster)) == (7, [SPARING_FORMAT] * 3)
+    restart(cluster, "c")
+    assert (fill_beside_busy_worker(cluster.b, "after"), formats(cluster)) == (0, [LOG_FORMAT] * 3)
+    restart(cluster, "c")
+    assert cluster.c.replica.digest() == cluster.a.replica.digest()
+
+
+def test_a_queue_that_was_full_before_an_upgrade_spares_as_much_as_one_from_a_snapshot(old_cluster):
+    restart(old_cluster, "ab")
+    fill_beside_busy_worker(old_cluster.b, "q")
+    restart(old_cluster, "c")
+    old_cluster.b.client().fill("q", *map(bytes, range(30)))
+    old_cluster.start("c").member.restore(old_cluster.a.snapshot())
+    old_cluster.b.client().fill("q", b"x" * 30, b"y" * 40)
+    assert [node.queue("q").ready for node in old_cluster] == [10 + 3] * 3
+
+
 def test_the_leader_repeats_an_upgrade_that_was_lost(old_cluster):
     restart(old_cluster, "ab")
     old_cluster.a.is_muted = True
@@ -98,7 +130,7 @@ def test_the_leader_repeats_an_upgrade_that_was_lost(old_cluster):
     while_muted = formats(old_cluster)
     old_cluster.a.is_muted = False
     old_cluster.tick()
-    assert (while_muted, formats(old_cluster)) == ([OLDEST_FORMAT] * 3, [SPARING_FORMAT] * 3)
+    assert (while_muted, formats(old_cluster)) == ([OLDEST_FORMAT] * 3, [LOG_FORMAT] * 3)
 
 
 def test_a_replica_stops_at_an_upgrade_to_a_later_format(cluster):
@@ -108,7 +140,7 @@ def test_a_replica_stops_at_an_upgrade_to_a_later_format(cluster):
 
 
 def test_a_replica_refuses_a_snapshot_of_a_later_format(cluster):
-    with as_0_8_0(), pytest.raises(UnknownEntry, match=f"the log format {SPARING_FORMAT}"):
+    with as_0_8_0(), pytest.raises(UnknownEntry, match=f"the log format {LOG_FORMAT}"):
         cluster.b.replica.restore(cluster.a.snapshot())
 
 
@@ -135,7 +167,7 @@ def test_folders_and_links_refuse_earlier_releases_only_after_the_last_member_is
         await nodes.black_out()
         return [*seen, guards_of(nodes)]
 
-    assert play(Nodes, scenario) == [{(FORMAT, VERSION)}] * 2 + [{(UPGRADED_FORMAT, UPGRADED_VERSION)}] * 2
+    assert play(Nodes, scenario) == [{(FORMAT, VERSION)}] * 2 + [{(_LATEST_FORMAT, _SIZES_VERSION)}] * 2
 
 
 def test_only_a_link_from_before_the_upgrade_is_renewed():
@@ -150,4 +182,4 @@ def test_only_a_link_from_before_the_upgrade_is_renewed():
             seen.append(links.linked[2])
         return [link.version for link in seen], seen[1] is seen[2]
 
-    assert play(Nodes, scenario) == ([VERSION, UPGRADED_VERSION, UPGRADED_VERSION], True)
+    assert play(Nodes, scenario) == ([VERSION, _SIZES_VERSION, _SIZES_VERSION], True)
