@@ -8,7 +8,8 @@ A pattern may match anywhere in a name: `^` and `$` must be written if they are 
 
 PCRE gives up on a name if a pattern such as `^([a-z]+-?)+$` has too many ways to match it.  Python does not, and the broker
 would freeze because a client chose a long name.  So patterns with many choices are matched in another way
-(position_sets.py).
+(position_sets.py, or _bounded_search.py for the syntax that it lacks).  Both count their steps.  A name that takes too many
+does not match.
 
 There are two ways to use a pattern.  In each, whatever passes the check can be matched:
 
@@ -21,15 +22,19 @@ There are two ways to use a pattern.  In each, whatever passes the check can be 
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Callable
 from functools import lru_cache
 
+from serving._bounded_search import StepCounter, TooManySteps, is_quick, searcher
 from serving.documents import reason_in
 from serving.position_sets import NotUnderstood, parse
 
+_logger = logging.getLogger("serving")
+
 CHOICES_MAX = 3
-"""A pattern with at most this many choices is left to `re`: the worst name of 255 bytes takes a few million steps."""
+"""A pattern with at most this many choices is left to `re`, unless they make too much work for a name of 255 bytes."""
 
 POSIX_CLASSES = {
     "alnum": "a-zA-Z0-9",
@@ -83,15 +88,46 @@ def checked_compile(pattern: str, flags: re.RegexFlag) -> re.Pattern[str]:
 def finder(pattern: str) -> Callable[[str], object]:
     """Return a function whose result is truthy if the pattern matches a name.  Raises re.error."""
     by_re = compiled(pattern)
+    counter = StepCounter()
     try:
-        part = parse(by_re.pattern)
+        part = parse(by_re.pattern, counter.count)
+        is_simple = part.weight <= CHOICES_MAX and is_quick(by_re)
     except NotUnderstood:
-        return by_re.search
+        return _finder_of_any_syntax(by_re)
     except RecursionError:
         raise re.error("too many brackets") from None
     except ValueError as error:
         raise re.error(reason_in(error)) from None
-    return by_re.search if part.weight <= CHOICES_MAX else part.is_found
+    may_look_behind = "(?<" in by_re.pattern  # position sets would leave that to `re`, and count no steps
+    if is_simple or may_look_behind:
+        return _finder_of_any_syntax(by_re)
+
+    def by_position_sets(name: str) -> bool:
+        counter.steps = 0
+        return part.is_found(name)
+
+    return _giving_up(by_position_sets, pattern)
+
+
+def _finder_of_any_syntax(pattern: re.Pattern[str]) -> Callable[[str], bool]:
+    """Return a finder that uses `re` if the pattern has few ways to match, and counts its steps otherwise."""
+    try:
+        return _giving_up(searcher(pattern), pattern.pattern)
+    except RecursionError:  # `re` could only just read its brackets
+        return lambda name: False
+
+
+def _giving_up(search: Callable[[str], bool], pattern: str) -> Callable[[str], bool]:
+    """Return `search`, except that a name which takes too many steps is logged and does not match."""
+
+    def find(name: str) -> bool:
+        try:
+            return search(name)
+        except (TooManySteps, RecursionError):
+            _logger.warning("The pattern %.100r takes too many steps, so %.100r does not match it", pattern, name)
+            return False
+
+    return find
 
 
 def is_found(pattern: str, name: str) -> bool:
@@ -99,7 +135,7 @@ def is_found(pattern: str, name: str) -> bool:
     try:
         return bool(finder(_without_python_escapes(pattern))(name))
     except (re.error, UnicodeError, RecursionError):  # for example, its brackets are nested too deeply for `finder`
-        return bool(compiled(pattern).search(name))
+        return _finder_of_any_syntax(compiled(pattern))(name)
 
 
 @lru_cache(maxsize=1_000)

@@ -132,7 +132,7 @@ def _piece(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
     part, end = _alternatives(text, opening.end(), flags, count)
     end += 1  # the closing bracket
     kind = opening[1]
-    if kind in ("?<=", "?<!"):  # `re` allows only fixed lengths in a lookbehind, so nothing in it can take long
+    if kind in ("?<=", "?<!"):  # `re` allows only fixed lengths in a lookbehind; its steps are not counted
         return Part(_matched_by_re(text[at:end], flags), 0), end
     if kind in ("?=", "?!"):
         return Part(_looked_ahead(part.step, is_positive=kind == "?="), part.weight), end

@@ -22,6 +22,7 @@ from aiohttp import web
 from mini_former import keep_former_names
 from minirabbit.management.call import Refused, bad_request
 from minirabbit.management.views import View, as_json
+from serving._bounded_search import TooManySteps, searcher
 from serving.patterns import checked_compile
 
 SLICE_SECONDS = 0.002
@@ -53,7 +54,7 @@ async def answer_list(request: web.Request, views: Iterable[View]) -> web.Stream
     total = len(found)
     if name := query.get("name"):
         is_pattern = query.get("use_regex") == "true"
-        found = [view for view in found if is_named(view, name, is_pattern)]
+        found = [view async for view in paced(found) if is_named(view, name, is_pattern)]
     if column := query.get("sort"):
         reverse = query.get("sort_reverse") == "true"
         found.sort(key=lambda view: sort_key(at(view, column)), reverse=reverse)
@@ -116,12 +117,15 @@ def page_of(found: list[View], total: int, query: Mapping[str, str], columns: st
 
 
 def is_named(view: View, wanted: str, is_pattern: bool) -> bool:
-    """Whether an object's name contains a text, or matches a pattern.  Raises Refused for an invalid pattern."""
+    """Whether an object's name contains a text, or matches a pattern.  Raises Refused if that is invalid or too slow."""
     name = str(view.get("name", ""))
     if not is_pattern:
         return wanted.lower() in name.lower()
     try:
-        return checked_compile(wanted, re.IGNORECASE).search(name) is not None
+        is_found = searcher(checked_compile(wanted, re.IGNORECASE))
+        return is_found(name)
+    except (TooManySteps, RecursionError):
+        raise bad_request("name is a regular expression that takes too many steps") from None
     except re.error as error:
         raise bad_request(f"name is not a regular expression: {error}") from None
 
