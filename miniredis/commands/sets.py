@@ -12,6 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
+from miniredis.commands._repeated_picks import check_count, check_size
 from miniredis.commands.options import counted_keys, named_options
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.errors import RedisError, SyntaxFault, WrongType
@@ -216,7 +217,10 @@ def srandmember(db: Database, key: bytes, *count: bytes) -> Any:
     if stored is None or not amount:
         return []
     if amount < 0:
-        return stored.picks(random, -amount, seed)
+        check_count(db, -amount)
+        picked = stored.picks(random, -amount, seed)
+        check_size(picked)
+        return picked
     if amount >= len(stored):
         return list(stored.members())
     return list(stored.sample(random, amount, seed))

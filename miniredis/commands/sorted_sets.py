@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.clients.blocking import Wait, timeout_ms
 from miniredis.command import BLOCKING, DENYOOM, FAST, READONLY, WRITE, command
+from miniredis.commands._repeated_picks import check_count, check_size
 from miniredis.commands.options import counted_keys
 from miniredis.commands.scanning import parse_cursor, parse_options, scan_buckets
 from miniredis.commands.scanning import reply as scan_reply
@@ -266,7 +267,9 @@ def zrandmember(db: Database, key: bytes, *options: bytes) -> Any:
         return []
     order = stored.order
     if count < 0:
+        check_count(db, -count)
         picked = [order[random.randrange(len(order))] for _ in range(-count)]
+        check_size(member for _, member in picked)
     elif count >= len(order):
         picked = list(order)
     else:

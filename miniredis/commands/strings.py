@@ -19,7 +19,8 @@ from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
 from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType, wrong_arity
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_integer
-from miniredis.values.lcs import lcs_lengths, lcs_walk
+from miniredis.values._lcs_bits import lcs_by_bits
+from miniredis.values.lcs import Run, lcs_lengths, lcs_walk
 from miniredis.values.long_double import add_floats
 from miniredis.values.strings import STRING
 from miniredis.wire.replies import OK, Status
@@ -31,6 +32,13 @@ COMPARISONS = (b"IFEQ", b"IFNE", b"IFDEQ", b"IFDNE")
 """The conditions of Redis 8: the string, or its digest (D), equals (EQ) or does not equal (NE) the next word."""
 IF_COMPARED = "IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest"
 DIGEST_LENGTH = 16  # hexadecimal digits
+
+_LCS_CELL_BYTES = 4  # in Redis's table
+_LCS_PLAIN_CELLS_MAX = 10_000
+_LCS_SMALL_TABLE_BYTES = 16 * 1024 * 1024
+"""A table of this size is allowed even if proto-max-bulk-len is lower."""
+_LCS_ROWS_MAX = 2 * 1024 * 1024
+"""Each byte of the first string is a row.  This many take over a second, however short the second string is."""
 
 
 @command("GET key", READONLY | FAST)
@@ -433,15 +441,12 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
             raise SyntaxFault
     if want_length and want_index:
         raise RedisError("ERR If you want both the length and indexes, please just use IDX.")
-    left = bytes(first or b"")
-    right = bytes(second or b"")
 
-    # The table alone gives the length.  The text and its positions need a walk back through it.
-    table = lcs_lengths(left, right)
-    length = table[-1][-1]
+    # The options choose which part of the result is the reply.
+    text, matches = _bounded_lcs(db, bytes(first or b""), bytes(second or b""))
+    length = len(text)
     if want_length:
         return length
-    text, matches = lcs_walk(left, right, table)
     if not want_index:
         return text
     shown: list[list[Any]] = []
@@ -453,6 +458,19 @@ def lcs(db: Database, key1: bytes, key2: bytes, *options: bytes) -> Any:
                 row.append(size)
             shown.append(row)
     return {b"matches": shown, b"len": length}
+
+
+def _bounded_lcs(db: Database, left: bytes, right: bytes) -> tuple[bytes, list[Run]]:
+    """Return the longest common subsequence and its runs.  Raises RedisError, before any work, for too long strings."""
+    cells = (len(left) + 1) * (len(right) + 1)
+    table_bytes_max = max(db.engine.settings.proto_max_bulk_len, _LCS_SMALL_TABLE_BYTES)
+    if cells * _LCS_CELL_BYTES > table_bytes_max:
+        raise RedisError("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+    if right and len(left) > _LCS_ROWS_MAX:
+        raise RedisError("ERR String too long for LCS")
+    if cells > _LCS_PLAIN_CELLS_MAX:
+        return lcs_by_bits(left, right)
+    return lcs_walk(left, right, lcs_lengths(left, right))
 
 
 keep_former_names(globals())
