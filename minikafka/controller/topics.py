@@ -43,6 +43,8 @@ from minikafka.wire.types import ZERO_UUID, uuid_text
 
 METADATA_TOPIC = "__cluster_metadata"
 PARTITIONS_IN_A_REQUEST_MAX = 10_000
+_ADDED_PARTITIONS_MAX = 100_000
+"""Once CreatePartitions has added this many partitions, it refuses its remaining topics."""
 REPLICATION_FACTOR_MAX = 32_767
 
 TopicRequest = CreateTopicsRequest.Topic
@@ -103,10 +105,10 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
         taken[topic.name.lower()] = topic.name
         records += topic_records
         partitions += created.num_partitions
+        if partitions > PARTITIONS_IN_A_REQUEST_MAX:  # before the partitions of further topics are placed
+            return too_many_partitions(request)
         responses.append(created)
 
-    if partitions > PARTITIONS_IN_A_REQUEST_MAX:
-        return too_many_partitions(request)
     for name, times in name_counts.items():
         if times > 1:
             invalid = ErrorCode.INVALID_REQUEST
@@ -250,6 +252,8 @@ def create_partitions(state: ControllerState, request: CreatePartitionsRequest, 
         code = ErrorCode.NONE
         message = None
         try:
+            if len(records) >= _ADDED_PARTITIONS_MAX:
+                raise KafkaError(ErrorCode.POLICY_VIOLATION, "Excessively large number of partitions per request.")
             records += grow_topic(state, topic)
         except KafkaError as error:
             code = error.code

@@ -157,7 +157,7 @@ def read_records(data: Buffer, position: int = 0) -> Iterator[Record]:
         for record in decode_records(plain, batch.record_count, batch.base_offset, batch.base_timestamp):
             yield record._replace(timestamp_ms=batch.max_timestamp) if batch.is_log_append_time else record
     except (BadRecord, CompressionError) as error:
-        raise BadBatch(f"in the batch at offset {batch.base_offset}: {error}") from None
+        raise BadBatch(f"in the batch at offset {batch.base_offset}: {error}") from error
 
 
 def newest_of_records(data: Buffer) -> int:

@@ -48,6 +48,10 @@ class CompressionError(ValueError):
     """Compressed bytes that are corrupt, of an unknown codec, or decompress to more than the limit."""
 
 
+class _OverLimit(CompressionError):
+    """Compressed bytes that decompress to more than the limit.  They may well be valid."""
+
+
 def pack(codec: int, data: Buffer) -> bytes:
     """Return `data` compressed, at the levels that Kafka's clients use by default."""
     if codec == Codec.GZIP:
@@ -100,8 +104,10 @@ def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer
             try:
                 size = codec_module.decompress_into(data, output)
             except cramjam.DecompressionError as error:
-                if FULL not in str(error) or room == unpacked_max:
+                if FULL not in str(error):
                     raise
+                if room == unpacked_max:
+                    raise _OverLimit(f"{Codec(codec).name.lower()}: unpacks to more than {room} bytes") from None
                 room = min(room * GROWTH, unpacked_max)
             else:
                 del output[size:]
@@ -155,5 +161,5 @@ def _unpack_block(out: bytearray, block: memoryview, unpacked_max: int) -> None:
     """Unpack one raw snappy block into `out`.  It begins with its unpacked length, so the limit is checked first."""
     size = cramjam.snappy.decompress_raw_len(block)
     if len(out) + size > unpacked_max:
-        raise CompressionError(f"snappy: unpacks to more than {unpacked_max} bytes")
+        raise _OverLimit(f"snappy: unpacks to more than {unpacked_max} bytes")
     out += cramjam.snappy.decompress_raw(block)

@@ -1,9 +1,11 @@
 """Creating, growing and deleting topics.  The order and the texts of the errors are those of Apache Kafka 4.1.1."""
 
 from collections import Counter
+from unittest.mock import patch
 
 import pytest
 
+from minikafka.controller import topics as topic_decisions
 from minikafka.controller.image import UNASSIGNED_DIRECTORY, PartitionRegistration
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import (
@@ -381,3 +383,19 @@ def test_a_broker_of_several_directories_assigns_replicas_itself():
     cluster.image.brokers[0] = broker.__class__(0, broker.epoch, b"", fenced=False, directories=(b"1" * 16, b"2" * 16))
     decision = cluster.controller.decide(CreateTopicsRequest(topics=[asked()]), cluster.now_ms)
     assert decision.records[-1].directories == [UNASSIGNED_DIRECTORY]
+
+
+def test_no_further_topic_is_placed_once_a_request_has_too_many_partitions(monkeypatch):
+    monkeypatch.setattr(topic_decisions, "PARTITIONS_IN_A_REQUEST_MAX", 10)
+    with patch.object(topic_decisions, "placed", wraps=topic_decisions.placed) as placed:
+        answers = create(Cluster(1), *(asked(name, partitions=10) for name in "abcde"))
+    assert ([each.error_code for each in answers], placed.call_count) == ([ErrorCode.POLICY_VIOLATION] * 5, 2)
+
+
+def test_no_further_topic_grows_once_a_request_has_added_too_many_partitions(monkeypatch):
+    monkeypatch.setattr(topic_decisions, "_ADDED_PARTITIONS_MAX", 10)
+    cluster = Cluster(1)
+    create(cluster, *map(asked, "abc"))
+    wanted = [CreatePartitionsRequest.Topic(name=name, count=6, assignments=None) for name in "abc"]
+    results = cluster.ask(CreatePartitionsRequest(topics=wanted)).results
+    assert [each.error_code for each in results] == [0, 0, ErrorCode.POLICY_VIOLATION]

@@ -13,6 +13,7 @@ from minikafka.log.partition_log import Appended, PartitionLog
 from minikafka.log.settings import LogSettings
 from minikafka.log.validation import Origin
 from minikafka.records.batch import build_batch, read_records, walk
+from minikafka.records.compression import Codec, unpack
 from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -505,3 +506,14 @@ def test_a_marker_is_neither_compressed_nor_too_large(rule):
     marker = bytes(build_marker(Marker(ABORT, 0), producer_id=9, producer_epoch=0, timestamp_ms=NOW))
     log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
     assert log.active.batch_bytes(0)[16:] == marker[16:]
+
+
+@pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])
+def test_a_search_in_a_batch_that_unpacks_too_far_names_the_limit(codec, monkeypatch, caplog):
+    log = open_log(disk(), LARGE)
+    records = [Record(b"k", bytes(1000), timestamp_ms=time_ms) for time_ms in (NOW - 1, NOW)]
+    log.append_as_leader(bytes(build_batch(records, codec=codec, timestamp_ms=NOW)), 0, NOW)
+    monkeypatch.setattr(unpack, "__defaults__", (500,))
+    assert code_of(log.offset_for_time, NOW, 2) == ErrorCode.CORRUPT_MESSAGE
+    assert "unpacks to more than 500 bytes" in caplog.text
+    assert "damaged" not in caplog.text
