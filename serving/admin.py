@@ -34,6 +34,8 @@ from serving.site import Guard, Site
 FIGURES_PER_TURN = 10
 """A metric with more figures is encoded in slices, and clients are served between them."""
 HEADING = re.compile(rb"\A(?:#.*\n)*")
+_UNSAFE_IN_A_LABEL = re.compile(r"[\x00-\x09\x0b-\x1f\x7f-\x9f\ud800-\udfff]")
+"""Control characters, and the surrogates for bytes that are not UTF-8.  prometheus-client escapes the line feed itself."""
 
 Labels = tuple[str, ...]
 
@@ -73,7 +75,7 @@ class Metric:
             family = HistogramMetricFamily(name, self.doc, labels=self.labels)
             for labels, figure in by_label.items():
                 assert isinstance(figure, Histogram)
-                family.add_metric(labels, list(_cumulated(figure)), figure.total)
+                family.add_metric(_escaped(labels), list(_cumulated(figure)), figure.total)
             return family
         plain: CounterMetricFamily | GaugeMetricFamily
         if self.kind == "counter":
@@ -82,8 +84,15 @@ class Metric:
             plain = GaugeMetricFamily(name, self.doc, labels=self.labels)
         for labels, figure in by_label.items():
             assert not isinstance(figure, Histogram)
-            plain.add_metric(labels, figure)
+            plain.add_metric(_escaped(labels), figure)
         return plain
+
+
+def _escaped(labels: Labels) -> Sequence[str]:
+    """Return label values that can be encoded and printed, whatever name a client has chosen."""
+    if all(map(str.isprintable, labels)):
+        return labels
+    return [_UNSAFE_IN_A_LABEL.sub(lambda found: ascii(found[0])[1:-1], label) for label in labels]
 
 
 def _cumulated(histogram: Histogram) -> Iterator[tuple[str, float]]:

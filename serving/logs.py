@@ -13,13 +13,18 @@ finds it:
     2026-03-01 09:30:02.500 notice  minikafka: Broker 2 is fenced [fenced, minikafka/controller/brokers.py:88]
 
 No client can fill the log: after LINES_BURST lines, one call in the code logs only one line a second.
+
+A client's text stays text.  The formatters escape control characters, so no name can command a terminal, or pass for
+another line or for an event.
 """
 
 import json
 import logging
 import logging.handlers
 import os
+import re
 import sys
+from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -37,6 +42,8 @@ LEVELS = {
 NAMES = {number: name for name, number in LEVELS.items()} | {logging.CRITICAL: "critical"}
 LINES_BURST = 1000
 """How many lines one call in the code may log at once.  It is enough for a line about each partition of a broker."""
+_LIKE_A_FIRST_LINE = re.compile(r"\n(?=\d{4}-|\{)")
+_LIKE_AN_EVENT = re.compile(r"(\.py:\d+)\]$", re.MULTILINE)
 
 
 class HumanFormatter(logging.Formatter):
@@ -44,10 +51,42 @@ class HumanFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         when = datetime.fromtimestamp(record.created).isoformat(" ", "milliseconds")
-        text = f"{when} {_level(record):7} {record.name}: {record.getMessage()}"
-        if kind := getattr(record, "event", ""):
-            text = f"{' '.join(text.splitlines())} [{kind}, {source_of(record)}]"
-        return f"{text}\n{self.formatException(record.exc_info)}" if record.exc_info else text
+        text = f"{when} {_level(record):7} {record.name}: {_message_of(record)}"
+        if record.exc_info:
+            text += _escaped_lines(f"\n{self.formatException(record.exc_info)}")
+        return text
+
+
+def _message_of(record: logging.LogRecord) -> str:
+    """Return the escaped message of a record.  Only that of an event ends with a kind and a place in the source."""
+    message = record.getMessage()
+    if kind := getattr(record, "event", ""):
+        sentence = _escaped(" ".join(message.splitlines()))
+        return f"{sentence} [{kind}, {source_of(record)}]"
+    # An error keeps its lines, because it may list the mistakes in a file.
+    message = _escaped_lines(message) if record.levelno >= logging.ERROR else _escaped(message)
+    return _LIKE_AN_EVENT.sub(r"\1\\x5d", message)
+
+
+def _escaped(text: str, quoted: Callable[[str], str] = ascii) -> str:
+    """Return a text with each unprintable character as `quoted` writes it between its quotes."""
+    if text.isprintable():
+        return text
+    escapes = {ord(each): quoted(each)[1:-1] for each in set(text) if not each.isprintable()}
+    return text.translate(escapes)
+
+
+def _escaped_lines(text: str) -> str:
+    """Escape each line of a text, and indent those that could pass for the first line of a record."""
+    escaped = "\n".join(map(_escaped, text.split("\n")))
+    return _LIKE_A_FIRST_LINE.sub("\n  ", escaped)
+
+
+class _SyslogFormatter(logging.Formatter):
+    """Writes each record as one escaped line."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return _escaped(super().format(record))
 
 
 class JsonFormatter(logging.Formatter):
@@ -65,7 +104,7 @@ class JsonFormatter(logging.Formatter):
             line |= {"event": kind, "source": source_of(record)}
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
+        return _escaped(json.dumps(line, ensure_ascii=False), json.dumps)
 
 
 def source_of(record: logging.LogRecord) -> str:
@@ -131,7 +170,7 @@ def start_logging(level: int, log_format: str, file: str = "", syslog: Syslog | 
     logging.basicConfig(level=level, handlers=[handler], force=True)
     if syslog is not None and os.path.exists(syslog.address):
         system = logging.handlers.SysLogHandler(syslog.address, syslog.facility)
-        system.setFormatter(logging.Formatter(f"{syslog.name}[{os.getpid()}]: %(message)s"))
+        system.setFormatter(_SyslogFormatter(f"{syslog.name}[{os.getpid()}]: %(message)s"))
         system.addFilter(RepeatedLines())
         logging.getLogger().addHandler(system)
     elif syslog is not None:

@@ -12,6 +12,7 @@ from typing import Any, BinaryIO, TypeVar
 import click
 
 from cli.addresses import Nodes, address_option, no_answer
+from lab.terminal import printable
 from minikafka.client.cluster import Address, Cluster, Timeouts, parse_bootstrap
 from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -157,4 +158,4 @@ async def troubles_of(bootstrap: list[Address]) -> list[str]:
 
 def text_of(error: KafkaError) -> str:
     """Return the name of an error and the broker's message."""
-    return f"{error.code.name}: {error}"
+    return printable(f"{error.code.name}: {error}")

@@ -12,6 +12,7 @@ from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.status import print_json
 from cli.words import Group
+from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.wire.messages.configs import DescribeConfigsResponse
@@ -120,7 +121,8 @@ def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str
         shown.sort(key=lambda one: one.name)
         values[each] = {one.name: None if one.is_sensitive else one.value for one in shown}
         if not as_json:
-            click.echo("\n".join([heading(kind, each, show_all), *map(line_of, shown)]))
+            for line in (heading(kind, each, show_all), *map(line_of, shown)):
+                click.echo(printable(line))
     if as_json:
         print_json(values)
 

@@ -15,6 +15,7 @@ from cli.addresses import json_option
 from cli.kafka.client import bootstrap_option, text_of, with_cluster
 from cli.status import print_json
 from cli.words import Group
+from lab.terminal import printable
 from mini_former import keep_former_names
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
@@ -69,7 +70,7 @@ def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool, with_
         print_table(list(columns), rows)
     else:
         for group in found:
-            click.echo(group.group_id)
+            click.echo(printable(group.group_id))
 
 
 @groups.command()
@@ -101,9 +102,9 @@ def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool,
         for name in names or [group.group_id for group in await admin.list_groups(cluster)]:
             group = await known_group(cluster, name)
             if group.group_state == "Empty":
-                click.echo(f"\nConsumer group '{name}' has no active members.", err=True)
+                click.echo(f"\nConsumer group '{printable(name)}' has no active members.", err=True)
             elif group.group_state in ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"):
-                click.echo(f"\nWarning: Consumer group '{name}' is rebalancing.", err=True)
+                click.echo(f"\nWarning: Consumer group '{printable(name)}' is rebalancing.", err=True)
             if what == "offsets":
                 show(OFFSET_COLUMNS, await offset_rows(cluster, group))
             elif what == "members":
@@ -326,7 +327,7 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print rows in aligned columns, with "-" for None.  As in Kafka's tool, a row is never wrapped."""
     lines = [list(head)]
     for row in rows:
-        lines.append(["-" if cell is None else str(cell) for cell in row])
+        lines.append(["-" if cell is None else printable(str(cell)) for cell in row])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         cells = [cell.ljust(width) for cell, width in zip(line, widths, strict=True)]

@@ -10,6 +10,7 @@ from cli.kafka.client import bootstrap_option, setting, with_cluster
 from cli.status import print_json
 from cli.words import Group
 from lab.plurals import count_of
+from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster, PartitionInfo, Topic
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -268,7 +269,7 @@ def headline(topic: Topic, configs: list[admin.Config]) -> str:
             f"TopicId: {uuid_text(topic.topic_id)}",
             f"PartitionCount: {len(topic.partitions)}",
             f"ReplicationFactor: {replicas}",
-            f"Configs: {own}",
+            f"Configs: {printable(own)}",
         ]
     )
 
