@@ -26,6 +26,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import IO, Protocol
 
+from lab.processes._private_options import hide_options
 from lab.processes.lifeline import Lifeline
 from mini_former import keep_former_names
 from mini_infra import REAL_SERVERS_VARIABLES
@@ -66,6 +67,7 @@ class Child:
         self.command = list(command)
         self.log = log
         self._env = {**environment(), **(env or {})}
+        self._is_in_a_lab = SUPERVISED_VARIABLE in (env or {})
         self._process: Process | None = None
         self._lifeline: Lifeline | None = None
         self._paused = False
@@ -82,14 +84,18 @@ class Child:
             self._process = self._spawn(log)
 
     def _spawn(self, log: IO[bytes]) -> Process:
+        command = self.command
+        variables: dict[str, str] = {}
+        if self._is_in_a_lab:  # its options may hold the user's passwords
+            command, variables = hide_options(command)
         try:
             self._lifeline = Lifeline(signal.SIGKILL if sys.executable in self.command else signal.SIGTERM)
             return subprocess.Popen(
-                self.command,
+                command,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=subprocess.STDOUT,
-                env=self._env,
+                env=self._env | variables,
                 start_new_session=True,
                 preexec_fn=self._lifeline.tie,
             )

@@ -22,7 +22,7 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None], command
     log.parent.mkdir(exist_ok=True)
     log.write_text("")
     with control.needing("a private file", data):
-        log.chmod(0o600)  # the address of the dashboard, with its token, is printed there
+        log.chmod(0o600)  # an error may quote a line of the settings
     with log.open("a") as output, log.open(errors="replace") as progress:
         supervisor = subprocess.Popen(
             our_program("cli.main", command, f"--data={data}", *arguments),
@@ -37,7 +37,7 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None], command
                 news = progress.read()
                 with suppress(control.NotRunning):
                     if (answer := control.ask(data, "ps"))["started"] and answer["pid"] == supervisor.pid:
-                        show(("\n" + news + progress.read()).partition("\n\n")[0][1:] + "\n")  # up to its summary
+                        show(news + progress.read())
                         return answer
                 show(news)
                 time.sleep(POLL_S)

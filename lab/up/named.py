@@ -9,7 +9,6 @@ each other are *peers*.  They get their ports together, and dial each other thro
 """
 
 import re
-import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import NamedTuple
 
 from lab.processes import kafka_nodes, redis_cluster
 from lab.processes.child import ChildError, our_program
+from lab.up import _copies
 from lab.up.logins import last_values
 from serving.config import Given
 from serving.program import include_files
@@ -107,7 +107,8 @@ def command_of(
         redis_cluster.update_addresses(folder, nodes)
     kind = KINDS[server.kind]
     file = folder / kind.file
-    file.touch(0o600)
+    file.touch(_copies.PRIVATE)
+    file.chmod(_copies.PRIVATE)  # a restored file may have lost its mode
     file.write_text(server.text, errors="surrogateescape")
     settings = [
         *server.settings.items(),
@@ -133,8 +134,8 @@ def _redis_overrides(placed: Placed) -> Overrides:
         settings |= {"cluster-announce-ip": HOST, "cluster-announce-port": "0", "cluster-announce-bus-port": "0"}
         if "requirepass" in values and "masterauth" not in values:
             settings["masterauth"] = values["requirepass"]
-    if users := placed.server.values().get("aclfile"):  # ACL SAVE writes to it
-        settings["aclfile"] = str(shutil.copyfile(users, placed.folder / "users.acl"))
+    if users := placed.server.values().get("aclfile"):
+        settings["aclfile"] = str(_copies.copy_acl_file(Path(users), placed.folder))
     dials = [("dial", f"{HOST}:{port}={HOST}:{relay}") for port, relay in placed.relays.items()]
     return [(key, value.split() if key == "bind" else [value]) for key, value in (*settings.items(), *dials)]
 

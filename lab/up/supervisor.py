@@ -25,10 +25,11 @@ from typing import Any
 from lab.processes.child import POLL_S, ChildError
 from lab.processes.forker import forking
 from lab.terminal import mini
-from lab.up import control, log_files
+from lab.up import _copies, control, log_files
 from lab.up.actions import Refused
 from lab.up.events import SUPERVISOR, Logs
 from lab.up.members import Lab, Member, ending
+from lab.up.named import KINDS
 from lab.up.overview import summary
 from lab.up.page.address import announcement, serving_page
 from lab.up.project import ProjectError
@@ -83,6 +84,7 @@ class Supervisor:
             held.enter_context(handling_signals(self._signal_handlers()))
             self._lock = control.hold(self.data)
             held.callback(os.close, self._lock)  # that releases the folder
+            self._protect_older_files()
             logs = Logs(self.data / "logs")
             logs.skip_to_end()  # the dashboard shows no earlier run
             held.enter_context(log_files.writing(self.lab.log, self.lab.log_of(SUPERVISOR)))
@@ -100,7 +102,9 @@ class Supervisor:
                         strict = self._start.strict_ports
                         await held.enter_async_context(serving_page(self.data, self.act, port, strict, logs))
                     self._started = True
-                    self.say(self.farewell())
+                    farewell = self.farewell()
+                    if not self._prints_to_its_log():  # the text has passwords, and people share their logs
+                        self.say(farewell)
                     await self._watch()
                 return 0
             except ChildError as error:
@@ -122,6 +126,20 @@ class Supervisor:
     def farewell(self) -> str:
         """Return what is printed when all servers are ready."""
         return summary(self.lab.rows(), self.data) + (announcement(self.data) if self._has_page else "")
+
+    def _prints_to_its_log(self) -> bool:
+        """Return whether the standard output is up.log, as it is after `mini up -d`."""
+        with suppress(OSError):
+            return os.path.samestat(os.fstat(1), self.lab.log_of("up").stat())
+        return False
+
+    def _protect_older_files(self) -> None:
+        """Make an older lab's copies private, and delete what its supervisor has printed, because that has passwords."""
+        _copies.make_older_copies_private(self.data, [kind.file for kind in KINDS.values()])
+        output = self.lab.log_of("up")
+        log_files.older_part(output).unlink(missing_ok=True)
+        if not self._prints_to_its_log():  # otherwise `mini up -d` has emptied it
+            output.unlink(missing_ok=True)
 
     def _signal_handlers(self) -> Handlers:
         # A second SIGTERM must not kill the servers.  At a shutdown, one comes from the system and one from `make up`.

@@ -29,6 +29,7 @@ from mini_infra.testing.remote import answer_requests
 
 with our_packages():  # a test's process may import this module too, and may have its own `lab`
     from durable.system import throwaway_data
+    from lab.processes._private_options import as_variables, take_options
     from lab.processes.forker import fork, preload
     from lab.processes.lifeline import Lifeline
     from serving.advancing import jumps
@@ -198,8 +199,9 @@ def main(owner: str, package: str, *preloaded: str) -> None:
 
 
 def _become_new_python(package: str, arguments: list[str]) -> NoReturn:
-    """Replace this fork by a Python that calls `_run_as_server`."""
-    os.execv(sys.executable, [sys.executable, "-P", "-u", __file__, AS_SERVER, package, *arguments])
+    """Replace this fork by a Python that calls `_run_as_server`.  The process list does not show `arguments`."""
+    command = [sys.executable, "-P", "-u", __file__, AS_SERVER, package]
+    os.execve(sys.executable, command, os.environ | as_variables(arguments))
 
 
 def _run_as_server(package: str, *arguments: str) -> NoReturn:
@@ -209,7 +211,7 @@ def _run_as_server(package: str, *arguments: str) -> NoReturn:
 
 if __name__ == "__main__":
     if sys.argv[1] == AS_SERVER:
-        _run_as_server(*sys.argv[2:])
+        _run_as_server(*sys.argv[2:], *take_options())
     main(*sys.argv[1:])
 
 
