@@ -88,9 +88,9 @@ def password_option(*flags: str, envvar: str) -> Callable[[Command], Command]:
         @wraps(command)
         def with_password(password: str, **arguments: Any) -> Any:
             login = click.get_current_context().meta.get("login")
-            return command(
-                password=password or (login.password if login and login.user in ("", "admin") else ""), **arguments
-            )
+            if login and not password:
+                password = login.password
+            return command(password=password, **arguments)
 
         option = click.option(*flags, default="", envvar=envvar, show_envvar=True, help="Its password.")
         return cast(Command, option(with_password))

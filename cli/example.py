@@ -72,8 +72,9 @@ def example(
     given = {option: address for option, address in addresses.items() if address and OPTIONS[option] in chosen.needs}
     try:
         chosen.require_libraries()
-        own = servers_of(chosen, {OPTIONS[option]: address for option, address in given.items()})
-        servers = with_dependencies([server.name for server in own], [*read_project(file).servers, *own])
+        of_project = read_project(file).servers
+        own = servers_of(chosen, {OPTIONS[option]: address for option, address in given.items()}, of_project)
+        servers = with_dependencies([server.name for server in own], [*of_project, *own])
     except (PeerMissing, ProjectError) as error:
         raise click.ClickException(str(error)) from None
     wanted_ports = parsed(ports, [server.name for server in servers])

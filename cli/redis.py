@@ -55,8 +55,9 @@ def sentinel(argv: tuple[str, ...]) -> None:
 @redis.command()
 @address_option("redis", "--port", "-p", default="6379", metavar="PORT", help="The port on this machine.")
 @password_option("--password", envvar="REDISCLI_AUTH")
+@click.option("--user", default="", help="The ACL user that has this password.")
 @json_option
-def status(port: str, password: str, as_json: bool) -> None:
+def status(port: str, password: str, as_json: bool, user: str = "") -> None:
     """Show a few figures of a running server, and the nodes and slots of its cluster."""
     from lab.processes.redis_queries import info_of, node_at
     from lab.status.redis import read
@@ -68,11 +69,15 @@ def status(port: str, password: str, as_json: bool) -> None:
     else:  # a host alone
         address = f"{port}:6379"
 
+    login = click.get_current_context().meta.get("login")
+    if login and not user and password == login.password:
+        user = login.user
+
     def read_status() -> dict[str, Any]:
-        figures = read([address], PATIENCE_S, password)
-        if info_of(address, PATIENCE_S, password).get("cluster_enabled") != "1":
+        figures = read([address], PATIENCE_S, password, user)
+        if info_of(address, PATIENCE_S, password, user).get("cluster_enabled") != "1":
             return figures
-        node = node_at(address, PATIENCE_S, password)
+        node = node_at(address, PATIENCE_S, password, user)
         return figures | {"cluster_state": node["state"], "nodes": list(node["view"].values())}
 
     report(read_status, _tables, as_json)

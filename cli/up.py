@@ -151,7 +151,8 @@ def on_offer(file: Path) -> list[Server]:
     from lab.up.examples import example_servers
     from lab.up.project import read_project
 
-    return [*read_project(file).servers, *example_servers()]
+    servers = read_project(file).servers
+    return [*servers, *example_servers(servers)]
 
 
 def supervise(supervisor: "Supervisor") -> NoReturn:

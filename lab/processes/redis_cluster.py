@@ -49,7 +49,7 @@ def masters_among(nodes: int, replicas: int | None) -> int:
     return nodes // (1 + replicas)
 
 
-def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = "") -> bool:
+def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = "", user: str = "") -> bool:
     """Make running nodes one cluster, as `redis-cli --cluster create` does.  Raises OSError.
 
     The first nodes become masters, and the others their replicas.  Each step is left out if it was done before.  So a
@@ -57,10 +57,10 @@ def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = ""
     """
     addresses = [f"{HOST}:{ports['port']}" for ports in nodes]
     masters = masters_among(len(nodes), replicas)
-    states = [node_at(address, DEADLINE_S, password) for address in addresses]
+    states = [node_at(address, DEADLINE_S, password, user) for address in addresses]
 
     def send(node: int, *words: object) -> str:
-        return ask(addresses[node], ("CLUSTER", *words), DEADLINE_S, password)
+        return ask(addresses[node], ("CLUSTER", *words), DEADLINE_S, password, user)
 
     def meet(node: int, other: int) -> None:
         send(node, "MEET", HOST, nodes[other]["port"], nodes[other]["bus"])
@@ -87,7 +87,7 @@ def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = ""
             pairs.append((node, states[master]["id"]))
             meet(node, master)
     for node, master_id in pairs:
-        _until_known(addresses[node], master_id, password)
+        _until_known(addresses[node], master_id, password, user)
         send(node, "REPLICATE", master_id)
 
     # Gossip would introduce the nodes to each other too, but only after some rounds.
@@ -97,14 +97,14 @@ def form(nodes: Sequence[Ports], replicas: int | None = None, password: str = ""
     return is_new
 
 
-def until_agreed(addresses: Sequence[str], password: str = "", timeout_s: float = DEADLINE_S) -> None:
+def until_agreed(addresses: Sequence[str], password: str = "", timeout_s: float = DEADLINE_S, user: str = "") -> None:
     """Wait until all nodes serve, and agree on all roles and slots.  Raises TimeoutError, which says what is missing."""
-    _until_none(lambda: disagreement(addresses, timeout_s, password), timeout_s)
+    _until_none(lambda: disagreement(addresses, timeout_s, password, user), timeout_s)
 
 
-def _until_known(address: str, node_id: str, password: str) -> None:
+def _until_known(address: str, node_id: str, password: str, user: str) -> None:
     obstacle = f"{address} does not reach the bus of its master"
-    _until_none(lambda: "" if node_id in node_at(address, DEADLINE_S, password)["view"] else obstacle, DEADLINE_S)
+    _until_none(lambda: "" if node_id in node_at(address, DEADLINE_S, password, user)["view"] else obstacle, DEADLINE_S)
 
 
 def _until_none(find_obstacle: Callable[[], str], timeout_s: float) -> None:
@@ -130,17 +130,17 @@ def redis_cluster_command(port: int, directory: Path, number: int, *, bus: int, 
 
 
 def redis_cluster_form(
-    nodes: Mapping[str, Ports], password: str, *, names: Sequence[str] = (), replicas: int | None = None
+    nodes: Mapping[str, Ports], password: str, *, names: Sequence[str] = (), replicas: int | None = None, user: str = ""
 ) -> str:
     """Form the cluster of the `nodes` with these `names`, or of all, and wait for it.  Return a notice.  Raises OSError.
 
     A user may have left an older cluster with slots that nobody serves.  It starts anyway, so that it can be fixed.
     """
     chosen = [nodes[name] for name in names or nodes]
-    is_new = form(chosen, replicas, password)
+    is_new = form(chosen, replicas, password, user)
     addresses = [f"{HOST}:{ports['port']}" for ports in chosen]
     try:
-        until_agreed(addresses, password, DEADLINE_S if is_new else RESTART_PATIENCE_S)
+        until_agreed(addresses, password, DEADLINE_S if is_new else RESTART_PATIENCE_S, user)
     except TimeoutError as error:
         if is_new:
             raise

@@ -19,8 +19,8 @@ FIGURES = {
 """Our name of each figure, and that of INFO."""
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "") -> dict[str, Any]:
+def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
     """Return the role, the number of keys, and FIGURES.  A figure that the server lacks is None.  Raises OSError."""
-    info = info_of(addresses[0], patience_s, password)
+    info = info_of(addresses[0], patience_s, password, user)
     figures = {ours: int(info[name]) if name in info else None for ours, name in FIGURES.items()}
     return {"role": info.get("role"), "keys": keys_in(info), **figures}

@@ -104,8 +104,11 @@ class Start:
         """Form the cluster of a member, and wait until it serves.  Only Redis Cluster needs that."""
         if form := member.server.form:
             ports = {node.name: node.ports() for node in self.lab.cluster_of(member)}
+            login = member.server.login
+            if login.user:
+                form = partial(form, user=login.user)
             try:
-                notice = await asyncio.to_thread(form, ports, member.server.login.password)
+                notice = await asyncio.to_thread(form, ports, login.password)
             except OSError as error:
                 raise ChildError(f"{member.server.name}: the nodes have formed no cluster: {error}") from None
             if notice:

@@ -63,7 +63,8 @@ def _redis_caught_up(nodes: Sequence[Member]) -> list[Member]:
 
 def _shards_caught_up(nodes: Sequence[Member]) -> list[Member]:
     """Return the connected nodes that know a living owner for each slot.  So a dead master must be replaced first."""
-    states = redis_cluster.read([node.address for node in nodes], TIMEOUT_S, nodes[0].server.login.password)["nodes"]
+    login = nodes[0].server.login
+    states = redis_cluster.read([node.address for node in nodes], TIMEOUT_S, login.password, login.user)["nodes"]
     living = {state["id"] for state in states}
     complete = [
         state["address"]

@@ -83,7 +83,7 @@ class Feed:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 answer = await self._act("ps", "")
-                self._rows = answer["servers"]
+                self._rows = [_as_drawn(row) for row in answer["servers"]]
                 await self._send_if_new("exercise", answer.get("exercise"))
                 servers = {row["name"]: row["server"] for row in self._rows}
                 await self._send_if_new("nodes", self._rows)
@@ -132,6 +132,11 @@ class Feed:
 
     async def _send(self, kind: str, content: Any) -> None:
         await self._write(f"event: {kind}\ndata: {json.dumps(content, separators=(',', ':'))}\n\n".encode())
+
+
+def _as_drawn(row: Row) -> Row:
+    """Return a row with the server in whose view it belongs.  With a password, redis-ha consists of six named servers."""
+    return row | {"server": "redis-ha"} if row.get("group") == "redis-ha" else row
 
 
 def _read(server: str, rows: list[Row], about: str | None) -> tuple[dict[str, Any], float]:

@@ -39,6 +39,11 @@ def sites(rows: Sequence[Row], port: str) -> list[str]:
     return [Login(**rows[0]["login"]).url("http", address) for address in addresses(rows, port)]
 
 
+def _password_and_user(rows: Sequence[Row]) -> tuple[str, str]:
+    login = Login(**rows[0]["login"])
+    return login.password, login.user
+
+
 def read_kafka(rows: Sequence[Row], topic: str | None) -> Status:
     """Return the cluster, with the first partitions and the last records of `topic`, or else of the first topic."""
     brokers = addresses(rows)
@@ -113,9 +118,9 @@ READERS: dict[str, Reader] = {
     "kv": read_kv,
     "lb": lambda rows, _: lb.read(sites(rows, "admin"), PATIENCE_S, limit=5),
     "rabbit": lambda rows, _: rabbit.read(sites(rows, "management"), PATIENCE_S),
-    "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
+    "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S, *_password_and_user(rows)),
     "ratelimit": read_ratelimit,
-    "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S),
-    "redis-cluster": lambda rows, _: redis_cluster.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
+    "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
+    "redis-cluster": lambda rows, _: redis_cluster.read(addresses(rows), PATIENCE_S, *_password_and_user(rows)),
     "rabbit-cluster": read_rabbit_cluster,
 }
