@@ -28,9 +28,13 @@ RUN_BYTES = 8
 COMMON = re.compile(rb"guest|.{1,3}", re.DOTALL)
 VALUE = rb"""(?:"((?:\\.|[^"\\])+)"|'([^']+)'|([^\s"'&;,)}\x00-\x1f]+))"""
 SECRET_KEY = rb"""(?i)(?:password|password_hash|passwd|secret|api[-_]?key)(?:["'\]]|%5D)?"""
+# In JSON that is quoted inside JSON, each quote and each backslash has backslashes before it.  Group 1 holds those.
+_NESTED_VALUE = rb"""(\\+)"((?:\1\\(?:\1["\\])?|(?!\1")[^"])+)"""
 IN_DATA = (
     re.compile(rb"://[^/\s:@]*:([^/\s]+)@"),  # in a URL
     re.compile(SECRET_KEY + rb"\s*[=:]\s*" + VALUE),  # JSON, forms, properties
+    re.compile(SECRET_KEY + rb'(?:\\+")?\s*[=:]\s*' + _NESTED_VALUE),
+    re.compile(rb"""/api/auth/hash_password/([^\s?"]+)"""),  # a route of RabbitMQ
 )
 OPTION = rb"(?:-a|(?i:auth|--?[\w-]*(?:pass|password|secret|token)|requirepass|masterauth|bearer|basic))"
 IN_COMMANDS = (
@@ -47,6 +51,8 @@ IN_SETTINGS = (
     re.compile(rb"(?:auth-pass \S+|sentinel-pass) (.+)"),
     re.compile(rb"\buser_[^\s=]+ ?= ?" + VALUE),  # a user in Kafka's JAAS configuration
 )
+_PEM_SETTING = re.compile(r"ssl[._](key|trust)store[._](key|certificate)", re.IGNORECASE)
+"""The settings in which Kafka takes a key or a certificate itself, and not its file."""
 
 
 def passwords_in(data: bytes, patterns: Sequence[re.Pattern[bytes]] = IN_DATA) -> Iterator[bytes]:
@@ -57,12 +63,14 @@ def passwords_in(data: bytes, patterns: Sequence[re.Pattern[bytes]] = IN_DATA) -
             yield written
             yield unquote_to_bytes(written)
             with suppress(ValueError):
-                yield encoded(json.loads(b'"%b"' % written))
+                unescaped = encoded(json.loads(b'"%b"' % written))
+                yield unescaped
+                yield encoded(json.loads(b'"%b"' % unescaped))  # JSON inside JSON is escaped twice
 
 
 def passwords_in_setting(name: str, value: bytes) -> Iterator[bytes]:
     """Yield the passwords in a server's setting."""
-    if SECRET_NAME.search(name):
+    if SECRET_NAME.search(name) or _PEM_SETTING.search(name):
         yield value
     yield from passwords_in(value, IN_SETTINGS)
 

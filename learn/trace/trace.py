@@ -107,7 +107,7 @@ def _passwords_by_turn(messages: Sequence[Message]) -> dict[Step, set[bytes]]:
     for message in messages:
         decoded = message.decoded
         passwords = set(decoded.passwords)
-        if message.source == CLIENT:
+        if CLIENT in (message.source, message.target):
             passwords.update(passwords_in(decoded.stream[decoded.start : decoded.end]))
             passwords.update(passwords_in(b"".join(decoded.values_of("chunk"))))  # an HTTP body may be cut anywhere
         for chunk in message.sent + message.received:

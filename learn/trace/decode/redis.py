@@ -87,6 +87,8 @@ def _read_reply(reader: Reader) -> None:
     reader.pair_by_order()
     if message.request and message.request.title == b"CONFIG":
         message.passwords += _secret_settings(words)
+    if message.request and message.request.title == b"ACL":  # LIST and GETUSER show the SHA-256 of each password
+        message.passwords += re.findall(rb"[0-9a-f]{64}", b" ".join(words))
     if kind in b"+-":
         message.title, _, rest = words[0].partition(b" ")
         message.detail = [rest]

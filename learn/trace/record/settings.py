@@ -1,9 +1,12 @@
 """The settings that differ under tracing.  Each applies to the servers that have it, and the page lists it."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
+from pathlib import Path
 
+from lab.up.logins import DEFINITIONS
 from serving.config import Given, Settings, Table
 
 from ..values import encoded
@@ -23,6 +26,7 @@ TIME_LIMITS = {
 """The least value of each limit, in its own unit.  A value of 0 or less has a special meaning, and stays."""
 RABBIT_ELECTION_TICKS = 20
 SLOWER = "because traced code is slower"
+_FILES_OF_USERS = ("aclfile", "java.security.auth.login.config", *DEFINITIONS)
 
 
 def load_settings(
@@ -32,6 +36,9 @@ def load_settings(
     given = list(chain(*sources))
     for setting in given:
         recorder.note("setting", setting.name, data=encoded(" ".join(setting.words)))  # to find its passwords
+        if setting.name in _FILES_OF_USERS:
+            with suppress(OSError):  # the server will report that
+                recorder.note("setting", setting.name, data=Path(*setting.words).read_bytes())
 
     def change(name: str, text: str, reason: str) -> None:
         given.append(Given(name, [text], "mini trace"))

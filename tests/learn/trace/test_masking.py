@@ -1,6 +1,7 @@
 """A password appears on no page, whichever way it has come.  test_command.py tries that on real servers."""
 
 import hashlib
+import json
 import struct
 from base64 import b64encode
 
@@ -8,7 +9,7 @@ import pytest
 
 from lab.faults.rabbit import wire as amqp
 from lab.faults.redis.wire import encode
-from mini_infra.learn.trace.masking import Mask
+from mini_infra.learn.trace.masking import Mask, passwords_in
 from miniredis.wire.requests import RequestReader
 from tests.learn.trace.scripted import Script, labels, leaked, recorded
 
@@ -50,6 +51,8 @@ REQUESTS = {
     "basic": b"GET / HTTP/1.1\r\nAuthorization: Basic %b\r\n\r\n" % b64encode(b"ann:" + PASSWORD),
     "bearer": b"GET / HTTP/1.1\r\nAuthorization: Bearer %b\r\n\r\n" % PASSWORD,
     "json": chunked(b'{"password"  :\n "%b"}' % PASSWORD),
+    "json in json": chunked(json.dumps({"payload": json.dumps({"password": PASSWORD.decode()})}).encode()),
+    "hash_password": b"GET /api/auth/hash_password/%b HTTP/1.1\r\n\r\n" % PASSWORD,
     "json in chunks": chunked(b'{"password":', b'"%b"}' % PASSWORD),
     "plain": start_ok("PLAIN", b"\0ann\0" + PASSWORD),
     "amqplain": start_ok("AMQPLAIN", b"\x08PASSWORDS" + sized(PASSWORD) + b"\x05LOGINS" + sized(b"ann")),
@@ -129,6 +132,23 @@ def test_after_bytes_that_are_not_decoded_no_data_is_shown():
     html = script.page().html()
     assert "bytes were not decoded" in html
     assert leaked(PASSWORD, html) == []
+
+
+@pytest.mark.parametrize("password", ['a"b c', "ends in \\", "köln\n"])
+def test_a_password_with_escapes_is_found_in_json_inside_json(password):
+    data = json.dumps({"payload": json.dumps({"password": password, "name": "ann"})})
+    assert password.encode() in passwords_in(data.encode())
+
+
+@pytest.mark.parametrize(
+    ("asked", "reply"),
+    [(b"ACL LIST", b"user bob on #%b ~*"), (b"ACL GETUSER bob", b"%b"), (b"MGET bob", b'{"password_hash": "%b"}')],
+)
+def test_a_hash_that_only_a_reply_has_is_masked(asked, reply):
+    digest = hashlib.sha256(PASSWORD).hexdigest().encode()
+    script = Script()
+    script.ask(asked + b"\r\n", encode([reply % digest]))
+    assert leaked(digest, script.page().html()) == []
 
 
 def test_the_hash_of_a_password_is_masked():
