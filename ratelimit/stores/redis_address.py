@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 import ssl
 from dataclasses import dataclass
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -64,6 +65,8 @@ class RedisAddress:
 
             if parts.scheme not in ("redis", "rediss", "unix"):
                 raise ValueError("the scheme is redis, rediss or unix")
+            if "@" in parts.fragment and "@" not in parts.netloc:
+                raise ValueError("the # hides the host")
             if options:
                 raise ValueError(f"unknown: {', '.join(options)}")
             if not database.isdecimal():
@@ -71,7 +74,7 @@ class RedisAddress:
             if unix and not parts.path:
                 raise ValueError("the socket's path is missing")
         except ValueError as error:
-            raise AddressError(f"{without_password(url)}: {error}") from None
+            raise _address_error(url, error) from None
         return cls(
             host=parts.hostname or "127.0.0.1",
             port=port,
@@ -136,6 +139,17 @@ def _is_on(options: dict[str, str], name: str, on: tuple[str, ...], off: tuple[s
     if value not in on + off:
         raise ValueError(f"{name} is one of {', '.join(on + off)}")
     return value in on
+
+
+def _address_error(url: str, reason: Exception) -> AddressError:
+    """Return the error for an invalid URL.  It leaves out a `reason` that may quote a part of the password."""
+    _scheme, _, rest = url.partition("://")
+    credentials, _, _server = rest.rpartition("@")
+    misleads_the_parser = re.search(r"[/?#\[\]]", credentials) or not credentials.isascii()
+    if ":" in credentials and misleads_the_parser:
+        advice = "percent-encode the special characters of a password, such as %2F for /"
+        return AddressError(f"{without_password(url)}: not a valid URL; {advice}")
+    return AddressError(f"{without_password(url)}: {reason}")
 
 
 def without_password(url: str) -> str:

@@ -25,7 +25,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 from ..decision import Ask, Decision
 from ..limit import Limit
 from .call_queue import Call, CallQueue
-from .redis_address import REDIS_PY_NAMES, AddressError, RedisAddress, without_password
+from .redis_address import REDIS_PY_NAMES, AddressError, RedisAddress, _address_error, without_password
 from .redis_link import FIRST_S, StoreUnavailable
 from .redis_script import (
     ALONE,
@@ -316,16 +316,18 @@ def _socket_timeout(settings: dict[str, Any]) -> object:
 
 
 def _url_for_redis_py(url: str) -> str:
-    """Return `url` with redis-py's names for our options.  Raises AddressError if a certificate cannot be read."""
+    """Return `url` with redis-py's names for our options.  Raises AddressError for a bad port or certificate."""
+    try:
+        parts = urlsplit(url)
+        port = None if parts.scheme == "unix" else parts.port
+    except ValueError as error:  # redis-py would raise it too, perhaps with a part of the password
+        raise _address_error(url, error) from None
     server, _, query = url.partition("?")
     given = dict(parse_qsl(query))
     options = {REDIS_PY_NAMES.get(name, name): value for name, value in given.items()}
     if url.startswith("rediss:") and "ssl_password" not in options:
         ca, certificate, key = map(options.get, REDIS_PY_NAMES.values())
-        parts = urlsplit(server)
-        RedisAddress(
-            parts.hostname or "", parts.port or 6379, tls=True, ca=ca, certificate=certificate, key=key
-        ).check()
+        RedisAddress(parts.hostname or "", port or 6379, tls=True, ca=ca, certificate=certificate, key=key).check()
     if options.keys() == given.keys():  # no option was renamed
         return url
     if options.get("ssl_cert_reqs") != "none":

@@ -131,3 +131,11 @@ def test_a_client_without_a_timeout_gets_a_warning(timeout_s, warnings, caplog):
     sentinels = redis.Sentinel([], socket_timeout=timeout_s)
     SyncRedisStore(sentinels.master_for("mymaster"))
     assert caplog.text.count("has no socket_timeout") == warnings
+
+
+@pytest.mark.parametrize("make", [RedisLink, SyncRedisStore.from_url])
+@pytest.mark.parametrize("password", ["abc/def", "abc?def", "abc#def", "abc[def", "abc℀def"])
+def test_the_error_for_an_unescaped_password_shows_no_part_of_it(make, password):
+    with pytest.raises(AddressError, match="percent-encode") as caught:
+        make(f"redis://:{password}@127.0.0.1")
+    assert "abc" not in str(caught.value) and "def" not in str(caught.value)
