@@ -37,7 +37,8 @@ ASK_S = 0.06
 MOVED = """{name}: WARNING: mini.toml names port {written}, but this server has {had}.  Clients of {written} do not reach it.
 {name}: `mini run` and `mini up --strict-ports` fail if a written port is taken."""
 IGNORED_SETTING = re.compile(
-    r": ((?:Not applied, |The user guest can |Without effect here: |unknown property |stays in the ).*)"
+    r": ((?:Not applied, |The user guest can |Without effect here: |unknown property |stays in the "
+    r"|Authentication is off ).*)"
 )
 """The words with which a server logs that it does not do what a setting says."""
 

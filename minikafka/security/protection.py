@@ -48,6 +48,7 @@ OF_JAVA = (
     "sasl.login.class",
     "sasl.server.callback.handler.class",
 )
+_OF_AUTHENTICATION = ("sasl.enabled.mechanisms", "sasl.jaas.config", "ssl.client.auth")
 # The settings that a listener with SASL refuses, each with its reason.
 NOT_WITH_LOGINS = {
     "connections.max.reauth.ms": "a login lasts as long as its connection here; leave the setting out",
@@ -149,13 +150,17 @@ class Security:
         return dialler
 
     def _warn_of_open_listeners(self) -> None:
-        """Warn if some listener asks who its peers are, but a listener for nodes does not."""
+        """Warn of listeners that admit anybody, if the settings suggest that the user wants authentication."""
         settings = self.settings
         protocols = protocols_of(self.settings)
         authenticates = {}
         for name, protection in self.protections.items():
             needs_certificate = protection.tls is not None and protection.tls.verify_mode == ssl.CERT_REQUIRED
             authenticates[name] = needs_certificate or bool(protection.mechanisms)
+        open_listeners = [name for name in authenticates if not authenticates[name]]
+        if open_listeners and self._has_unused_authentication():
+            text = "Authentication is off on %s, although the settings configure it: check `listeners` and --port"
+            logger.warning(text, ", ".join(open_listeners))
         if not any(authenticates.values()):
             return
         of_brokers = [settings.inter_broker_listener_name] if "broker" in settings.process_roles else []
@@ -165,6 +170,11 @@ class Security:
             if not authenticates.get(name, is_protected):
                 text = "Whoever reaches the listener %s can pose as a node: let it ask for a login or a certificate too"
                 logger.warning(text, name)
+
+    def _has_unused_authentication(self) -> bool:
+        """Return whether authentication is set up for a listener that is missing.  `--port` replaces all listeners."""
+        unused = {*self.settings.where, *self.settings.of_listeners} - self._used
+        return any(name.endswith(_OF_AUTHENTICATION) for name in unused)
 
     def _log_unused_settings(self) -> None:
         """Log the settings that no listener has asked for, such as those with a misspelt name of a listener."""

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from mini_infra.testing.kafka_security import Security as Asked
 from mini_infra.testing.kafka_security import certificates, jaas
 from minikafka.controller.image import MetadataImage
-from minikafka.main import known, known_variables
+from minikafka.main import arguments_of, known, known_variables
 from minikafka.security.protection import Security, client_dialler
 from minikafka.security.tls import SUITES_OF_TLS_1_3
 from minikafka.settings.addresses import listeners_of
@@ -22,7 +22,7 @@ from minikafka.settings.effective import Effective
 from minikafka.settings.options import OPTIONS
 from minikafka.wire.errors import KafkaError
 from serving.config import Given, SettingError
-from serving.readers import read_environment
+from serving.readers import read_arguments, read_environment
 from tests.certificates import handshake
 
 SECRET = "sesame-1f9c"
@@ -186,6 +186,18 @@ def test_a_variable_may_name_a_listener_with_an_underscore():
     variables = known_variables({"MINI_KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH": "required"})
     protections = security({}, more=read_environment(variables, "MINI_KAFKA_", OPTIONS)).protections
     assert [each.tls.verify_mode for each in protections.values()] == [ssl.CERT_REQUIRED, ssl.CERT_NONE]
+
+
+@pytest.mark.parametrize("prefix", ["", "listener.name.sasl_plaintext."])
+def test_the_log_says_that_authentication_is_off_if_the_flag_port_replaces_its_listener(caplog, prefix):
+    lines = {
+        "listeners": "PLAINTEXT://:1,SASL_PLAINTEXT://:2,CONTROLLER://:3",
+        f"{prefix}sasl.enabled.mechanisms": "PLAIN",
+    }
+    in_file = [Given(name, [value], "a file") for name, value in lines.items()]
+    settings = OPTIONS.load(in_file, read_arguments(arguments_of(["--port", "4"])).given)
+    Security(settings, listeners_of(settings))
+    assert caplog.messages[-1].startswith("Authentication is off on PLAINTEXT, CONTROLLER")
 
 
 def test_the_log_names_what_no_listener_uses(caplog):
