@@ -41,10 +41,16 @@ REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
 meant for the real server, so the fixtures and `mini up` do not pass them on."""
 
 
-def main() -> None:
-    """The command `mini`."""
+def main(arguments: list[str] | None = None) -> None:
+    """Run the command `mini` with these arguments, or else with those of the process."""
+    # Our hints name the program as it was started (lab/terminal.py).  After `python -m`, they should name the script.
+    if sys.argv[0].endswith("__main__.py"):
+        script = Path(sys.executable).with_name("mini")
+        if script.exists():
+            sys.argv[0] = str(script)
+
     sys.path.insert(0, str(PARTS))
     from cli.main import main as command
     from cli.words import OWN_PROCESS
 
-    command(prog_name="mini", obj=OWN_PROCESS)
+    command(arguments, prog_name="mini", obj=OWN_PROCESS)

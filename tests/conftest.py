@@ -8,7 +8,11 @@ import signal
 from zlib import crc32
 
 import pytest
-from hypothesis import HealthCheck, settings
+
+try:
+    from hypothesis import HealthCheck, settings
+except ModuleNotFoundError:
+    raise pytest.UsageError("The tests' libraries are missing. Type `make setup`, and use .venv/bin/pytest.") from None
 
 from serving.open_files import allow_many_files
 from serving.system import file_limits

@@ -124,6 +124,14 @@ def test_our_packages_are_importable_where_nobody_else_has_their_names(from_git,
     assert "mini_infra/parts/miniredis" in ran.stdout and ran.stdout.endswith("Limiter\n"), ran.stderr
 
 
+@pytest.mark.parametrize(
+    ("package", "usage"),
+    [("mini_infra", "mini [OPTIONS]"), ("miniredis", "mini redis start"), ("mini_infra.lb", "mini lb start")],
+)
+def test_python_runs_our_packages_beside_a_projects_own(package, usage, environment, project):
+    assert succeed(environment / "bin/python", "-m", package, "--help", cwd=project).startswith(f"Usage: {usage}")
+
+
 def test_a_projects_own_packages_are_found_before_ours(environment, project):
     ran = run(environment, project, "import cli, ratelimit; print(cli.whose, ratelimit.whose)")
     assert ran.stdout.endswith("the project the project\n"), ran.stderr

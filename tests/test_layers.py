@@ -78,7 +78,7 @@ MAY_IMPORT = {
 """For each layer, the other layers that it may import.  All may import mini_former."""
 
 ENTRY_POINT = "mini_infra/__init__.py"
-"""The installed script `mini` calls `main` in this file, which hands over to cli.  None of our modules calls it."""
+"""The installed script `mini` calls `main` in this file, which hands over to cli.  Of our modules, only a `__main__.py` calls it."""
 
 SERVING_SEEN_BY = {
     "server.py",
@@ -238,6 +238,8 @@ def test_a_layer_imports_only_lower_layers(package):
     for path in sources(package):
         file = name_of(path)
         layer = layer_of(file.removesuffix(".py").replace("/", "."))
+        if file == f"{package}/__main__.py":  # it is another name of a command, and nothing imports it
+            layer = "packaging"
         imported = {layer_of(name) for name in read(path).targets if name.partition(".")[0] in PACKAGES}
         assert imported - MAY_IMPORT[layer] - {layer, "mini_former"} == ({"cli"} if file == ENTRY_POINT else set()), (
             file

@@ -30,7 +30,7 @@ LAYERS = (
     ("cluster",),
     ("management",),
     ("cluster.server", "clock_jumps"),
-    ("main",),
+    ("main", "__main__"),
 )
 """The lowest layer comes first.  A file belongs to the layer of its folder, unless it is named itself."""
 HEIGHT = {name: height for height, layer in enumerate(LAYERS) for name in layer}

@@ -1,0 +1,8 @@
+"""`python -m minikafka` is `mini kafka start`."""
+
+import sys
+
+from mini_infra import main
+
+if __name__ == "__main__":
+    main(["kafka", "start", *sys.argv[1:]])

@@ -1,0 +1,8 @@
+"""`python -m miniredis` is `mini redis start`."""
+
+import sys
+
+from mini_infra import main
+
+if __name__ == "__main__":
+    main(["redis", "start", *sys.argv[1:]])
