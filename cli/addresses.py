@@ -9,7 +9,8 @@ If the lab has the server but all its nodes are down, that is an error.  The def
 """
 
 import re
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
@@ -168,6 +169,30 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
         context.meta["login"] = Login(**best.get("login", {}))
     numbers = [row["other_ports"][port] if port else row["port"] for row in chosen if row["port"]]
     return [f"127.0.0.1:{number}" for number in numbers]
+
+
+def _mention_stopped_nodes(server: str, argv: Sequence[str]) -> None:
+    """Tell a user at a terminal who types `mini redis start` that they may have meant `mini start redis`.
+
+    The lab's own servers write to log files, so they say nothing.
+    """
+    is_watched = sys.stderr is not None and sys.stderr.isatty()  # a daemon may have no standard error at all
+    starts_nothing = any(word in ("-h", "--help", "-v", "--version") for word in argv)
+    if starts_nothing or not is_watched:
+        return
+
+    from lab.terminal import mini
+    from lab.up import control, finding
+
+    try:
+        data = finding.running_lab(server)
+        rows = finding.nodes_of(data, server) if data else []
+    except (control.NotRunning, OSError):  # the server starts without the hint
+        return
+    stopped = " ".join(row["name"] for row in rows if row["state"] == "stopped")
+    if stopped:
+        advice = f"To bring back the lab's own, with its data, type `{mini()} start {stopped}` instead."
+        click.echo(f"This starts a server outside the lab. {advice}", err=True)
 
 
 def no_answer(reason: str) -> click.ClickException:

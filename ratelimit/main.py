@@ -45,7 +45,7 @@ def build(process: Process[ServiceSettings]) -> Server:
     from .server import Server, store_of  # imported late, so that --help does not wait for aiohttp
 
     if not process.config_file:
-        raise StartError("which rules? mini ratelimit start rules.toml")
+        raise StartError("which rules? mini ratelimit start rules.toml; `mini ratelimit example` prints such a file")
     try:
         rules = RulesFile(process.config_file)
     except (RulesError, OSError) as error:

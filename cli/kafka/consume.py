@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 
 import click
 
@@ -19,7 +19,8 @@ from minikafka.client.cluster import Address, Cluster
 from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
 from minikafka.client.group_member import MemberSettings
-from minikafka.client.offsets import EARLIEST, LATEST
+from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, offsets_at
+from minikafka.wire.errors import KafkaError
 
 POLL_S = 60.0
 """The longest wait of one poll.  A poll returns as soon as records arrive."""
@@ -141,6 +142,10 @@ def consume(
                 consumer = await stack.enter_async_context(Consumer(cluster, settings))
                 partitions = range(len(known.partitions)) if partition is None else [partition]
                 await consumer.assign({(topic, index): start for index in partitions})
+            may_skip_records = group is not None or (offset is None and not from_beginning)
+            if may_skip_records and sys.stderr.isatty():
+                explain = _prepare_explanation(consumer, topic)
+                stack.callback(lambda: explain(count))
             # Print records until the count or the timeout is reached.
             loop = asyncio.get_running_loop()
             reading = True
@@ -160,6 +165,33 @@ def consume(
         sys.exit(128 + signal.SIGTERM)  # what a shell reports for a process that this signal has ended
     finally:
         click.echo(f"Processed a total of {count} messages", err=True)
+
+
+def _prepare_explanation(consumer: Consumer, topic: str) -> Callable[[int], None]:
+    """Return a function that takes the number of printed records, and explains a zero if the topic has older ones."""
+    oldest: dict[TopicPartition, int] = {}
+
+    async def find_oldest() -> None:
+        with suppress(KafkaError):
+            known = await consumer.cluster.topic(topic)
+            partitions = [(topic, index) for index in range(len(known.partitions))]
+            oldest.update(await offsets_at(consumer.cluster, partitions, EARLIEST))
+
+    def explain(count: int) -> None:
+        has_older = any(consumer.positions.get(partition, 0) > offset for partition, offset in oldest.items())
+        if count or not has_older:
+            return
+        if isinstance(consumer, GroupConsumer):
+            reason = "a group begins at its committed offsets, and a new one at the end"
+            advice = "use --from-beginning with a new group, or without --group"
+        else:
+            reason = "reading began at its end"
+            advice = "add --from-beginning"
+        click.echo(f"The topic {topic} has older records, but {reason}.\nTo see them, {advice}.", err=True)
+
+    # In the background, a partition without a leader delays neither the reading nor Ctrl-C.
+    consumer.background.start(find_oldest(), "oldest offsets")
+    return explain
 
 
 def _cancel_at_sigterm() -> None:

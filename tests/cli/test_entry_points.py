@@ -1,4 +1,4 @@
-"""`python -m PACKAGE` runs a command of `mini`."""
+"""`python -m PACKAGE` runs a command of `mini`, and a server that starts beside the lab says so."""
 
 import runpy
 import sys
@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from cli.main import main
 from lab.terminal import mini
 
 SERVERS = {
@@ -44,3 +45,22 @@ def test_hints_name_the_script_beside_that_python(command, tmp_path, monkeypatch
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     runpy.run_module("mini_infra", run_name="__main__")
     assert (command.call_count, mini()) == (1, "./mini")
+
+
+@pytest.mark.parametrize("package", SERVERS)
+def test_a_start_beside_the_labs_stopped_node_names_that_node_only_on_a_terminal(package, monkeypatch, capsys):
+    server = SERVERS[package]
+
+    def said(*words, state="stopped", is_terminal=True):
+        rows = [{"name": f"{server}-2", "server": server, "state": state}]
+        monkeypatch.setattr("lab.up.control.ask", Mock(return_value={"servers": rows}))
+        monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
+        with pytest.raises(SystemExit, match="started"):
+            main([server, "start", *words])
+        return capsys.readouterr().err
+
+    monkeypatch.setitem(sys.modules, f"{package}.main", Mock(main=lambda _: "started"))
+    monkeypatch.setattr("cli.words.gc", Mock())
+    monkeypatch.setattr("lab.up.control.is_held", lambda _: True)
+    assert said().endswith(f"type `mini start {server}-2` instead.\n")
+    assert said("--help") == said(state="running") == said(is_terminal=False) == ""

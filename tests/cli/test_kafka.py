@@ -1,5 +1,6 @@
 """`mini kafka ...` as it is typed, against a broker of ours."""
 
+import asyncio
 import json
 import re
 import signal
@@ -13,6 +14,7 @@ from cli.kafka import WORDS
 from cli.main import main
 from lab.processes.child import ROOT, free_ports, our_program
 from lab.processes.kafka import mini_kafka_cluster
+from minikafka.client.consumer import Consumer
 
 NOBODY = "127.0.0.1:1"
 
@@ -351,3 +353,30 @@ def test_the_arguments_of_kafkas_quickstart_work(mini):
     assert mini("configs --describe --topic quickstart-events") == mini("configs describe --topic quickstart-events")
     assert mini("groups --delete --group quick")[0] == 0
     assert mini("topics --delete --topic quickstart-events")[1] == "Deleted topic quickstart-events.\n"
+
+
+@pytest.mark.slow
+def test_a_consumer_that_has_skipped_all_records_says_so_only_on_a_terminal(mini, monkeypatch):
+    def advice(words):
+        code, _, error = mini(f"consume {words} --timeout 0.01")
+        assert code == 0
+        return re.findall(r"To see them, (.*)\.", error)
+
+    async def poll_after_the_lookup(consumer, *arguments):
+        await asyncio.gather(*(task for task in asyncio.all_tasks() if task.get_name() == "oldest offsets"))
+        return await poll(consumer, *arguments)
+
+    poll = Consumer.poll
+    monkeypatch.setattr(Consumer, "poll", poll_after_the_lookup)
+    mini("topics create unused")
+    mini("topics create skipped")
+    mini("produce skipped hello")
+    assert advice("skipped") == []
+
+    monkeypatch.setattr("click.testing._NamedTextIOWrapper.isatty", lambda _: True)
+    assert advice("unused") == advice("skipped --from-beginning") == []
+    assert advice("skipped") == ["add --from-beginning"]
+    for words in ("skipped --group late", "skipped --group late --from-beginning"):
+        assert advice(words) == ["use --from-beginning with a new group, or without --group"]
+    mini("groups delete late")
+    mini("topics delete unused skipped")

@@ -91,7 +91,7 @@ def test_a_taken_port_is_exit_code_2(tmp_path):
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
-        ([], "which rules? mini ratelimit start rules.toml"),
+        ([], "which rules? mini ratelimit start rules.toml; `mini ratelimit example` prints such a file"),
         (["nowhere.toml"], "'nowhere.toml': No such file or directory"),
         (["--override", "port"], "'--override port': expected key=value"),
         (["--store", "mysql://x"], "expected memory, or redis://host:port"),
