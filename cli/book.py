@@ -10,6 +10,7 @@ import click
 
 from cli.open import open_in_browser
 from cli.words import suggestion
+from lab.mechanisms import _section_about
 from lab.terminal import mini
 from lab.up.page.address import listen
 from lab.up.page.book import Book
@@ -23,6 +24,7 @@ EPILOG = """
 \b
 Examples:
   mini book
+  mini book merkle
   mini book docs/worker-chaos.md
   mini book docs/running.md --text | less
 """
@@ -75,11 +77,11 @@ def copy_examples(context: click.Context, _: click.Parameter, is_given: bool) ->
 def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) -> None:
     """Open the chapters, the guides and the reference in a browser.  The book works offline, and starts no lab.
 
-    PAGE is a path in the repository.  README.md lists the pages of the manual.
+    PAGE is a path in the repository, or a mechanism such as gossip.  README.md lists the pages of the manual.
     """
     files = readable_files()
     if page:
-        page = present_address(page)
+        page = _section_about(page) or present_address(page)
     name = (page or "README.md").partition("#")[0]
     if name not in files:
         near = pages_with(name)

@@ -110,6 +110,7 @@ class Group(click.Group):
 
     def advice(self, ctx: click.Context, word: str) -> str:
         """Return a sentence that says what to type instead of the unknown `word`, or "" if there is no good guess."""
+        from lab.mechanisms import mechanism_called, where_to_watch
         from lab.synonyms import synonym
         from lab.terminal import mini
 
@@ -119,6 +120,9 @@ class Group(click.Group):
                 return f" In a lab, type `{mini()} {verb} {self.name}`."
             if verb := synonym(word, ["trace", "chaos", "simulate", "bench"]):
                 return f" Type `{mini()} {verb} {self.name}`."
+            mechanism = mechanism_called(word)
+            if mechanism and mechanism.server.partition("-")[0] == self.name:  # "redis-ha" belongs to "redis"
+                return suggestion(word, known) + where_to_watch(word)
         return suggestion(word, known)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

@@ -1,6 +1,6 @@
-"""The textbook's words, and the server, the lesson and the trace that show each.
+"""The textbook's words, and the server, the lesson, the trace and the section of the book that show each.
 
-The words are no names of commands.  They only let `mini learn`, `mini trace` and `mini up` say what to type instead.
+The words are no names of commands.  `mini book` opens their sections, and other commands say what to type instead.
 """
 
 from typing import NamedTuple
@@ -49,6 +49,56 @@ MECHANISMS = {
     "partition, partitioning": Mechanism("kafka", "partitions", None),
     "consumer, group, consumer group, rebalance, offset": Mechanism("kafka", "consumers", "kafka-group"),
 }
+
+_SECTIONS = {
+    "RESP": "1-redis.md#read-its-core",
+    "AOF": "1-redis.md#a-crash-the-aof",
+    "RDB": "1-redis.md#snapshots-keep-the-log-short-rdb",
+    "TTL": "1-redis.md#keys-that-expire-ttl",
+    "eviction": "1-redis.md#when-the-memory-is-full-lru-and-lfu-eviction",
+    "Sentinel": "1-redis.md#a-network-partition-sentinel",
+    "replication": "1-redis.md#a-second-node-replication",
+    "slot": "4-dynamo.md#slots-or-a-ring",
+    "limiter": "2-ratelimit.md",
+    "token bucket": "2-ratelimit.md#the-heart-a-token-bucket",
+    "leaky bucket, GCRA": "2-ratelimit.md#two-more-buckets-leaky-bucket-and-gcra",
+    "fixed window, sliding window": "2-ratelimit.md#windows-and-the-burst-at-the-edge",
+    "balancer": "3-lb.md",
+    "layer 4, layer 7, L7": "3-lb.md#layer-4-and-layer-7",
+    "round robin, least connections": "3-lb.md#which-backend",
+    "health check": "3-lb.md#health-checks",
+    "breaker": "3-lb.md#a-backend-is-sick",
+    "Dynamo": "4-dynamo.md",
+    "quorum": "4-dynamo.md#a-put-and-a-get-quorums",
+    "hashing": "4-dynamo.md#which-nodes-hold-a-key-consistent-hashing",
+    "vector clock": "4-dynamo.md#concurrent-writes-vector-clocks",
+    "gossip": "4-dynamo.md#who-is-alive-gossip",
+    "Merkle": "4-dynamo.md#replicas-that-have-drifted-apart-merkle-trees",
+    "handoff": "4-dynamo.md#a-node-crashes-hinted-handoff",
+    "RabbitMQ": "5-rabbit.md",
+    "exchange": "5-rabbit.md#exchanges-and-bindings",
+    "prefetch": "5-rabbit.md#a-slow-consumer-prefetch",
+    "dead letter": "5-rabbit.md#a-message-that-keeps-failing-dead-letters",
+    "Raft": "6-raft.md",
+    "election": "6-raft.md#terms-and-votes",
+    "quorum queue": "6-raft.md#quorum-queues-a-queue-on-raft",
+    "leader": "7-kafka.md#a-broker-dies-replicas-and-the-high-watermark",
+    "acks": "7-kafka.md#acks-and-mininsyncreplicas",
+    "ISR": "7-kafka.md#a-slow-follower-the-isr",
+    "partition": "7-kafka.md#too-much-for-one-log-partitions-and-keys",
+    "consumer": "7-kafka.md#too-much-for-one-reader-consumer-groups",
+}
+"""Where learn/ explains a word.  A word that is missing here has the section of the first word in its row above."""
+
+
+def _section_about(typed: str) -> str | None:
+    """Return the path and the anchor of the section that explains a word of the textbook."""
+    first_words = [words.partition(", ")[0] for words in MECHANISMS if is_among(typed, words)]
+    for word in (typed, *first_words):
+        for words, section in _SECTIONS.items():
+            if is_among(word, words):
+                return f"learn/{section}"
+    return None
 
 
 def mechanism_called(typed: str) -> Mechanism | None:

@@ -1,13 +1,17 @@
 """The textbook's words lead to commands that exist, and are no commands themselves."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.mechanisms import MECHANISMS, mechanism_called
+from lab.mechanisms import _SECTIONS, MECHANISMS, _section_about, mechanism_called
+from lab.up.page.book import Book
 from mini_infra.learn.lessons import LESSONS
 from mini_infra.learn.trace.catalogue import TRACES
 from mini_infra.servers import TABLE
+from tests.test_readmes import ROOT, broken
 
 
 def test_each_word_leads_to_its_own_row_and_all_that_a_row_names_exists():
@@ -29,6 +33,9 @@ def test_each_word_leads_to_its_own_row_and_all_that_a_row_names_exists():
         ("learn Vector clocks --step", "learn siblings"),
         ("trace vector-clocks", "trace kv-siblings"),
         ("trace layer 4", "trace lb-tcp"),
+        ("kv merkle", "trace kv-merkle"),
+        ("rabbit dlq", "trace rabbit-dead-letters"),
+        ("redis failover", "learn replication"),
         ("up dynamo", "up kv"),
     ],
 )
@@ -37,3 +44,15 @@ def test_a_word_of_the_textbook_is_refused_with_the_right_command(typed, named, 
     result = CliRunner().invoke(main, typed.split())
     assert result.exit_code == 2
     assert f" {named}`" in result.stderr
+
+
+def test_each_word_has_a_section_of_the_book():
+    for word in ", ".join([*MECHANISMS, *_SECTIONS]).split(", "):
+        assert broken(ROOT / "README.md", "", _section_about(word)) is None
+
+
+@pytest.mark.parametrize(("word", "ending"), [("merkle", "merkle-trees"), ("dlq", "dead-letters"), ("GCRA", "gcra")])
+def test_the_book_opens_at_the_section_of_a_word(word, ending, monkeypatch):
+    monkeypatch.setattr(Book, "serve", AsyncMock())
+    printed = CliRunner().invoke(main, ["book", word, "--port=0", "--no-browser"]).output
+    assert printed.splitlines()[0].endswith(f"-{ending}")

@@ -22,6 +22,7 @@ ABBREVIATIONS = {
     "isr": "in-sync replicas",
     "leo": "log end offset",
     "lso": "last stable offset",
+    "ttfb": "time to the first byte",
 }
 """The book mostly writes these terms out, so a search for the abbreviation finds both forms."""
 CREATE = (

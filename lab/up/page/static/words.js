@@ -41,7 +41,7 @@ export function explained(text) {
   });
 }
 
-/** Describe the link to a paragraph such as "learn/4-dynamo.md#a-node-crashes". */
+/** Describe the link to a paragraph such as "learn/4-dynamo.md#a-node-crashes-hinted-handoff". */
 export function chapterLink(paragraph) {
   return link(paragraph, `Read more in chapter ${paragraph.match(/\d+/)} ›`, "chapter");
 }

@@ -52,7 +52,7 @@ LOOPS = (
         legend="Red orders end up lost: one side has them, and the other side's cart wins.  A node holds only some carts.",
         lesson="If the last write wins, the cart of one side replaces that of the other, and no error reports the loss.  "
         "With siblings, the store keeps both carts, and the next client merges them.",
-        chapter="learn/4-dynamo.md#concurrent-writes",
+        chapter="learn/4-dynamo.md#concurrent-writes-vector-clocks",
         seconds=12,
         nodes_min={"kv": 2 * W},
     ),
@@ -73,7 +73,7 @@ LOOPS = (
         lesson="A strict quorum counts only owners, so the side with too few of them refuses the write.  "
         "A sloppy quorum also counts fallback nodes, which pass the write on later (hinted handoff).  "
         "The price is that both sides write the same cart, and so it gets siblings.",
-        chapter="learn/4-dynamo.md#a-node-crashes",
+        chapter="learn/4-dynamo.md#a-node-crashes-hinted-handoff",
         seconds=12,
         nodes_min={"kv": 2 * W},
     ),

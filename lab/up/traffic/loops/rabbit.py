@@ -66,7 +66,7 @@ LOOPS = (
         legend="Red orders end up lost: the publisher considers them safe, but they never reach the queue.",
         lesson="Without confirms, the publisher considers an order safe once its socket has it.  The frozen broker never "
         "reads it, and no error says so.  With confirms, the publisher sends an order again until the broker has it on disk.",
-        chapter="learn/5-rabbit.md#the-broker-crashes",
+        chapter="learn/5-rabbit.md#the-broker-crashes-publisher-confirms",
         seconds=7,
     ),
     Loop(

@@ -187,7 +187,7 @@ export function experiments(status) {
     {
       title: "Slow a broker down",
       expect: "It stays in sync, so each write waits for it. Fewer writes are acknowledged each second.",
-      chapter: "learn/7-kafka.md#a-slow-follower",
+      chapter: "learn/7-kafka.md#a-slow-follower-the-isr",
       action: { do: "slow", name: "kafka-2", delay_ms: SLOW_MS },
       nodesMin: { kafka: 2 },
     },

@@ -158,14 +158,14 @@ export function experiments(status) {
     {
       title: "Kill an owner of the key",
       expect: "The first fallback stands in, and keeps the new writes as hints. After “Restore all”, it delivers them.",
-      chapter: "learn/4-dynamo.md#a-node-crashes",
+      chapter: "learn/4-dynamo.md#a-node-crashes-hinted-handoff",
       action: { do: "kill", name: status?.key?.owners[0] },
       nodesMin: { kv: 4 },
     },
     {
       title: "Freeze a node",
       expect: "The others suspect it, and later declare it dead. After “Restore all”, all believe again that it is alive.",
-      chapter: "learn/4-dynamo.md#who-is-alive",
+      chapter: "learn/4-dynamo.md#who-is-alive-gossip",
       action: { do: "pause", name: nodesOf("kv").at(-1)?.name },
       nodesMin: { kv: 2 },
     },

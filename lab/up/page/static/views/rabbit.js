@@ -114,7 +114,7 @@ export function experiments() {
     {
       title: "Crash the broker",
       expect: "After “Restore all”, “Check” finds the confirmed messages. Those that the consumer had not finished are redelivered.",
-      chapter: "learn/5-rabbit.md#the-broker-crashes",
+      chapter: "learn/5-rabbit.md#the-broker-crashes-publisher-confirms",
       action: { do: "kill", name: "rabbit" },
     },
   ];

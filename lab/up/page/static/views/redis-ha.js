@@ -73,7 +73,7 @@ export function experiments(status) {
     {
       title: "Kill the master",
       expect: "The sentinels agree that it is dead, vote, and promote a replica. After “Restore all”, the old master becomes a replica.",
-      chapter: "learn/1-redis.md#a-network-partition",
+      chapter: "learn/1-redis.md#a-network-partition-sentinel",
       action: { do: "kill", name: master },
     },
   ];

@@ -45,7 +45,7 @@ export function experiments() {
     {
       title: "Crash Redis",
       expect: "Its clients fail. After “Restore all”, it reads its file again, and “Check” finds that nothing is lost.",
-      chapter: "learn/1-redis.md#a-crash",
+      chapter: "learn/1-redis.md#a-crash-the-aof",
       action: { do: "kill", name: "redis" },
     },
     {
