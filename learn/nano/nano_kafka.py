@@ -552,6 +552,12 @@ class Broker:
             return leader
         raise KafkaError(Code.NOT_LEADER_OR_FOLLOWER)
 
+    async def _confirm_role(self, leader: Leader) -> None:
+        """Wait until the controller confirms that we still lead, or raise the error that sends the client elsewhere."""
+        now = monotonic()
+        await leader.wait_as_leader(lambda: self.confirmed_at > now, BROKER_TIMEOUT)
+        require(self.confirmed_at > now, Code.NOT_LEADER_OR_FOLLOWER)
+
     async def serve_peer(self, partition: str, **fetch: int) -> Message:
         """Answer a follower's fetch, which is the only call between two brokers."""
         return await self.leader_of(partition).serve_follower(**fetch)
@@ -566,7 +572,14 @@ class Broker:
             require(len(batches) == 1, Code.CORRUPT_MESSAGE, "send one whole batch for each partition")
             acks_all = request["acks"] == ACKS_ALL
             timeout = request["timeout_ms"] / 1000
-            offset = await self.leader_of(partition).produce(batches[0], acks_all, timeout)
+            leader = self.leader_of(partition)
+            try:
+                offset = await leader.produce(batches[0], acks_all, timeout)
+            except KafkaError as error:
+                # Our successor may have the missing batches, and "out of order" is fatal for a producer.
+                if error.code == Code.OUT_OF_ORDER_SEQUENCE_NUMBER:
+                    await self._confirm_role(leader)
+                raise
             return {"offset": offset, "timestamp": -1}
 
         return await for_each_partition(request, append)
@@ -583,12 +596,10 @@ class Broker:
 
         async def read(partition: str, fields: Message) -> Message:
             leader = self.leader_of(partition)
-            now = monotonic()
             end = leader.readable_end()
             if not 0 <= fields["offset"] <= leader.log.end:
                 # The consumer may have read from our successor, and "out of range" makes it jump.  So ask who leads first.
-                await leader.wait_as_leader(lambda: self.confirmed_at > now, BROKER_TIMEOUT)
-                require(self.confirmed_at > now, Code.NOT_LEADER_OR_FOLLOWER)
+                await self._confirm_role(leader)
                 raise KafkaError(Code.OFFSET_OUT_OF_RANGE, f"{partition} has no offset {fields['offset']}")
             batches = leader.log.read(fields["offset"], end, fields["max_bytes"])
             return {"high_watermark": end, "last_stable_offset": end, "records": encode_batches(batches)}
@@ -1094,7 +1105,9 @@ async def respond(node: Broker | Controller, frame: bytes) -> bytes | None:
 
     handler = getattr(node, api.handler, None) or getattr(node.coordinator, api.handler)
     response = await or_error(handler(request))
-    if request.get("acks") == 0:  # this producer wants no response
+    if request.get("acks") == 0:  # this producer wants no response, so only a closed connection tells it of an error
+        if any("error" in fields for _, fields in partitions_in(response)):
+            raise ValueError("a batch with acks=0 was refused")  # the producer then asks again who leads
         return None
     return encode("i32", header["correlation_id"]) + encode(parse_schema(api.response), response)
 

@@ -13,8 +13,8 @@ A publisher names an *exchange* and a *routing key*.  A queue's *bindings* say w
 A consumer may reject a message.  That either requeues it, or makes it a *dead letter*, which is published elsewhere.
 
 Guarantee.  A confirmed message is delivered at least once, even if the broker or a consumer is killed.  For that, the
-publisher must ask for confirms and mark the message *persistent*, and the queue must be declared *durable*.  A message may
-be delivered twice, since a consumer can die between its work and its ack.
+publisher must ask for confirms and mark the message *persistent*, and the queue must be declared *durable*.  A quorum queue
+makes every message persistent.  A message may be delivered twice, since a consumer can die between its work and its ack.
 
 Messages are lost if no binding matches them, or if they are dead letters that no queue takes.  They are lost with their
 queue, and an exclusive or auto-delete queue is deleted when its client goes.  With *auto-ack*, a message is deleted as it
@@ -46,6 +46,7 @@ import socket
 import struct
 import sys
 from asyncio import StreamReader, StreamWriter
+from bisect import insort
 from collections import deque
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -176,10 +177,10 @@ class Queue:
             consumer.channel.deliver(consumer, self.ready.popleft())
 
     def requeue(self, message_id: int) -> None:
-        """Make an unacknowledged message ready again."""
-        say(f"message {message_id} returns to the front of {self.name!r}")
+        """Make an unacknowledged message ready again, at its old place: the ids are in the order of arrival."""
+        say(f"message {message_id} returns to its place in {self.name!r}")
         self.messages[message_id].redelivered = True
-        self.ready.appendleft(message_id)
+        insort(self.ready, message_id)
 
 
 # ---- 3. The broker: each change is an event, and a restart replays the durable events
@@ -242,8 +243,9 @@ class Broker:
         content = message.exchange, message.routing_key, message.properties.hex(), message.body.hex()
         for queue in queues:
             message_id = self.last_message_id + 1
-            event = ["add", queue.name, message_id, *content, message.persistent]
-            self.commit(event, durable=queue.durable and message.persistent)
+            persistent = message.persistent or queue.arguments.get("x-queue-type") == "quorum"
+            event = ["add", queue.name, message_id, *content, persistent]
+            self.commit(event, durable=queue.durable and persistent)
             queue.ready.append(message_id)
             queue.dispatch()
         return bool(queues)
@@ -375,7 +377,7 @@ class Channel:
     def on_basic_nack(self, request: Fields) -> None:
         tags = self.tags_up_to(request.delivery_tag, request.multiple)
         if request.requeue:
-            self.settle(tags[::-1], Queue.requeue)  # the newest first, so that the oldest ends up in front
+            self.settle(tags, Queue.requeue)
         else:
             self.settle(tags, self.broker.dead_letter)
 
@@ -415,7 +417,7 @@ class Channel:
     def close(self) -> None:
         """Give the unacknowledged messages back to their queues.  This is why a dead consumer loses nothing."""
         self.cancel(list(self.consumers))
-        self.settle(list(reversed(self.unacked)), Queue.requeue)
+        self.settle(list(self.unacked), Queue.requeue)
 
     # Declaring.  A declaration creates what is missing, so every client may repeat it.  A passive one only checks.
 

@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from tests.learn.nano.rules import fails_without, started
 
@@ -209,6 +210,45 @@ async def test_only_a_leader_that_the_controller_confirms_resets_a_consumer_that
     broker.confirmed_at = nano.monotonic()
     nano.wake_waiters()
     assert await fetch == "OFFSET_OUT_OF_RANGE"
+
+
+def produce_request(nano, acks):
+    partition = {"index": 0, "records": nano.encode_batches([nano.batch_of_json(0)])}
+    return {"acks": acks, "timeout_ms": 0, "topics": [{"name": "t", "partitions": [partition]}]}
+
+
+@rule(doubt=("if error.code == Code.OUT_OF_ORDER_SEQUENCE_NUMBER:", "if False:"))
+async def test_only_a_leader_that_the_controller_confirms_tells_a_producer_of_a_gap(nano, folder):
+    async def produce_ahead():
+        ((_, fields),) = nano.partitions_in(await broker.produce(produce_request(nano, acks=-1)))
+        return fields["error"].name
+
+    broker = nano.Broker(1, folder, [0, 1, 2])
+    broker.replicas["t-0"] = replica(nano, folder)
+    ahead = replace(nano.batch_of_json(0), producer=(7, 0), sequence=5)
+    nano.decode_batches = lambda _: [ahead]
+    assert await produce_ahead() == "NOT_LEADER_OR_FOLLOWER"
+    producing = await started(produce_ahead())
+    broker.confirmed_at = nano.monotonic()
+    nano.wake_waiters()
+    assert await producing == "OUT_OF_ORDER_SEQUENCE_NUMBER"
+
+
+@rule(closing=('if any("error" in fields', "if any(False"))
+async def test_a_former_leader_disconnects_a_producer_that_gets_no_responses(nano, folder):
+    api = nano.APIS[0]
+    header = nano.encode(nano.parse_schema(nano.REQUEST_HEADER), {"api_key": 0, "version": max(api.versions)})
+    frame = header + nano.encode(nano.parse_schema(api.request), produce_request(nano, acks=0))
+    broker = nano.Broker(1, folder, [0, 1, 2])
+    one = broker.replicas["t-0"] = replica(nano, folder)
+    reader = asyncio.StreamReader()
+    writer = Mock()
+    serving = await started(nano.serve(broker, reader, writer))
+    for leader, is_closed in (1, False), (2, True):
+        one.update(nano.PartitionState(leader, [1, 2], epoch=leader))
+        reader.feed_data(nano.encode("bytes", frame))
+        await asyncio.wait([serving], timeout=1)
+        assert (one.log.end, writer.write.called, writer.close.called) == (1, False, is_closed)
 
 
 @rule(generation=("generation == self.generation,", "True,"), barrier=("all(each.is_joining", "any(each.is_joining"))

@@ -53,7 +53,7 @@ async def test_topic_patterns(nano, folder):
 
 
 @rule(
-    journal=("queue.durable and message.persistent", "False"),
+    journal=("queue.durable and persistent", "False"),
     order=(
         "routed = self.broker.publish(message)",
         "routed = asyncio.get_running_loop().call_soon(self.broker.publish, message)",
@@ -68,7 +68,7 @@ async def test_a_confirm_follows_the_fsync_and_the_message_survives_a_restart(na
 
 @rule(
     prefetch=("self.unacked < self.prefetch", "True"),
-    requeue=("self.settle(list(reversed(self.unacked)), Queue.requeue)", "pass"),
+    requeue=("self.settle(list(self.unacked), Queue.requeue)", "pass"),
     heartbeats=("2 * self.heartbeat or None", "None"),
 )
 async def test_a_frozen_consumer_holds_only_its_prefetch_and_gives_it_back(nano, folder):
@@ -86,3 +86,24 @@ async def test_a_crash_during_a_rejection_loses_no_dead_letter(nano, folder):
     for dead_and_jobs in [1, 0], [1, 1], [0, 1]:
         assert [len(queue.ready) for queue in nano.Broker(folder).queues.values()] == dead_and_jobs
         journal.write_text("".join(journal.read_text().splitlines(keepends=True)[:-1]))
+
+
+@rule(
+    journal=("queue.durable and persistent", "queue.durable and message.persistent"),
+    flag=("*content, persistent]", "*content, message.persistent]"),
+)
+async def test_a_quorum_queue_keeps_an_unmarked_message_until_its_ack(nano, folder):
+    declare = commands.Queue.Declare(queue="q", durable=True, arguments={"x-queue-type": "quorum"})
+    publish = Basic.Publish(routing_key="q"), ContentHeader()
+    await Client(nano, nano.Broker(folder)).send(*SETUP, declare, *publish * 3)
+    assert list(nano.Broker(folder).queues["q"].ready) == [1, 2, 3]
+    await Client(nano, nano.Broker(folder)).send(*SETUP, Basic.Get(queue="q"), Basic.Ack(1))
+    assert list(nano.Broker(folder).queues["q"].ready) == [2, 3]
+
+
+@rule(place=("insort(self.ready, message_id)", "self.ready.appendleft(message_id)"))
+async def test_a_requeued_message_returns_to_its_old_place(nano, folder):
+    broker = nano.Broker(folder)
+    rejections = [Basic.Reject(tag, requeue=True) for tag in (1, 3, 2)]
+    await Client(nano, broker).send(*SETUP, *PUBLISH * 4, *[Basic.Get(queue="jobs")] * 3, *rejections)
+    assert list(broker.queues["jobs"].ready) == [1, 2, 3, 4]
