@@ -78,7 +78,7 @@ MAY_IMPORT = {
 """For each layer, the other layers that it may import.  All may import mini_former."""
 
 ENTRY_POINT = "mini_infra/__init__.py"
-"""The installed script `mini` calls `main` in this file, which hands over to cli.  Of our modules, only a `__main__.py` calls it."""
+"""The installed script `mini` calls `main` in this file, which hands over to cli.  Each `__main__.py` calls it too."""
 
 SERVING_SEEN_BY = {
     "server.py",

@@ -50,7 +50,9 @@ def test_each_link_leads_to_a_heading_of_a_chapter_or_to_a_word_of_the_glossary(
     assert [(file, anchor) for file, anchor in links if f' id="{anchor}"' not in texts[file]] == []
 
 
-@pytest.mark.parametrize(("link", "target"), [("duplicated", "duplicated"), ("Read more in chapter 1", "A crash")])
+@pytest.mark.parametrize(
+    ("link", "target"), [("duplicated", "duplicated"), ("Read more in chapter 1", "A crash: the AOF")]
+)
 def test_a_link_opens_its_place_beside_the_page(page, lab, link, target):
     page.goto(f"{lab.address}#redis")
     with page.expect_popup() as opened:
