@@ -8,7 +8,8 @@ have the same data.  The algorithm is one function, `Raft.step`, which has no so
     a timeout, a message or a request ──> step ──> 1. what to save    2. what to send    3. what to reply
 
 Guarantee.  An acknowledged write is applied exactly once, and each later read shows it, whichever nodes are killed, frozen
-or isolated.  The cluster serves while a majority of the nodes can reach each other.
+or isolated.  The cluster serves while a majority of the nodes can reach each other, with one exception.  A leader that can
+send but not receive commits nothing, and its heartbeats prevent an election.
 
 Data can be lost if a node restarts with an empty folder, because it forgets its vote and what it has acknowledged.  A
 write that ends in a timeout may still be applied.  The session of a client is never removed.
@@ -18,6 +19,7 @@ paper "In Search of an Understandable Consensus Algorithm", and the messages are
 
 Left out, and where the full server has it:
     pre-vote                                   raft/election.py
+    stepping down if no majority answers       raft/node.py
     reads without a log entry                  raft/reading.py
     adding and removing nodes                  raft/reconfiguration.py
     snapshots in pieces                        raft/snapshots.py

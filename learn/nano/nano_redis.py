@@ -10,6 +10,7 @@ rebuild the dictionary.  The *master* is the node that takes writes.  If it dies
 
 Guarantee.  An acknowledged write survives kill -9 and a restart, unless its key expires or is evicted.  A client can
 follow a write with `WAIT 1 0`: wait for one replica, without a timeout.  If that returns 1, the write survives a failover.
+Send both on one connection: we wait for all writes, but the real Redis only for those of that connection.
 
 Data is lost in a failover if the client did not WAIT, because replication is asynchronous.  Data is also lost if the master
 restarts with an empty folder: the replica copies that too.  A published message reaches only the current subscribers.

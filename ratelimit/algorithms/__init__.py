@@ -17,7 +17,8 @@ array.  The state of an unknown key is None.  A denied hit changes nothing, unle
 `make(Decision, (...))` is a faster way to write `Decision(...)`, and `-(-a // b)` divides and rounds up.
 
 **A clock that goes back** by a period or less is held where it was.  If it goes back further, the state is forgotten.
-Otherwise, correcting a clock that was a year ahead would lock everybody out for a year.
+Otherwise, correcting a clock that was a year ahead would lock everybody out for a year.  Only GCRA cannot hold the clock,
+so a step back drains its bucket: see gcra.py.
 
 Each algorithm exists in Python (`gcra.py`) and, for Redis, in Lua (`gcra.lua`).
 """

@@ -9,8 +9,9 @@ timestamps, and in practice it removes the burst at the edge.
 It is an estimate: a burst at the end of one window followed by a trickle may admit up to 2·R − 1 in some P (Cloudflare
 reports 0.003 % of requests decided wrong on its traffic).
 
-With `rounding="ceil"`, a hit is admitted if prev·(1 − f) + cur + 1 ≤ R, so the estimate never exceeds R.  "floor" drops
-the fraction first, as many implementations do, and lets one more in.  Multiplied by P, the rule needs no fractions:
+With `rounding="ceil"`, a hit is admitted if prev·(1 − f) + cur + 1 ≤ R, so the estimate never exceeds R.  But a steady
+caller then gets only R − 1 hits in each window, and every second hit if R is 1.  "floor" drops the fraction first, as many
+implementations do, and lets one more in.  Multiplied by P, the rule needs no fractions:
 
     prev·(P − elapsed) + (cur + cost)·P  ≤  R·P
 """

@@ -4,9 +4,9 @@ The script goes out by its digest; a server that does not know it (restarted, fa
 sent the text, once.  Every record has a TTL.  Leases run by the server's clock, the only one that all workers share; a
 test may hand in another.
 
-Redis needs `appendfsync always`, or a crash loses holders and responses.  It also needs `maxmemory-policy noeviction`, or
-`volatile-ttl`, which evicts the records that expire soonest.  Replication is asynchronous, so a failover within
-milliseconds of an acquisition may hand the key out twice.  The fence reveals that.
+Redis needs `appendonly yes` and `appendfsync always`, or a crash loses holders and responses.  It also needs
+`maxmemory-policy noeviction`, or `volatile-ttl`, which evicts the records that expire soonest.  Replication is
+asynchronous, so a failover within milliseconds of an acquisition may hand the key out twice.  The fence reveals that.
 """
 
 from collections.abc import Awaitable, Callable
