@@ -34,7 +34,7 @@ The fixed window admits twice its limit, because it starts again at the edge.
 The log never goes over the limit, and the counter comes close to that.  The
 buckets spend what they have saved, and then what they gain during the burst."""
 CLOSING = """\
-In the long run, all keep to about the same rate, but at different moments.
+In the long run, the counter admits one request less per window than the rest.
 The fixed window and the log admit in bunches, and the others evenly.  The
 token bucket, the leaking bucket and GCRA admit exactly the same requests.
 Only the queue never lets a burst reach the application.
