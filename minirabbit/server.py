@@ -27,6 +27,7 @@ from minirabbit.connections.heartbeats import LOOK_SECONDS, Due, look
 from minirabbit.connections.session import Session
 from minirabbit.errors import ConnectionForced
 from minirabbit.queues.arguments import QUORUM
+from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.resources.alarms import DISK, Alarms
 from minirabbit.settings.listening import endpoints_of
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -446,8 +447,9 @@ class Server:
 
         if new_counts:
             _, name, _ = max(new_counts, key=lambda queue: new_counts[queue])
-            text = "Messages dead-lettered: %d, most of them by the queue %r"
-            logger.info(text, new_counts.total(), name, extra={"event": "dead-lettered"})
+            origin = "by the queue" if len(new_counts) == 1 else "most of them by the queue"
+            extra = {"event": "dead-lettered", "decided_by": dead_letter_of}
+            logger.info("Messages dead-lettered: %d, %s %r", new_counts.total(), origin, name, extra=extra)
 
     def _free_bytes(self) -> int | None:
         """Return the free disk space that counts for the alarm, or None if it is unknown."""

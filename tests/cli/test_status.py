@@ -200,7 +200,7 @@ def test_rabbit_shows_the_fullest_queues_and_tells_of_dead_letters_and_recovery(
     ]
     assert ([each["name"] for each in status["exchanges"]], status["totals"]["queues"]) == (["amq.fanout"], 22)
     assert [each["destination"] for each in found(mini, "rabbit bindings")] == ["dead"]
-    until(lambda: ("dead-lettered", "Messages dead-lettered: 2, most of them by the queue 'work'") in told())
+    until(lambda: ("dead-lettered", "Messages dead-lettered: 2, by the queue 'work'") in told())
     control.ask(lab, "restart", "rabbit")
     assert ("recovered", "Recovered from the disk: queues 22, messages 3") in told()
 

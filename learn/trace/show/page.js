@@ -293,4 +293,8 @@ const linked = rows.find((row) => `#${row.id}` === location.hash);
 const hasFault = document.querySelector(".seq-banner.seq-bad") !== null;
 const firstRequest = hasFault ? null : openRows.find((row) => data.rows[row.id].is_request);
 select(linked ?? byId(data.first_row) ?? firstRequest ?? openRows[0]);
-if (!linked) document.querySelector("main").scrollTo(0, 0); // the introduction comes first
+if (!linked) {
+  // The introduction comes first.  With a row in the address, the browser would scroll to that row once the page has loaded.
+  history.replaceState(null, "", location.href.split("#")[0]);
+  document.querySelector("main").scrollTo(0, 0);
+}

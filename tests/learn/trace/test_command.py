@@ -86,6 +86,7 @@ def test_a_reader_steps_through_the_page_and_searches_it(traced):
         page.on("request", lambda request: request.url == traced.file.as_uri() or errors.append(request.url))
         page.goto(traced.file.as_uri())
         assert page.inner_text("aside h2") == f"SET greeting {MARKUP}"
+        assert page.url == traced.file.as_uri(), "the browser would scroll the introduction away to show an anchor"
         assert page.locator("img").count() == 0
         assert page.locator(".call[open] > summary b").all_inner_texts() == ["set_"]
         expect(page.locator(".line.ran", has_text="db.store")).to_be_in_viewport()

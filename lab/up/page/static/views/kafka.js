@@ -150,7 +150,7 @@ function groups({ groups, totals, brokers }) {
   const shown = groups.toSorted((one, other) => other.lag - one.lag).slice(0, GROUPS_DRAWN);
   const isKnown = !totals.groups && brokers.every((broker) => broker.answers && !broker.fenced);
   return at(SIDE.x, 18, { key: "groups" },
-    caption(0, 0, SIDE.width, "Consumer groups", shown.length < totals.groups ? partOf(shown.length, totals.groups, "group") : "lag"),
+    caption(0, 0, SIDE.width, shown.length < totals.groups ? partOf(shown.length, totals.groups, "consumer group") : "Consumer groups", "lag"),
     !shown.length && label(0, 26, isKnown ? "No group yet." : "Unknown: not every broker can tell.", "small soft"),
     shown.map((group, row) => at(0, 25 + row * 33, { key: group.name },
       label(0, 0, group.name, "mono", 24),

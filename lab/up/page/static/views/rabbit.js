@@ -99,14 +99,16 @@ function bindingsOf(queue, bindings, exchanges) {
     label(QUEUES.x - 8, queue.y - 7, bindings.map((each) => each.routing_key).filter(Boolean).join(", "), "mono end outlined", 18));
 }
 
-/** Draw the way of a queue's dead letters, back to the nearer side of an exchange. */
+/** Draw the way of a queue's dead letters back to an exchange.  It stays between the two columns, so it passes no other exchange. */
 function deadLetters(queue, exchange) {
   if (!exchange) return null;
-  const down = exchange.y > queue.y - 20 ? 1 : -1, x = EXCHANGES.x + EXCHANGES.width / 2, y = exchange.y - down * 22;
-  const start = queue.y + 14, turn = down > 0 ? Math.min(start, y - 44) : Math.max(start, y + 44);
+  const start = queue.y + 14;
+  const x = EXCHANGES.x + EXCHANGES.width - 6;
+  const y = start < exchange.y ? exchange.y - 14 : exchange.y + 14; // the bindings leave in the middle
+  const bend = x + 70;
   return h("g.dead-letters", {},
-    h("path.wire.detour", { d: `M${QUEUES.x} ${start}h-80C${x + 100} ${start} ${x} ${turn - down * 20} ${x} ${y - down * 6}` }),
-    h("path.warn", { d: `M${x} ${y}l-4 ${-down * 7}h8z` }));
+    h("path.wire.detour", { d: `M${QUEUES.x} ${start}h-80C${bend} ${start} ${bend} ${y} ${x + 20} ${y}h-14` }),
+    h("path.warn", { d: `M${x} ${y}l7 -4v8z` }));
 }
 
 export function experiments() {
