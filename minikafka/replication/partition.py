@@ -470,13 +470,16 @@ class Partition:
 
         At that time another proposal was pending, or the metadata did not show its broker as active yet.  An idle
         follower does not repeat its offset (KIP-227), so no later fetch would lead to the proposal.
+
+        A follower that lacks records must fetch again first.  Its last offset is no sign of life: below
+        min.insync.replicas the high watermark stands still, so even a frozen follower stays level with it.
         """
         if not self.leading or self.proposal is not None:
             return
         if len(self.isr) > len(self.followers):  # the leader and all its followers are in sync already
             return
         for broker, follower in self.followers.items():
-            if broker not in self.isr and follower.log_end_offset != NOT_KNOWN:
+            if broker not in self.isr and follower.log_end_offset == self.log.log_end_offset:
                 self._expand(broker, follower)
 
     def excuse_followers(self, paused_ms: int, now_ms: int) -> None:
