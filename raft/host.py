@@ -79,7 +79,8 @@ class Host:
         journal = join(folder, "journal")
         self._had_journal = disk.exists(journal) and bool(disk.listdir(journal))
         self.store = Store(disk, folder, on_broken=self._fail, segment_bytes=segment_bytes)
-        self.transport = Transport(node_id, self._receive, cluster=cluster, random=random)
+        longest_election_s = 2 * self.settings.election_ticks * tick_s
+        self.transport = Transport(node_id, self._receive, cluster=cluster, random=random, slowest_s=longest_election_s)
         self.transport.on_hello = self._forget_progress
         self._random = random
         self._on_failed = on_failed

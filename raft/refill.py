@@ -21,7 +21,10 @@ from raft.node import FROM_A_LEADER, Node
 NO_TERM = -1
 """Every node refuses a heartbeat of this term, and the refusal names its own term.  So asking needs no new message."""
 BOOTSTRAP_S = 2.0
-"""How long an empty majority waits for the other voters.  A peer that runs has dialled and answered by then."""
+"""How long an empty majority waits for the other voters, unless the longest election timeout is longer.
+
+A peer that runs has dialled and answered by then.
+"""
 
 
 class Refill:
@@ -32,6 +35,7 @@ class Refill:
         self._send = send
         self._answered = {node.id}
         self._majority_s = 0.0  # for how long a majority has been known to be empty
+        self._majority_ticks = 0
         self._context = node.random.randbytes(16)  # a reply to an earlier run does not match
         self._read_index: int | None = None
         self._has_asked = False  # for the read index, since the last tick
@@ -58,12 +62,14 @@ class Refill:
                 self._send(Heartbeat(node.id, voter, NO_TERM, 0, 0))
             if node.membership.is_majority(self._answered):
                 self._majority_s += tick_s
+                self._majority_ticks += 1
 
     def is_done(self) -> bool:
         """Return whether the node may vote now."""
         node = self._node
         if node.term == 0:
-            return self._answered >= node.membership.voters or self._majority_s >= BOOTSTRAP_S
+            has_waited = self._majority_s >= BOOTSTRAP_S and self._majority_ticks >= 2 * node.settings.election_ticks
+            return self._answered >= node.membership.voters or has_waited
         if len(node.membership.voters) <= 2:  # the other voter is in every majority, so it has all that is committed
             return node.term_is_durable
         return self._read_index is not None and node.applied_index >= self._read_index and node.term_is_durable

@@ -115,8 +115,9 @@ class Frames(asyncio.Protocol):
 class Dialled(Frames):
     """Our connection to one peer, for sending."""
 
-    def __init__(self, hello: bytes, cluster_id: str = "") -> None:
+    def __init__(self, hello: bytes, cluster_id: str = "", slowest_s: float = 0.0) -> None:
         super().__init__()
+        self._silence_s = max(SILENCE_S, slowest_s)
         self.welcome = False  # whether the peer has answered
         self._hello = frame(hello)
         if cluster_id:
@@ -139,7 +140,7 @@ class Dialled(Frames):
         self._unanswered = 0
 
     def _ping(self) -> None:
-        if self._unanswered * ASK_S >= SILENCE_S:
+        if self._unanswered * ASK_S >= self._silence_s:
             self.transport.abort()
             return
         self._unanswered += 1
@@ -223,12 +224,14 @@ class Peer:
         random: Random,
         cluster_id: Callable[[], str] = str,
         connect: Connect = connect_plainly,
+        slowest_s: float = 0.0,
     ) -> None:
         self.address = address
         self.dropped = 0
         self._connect = connect
+        self._connect_s = max(CONNECT_S, slowest_s)
         self.used = asyncio.get_running_loop().time()
-        self._new_connection = lambda: Dialled(hello, cluster_id())
+        self._new_connection = lambda: Dialled(hello, cluster_id(), slowest_s)
         self._random = random
         self._connection: Dialled | None = None
         self._dialling = asyncio.get_running_loop().create_task(self._keep_connected())
@@ -248,7 +251,7 @@ class Peer:
         wait_s = shortest_s
         while True:
             try:
-                async with asyncio.timeout(CONNECT_S):
+                async with asyncio.timeout(self._connect_s):
                     connection = await self._connect(self._new_connection, *self.address)
             except (OSError, TimeoutError):
                 pass
@@ -277,11 +280,12 @@ class Transport:
     connect     dials a peer; the owner may replace it with a function that adds TLS or authentication
     """
 
-    def __init__(self, node_id: int, receive: Receive, *, cluster: str, random: Random) -> None:
+    def __init__(self, node_id: int, receive: Receive, *, cluster: str, random: Random, slowest_s: float = 0.0) -> None:
         """Create a transport that has no connections yet.
 
-        receive  called with the sender and the payload of each incoming frame
-        cluster  nodes of another cluster are refused
+        receive    called with the sender and the payload of each incoming frame
+        cluster    nodes of another cluster are refused
+        slowest_s  the longest round trip that the owner can use; no timeout of a connection is shorter
         """
         self.node_id = node_id
         self.cluster = cluster
@@ -293,6 +297,7 @@ class Transport:
         self.peers: dict[int, Peer] = {}
         self.accepted: dict[Accepted, None] = {}
         self._random = random
+        self._slowest_s = slowest_s
         self._server: asyncio.Server | None = None
         self._loop = asyncio.get_running_loop()
         self._idle_timer = self._loop.call_later(IDLE_S, self._disconnect_idle)
@@ -329,7 +334,7 @@ class Transport:
         if node_id not in self.addresses:
             return None
         hello = cast(bytes, msgpack.packb(["mini-raft", VERSION, self.cluster, self.node_id, node_id]))
-        peer = Peer(self.addresses[node_id], hello, self._random, self.cluster_id, self.connect)
+        peer = Peer(self.addresses[node_id], hello, self._random, self.cluster_id, self.connect, self._slowest_s)
         self.peers[node_id] = peer
         return peer
 
