@@ -138,6 +138,7 @@ class Broker:
                 settings.replica_fetch_response_max_bytes,
                 settings.replica_fetch_max_bytes,
                 settings.replica_fetch_backoff_ms,
+                lag_time_ms=settings.replica_lag_time_max_ms,
             ),
             background=background,
             random=random,

@@ -46,7 +46,8 @@ from minikafka.log.data_folders import DataFolders
 from minikafka.log.flushing import flush_full_segments
 from minikafka.log.folder_identity import FolderError
 from minikafka.log.full_disk import any_full, look_for_room, share_of_reserve
-from minikafka.network.controller_channel import ControllerChannel, ControllerUnavailable
+from minikafka.network._timeouts import RoundTrips
+from minikafka.network.controller_channel import DOUBT_S, ControllerChannel, ControllerUnavailable
 from minikafka.replication.partition import Partition
 from minikafka.security.protection import Security
 from minikafka.server import Server
@@ -131,6 +132,7 @@ class Node:
         """Set when the broker has applied its own unfencing, and the leaderships that came with it."""
         self.loop_lag_s = 0.0
         self._paused_ms = 0  # the broker's pauses up to the last check of the in-sync sets
+        self._round_trips = RoundTrips(limit_s=max(settings.broker_session_timeout_ms / 1000, DOUBT_S))
         self._channels: list[ControllerChannel] = []
         self._jobs: dict[str, asyncio.Task[None]] = {}
 
@@ -219,7 +221,7 @@ class Node:
 
     def _channel(self) -> ControllerChannel:
         """Return a new channel to the controllers, which is closed when this node stops."""
-        channel = ControllerChannel(self.voters, self.me, self.quorum, self.security.to_controllers)
+        channel = ControllerChannel(self.voters, self.me, self.quorum, self.security.to_controllers, self._round_trips)
         self._channels.append(channel)
         return channel
 

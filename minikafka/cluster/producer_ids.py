@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from minikafka.network._timeouts import GrowingTimeout
 from minikafka.network.controller_channel import ControllerUnavailable
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.controller import AllocateProducerIdsRequest
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 FETCH_AHEAD = 0.9
 """The next block is requested when this fraction of the current block is used."""
 ANSWER_S = 5.0  # the timeout of a request to the controller
+_TRY_S = 1.0  # how long one controller may be silent at first
 
 
 class ProducerIds:
@@ -32,6 +34,7 @@ class ProducerIds:
         self._ahead: tuple[int, int] | None = None
         self._ask_at = 0
         self._asking = False
+        self._try = GrowingTimeout(_TRY_S, broker.settings.request_timeout_ms / 1000)
 
     def take(self) -> int | None:
         """Return an unused id, or None while the broker waits for a block."""
@@ -65,10 +68,12 @@ class ProducerIds:
         broker = self.broker
         request = AllocateProducerIdsRequest(broker_id=broker.me, broker_epoch=broker.lifecycle.epoch)
         try:
-            response = await broker.admin.call(request, ANSWER_S, try_s=1.0)
+            response = await broker.admin.call(request, ANSWER_S, try_s=self._try.seconds)
         except ControllerUnavailable:
+            self._try.grow()  # each try needs a commit of its own, and the controllers' disks may be slow
             return
         finally:
             self._asking = False
+        self._try.shrink()
         if response.error_code == ErrorCode.NONE:
             self._ahead = response.producer_id_start, response.producer_id_len

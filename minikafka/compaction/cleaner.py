@@ -51,7 +51,7 @@ SMALL_JOB_BYTES = 512 * 1024
 SLICE_BYTES = 32 * 1024
 PAUSE_MS_MIN = 10
 CONTROLLER_S = 1.0
-"""How long the cleaner waits for the newest metadata."""
+"""How long the cleaner waits for the newest metadata, unless a broker's session is longer."""
 
 CleanApart = Callable[[Job, float], Awaitable[Cleaned]]
 """Does a job outside of this process, at no more than the given bytes a second."""
@@ -135,7 +135,8 @@ class Cleaner:
         """Return whether the newest metadata shows all replicas in sync.  A follower's own metadata may be old."""
         if partition.leading:
             return partition.all_in_sync
-        is_current = await self.broker.caught_up(CONTROLLER_S)
+        session_s = self.broker.settings.broker_session_timeout_ms / 1000
+        is_current = await self.broker.caught_up(max(CONTROLLER_S, session_s))
         newest = self.broker.image.partition(partition.topic_id, partition.index)
         return is_current and newest is not None and len(newest.isr) == len(newest.replicas)
 

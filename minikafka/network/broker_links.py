@@ -8,9 +8,9 @@ Source: Kafka `InterBrokerSendThread`.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from minikafka.network._timeouts import CONNECT_S, GrowingTimeout
 from minikafka.network.peer_link import Answered, PeerLink, connect
 
 if TYPE_CHECKING:
@@ -29,6 +29,7 @@ class BrokerLinks:
         self.client_id = f"broker-{broker.me}-{purpose}"
         self._links: dict[int, PeerLink] = {}
         self._dialling: dict[int, list[tuple[Any, Answered]]] = {}
+        self._connect_timeouts: dict[int, GrowingTimeout] = {}
 
     def call(self, node: int, request: Any, answered: Answered) -> None:
         """Send `request` to a broker.  Call `answered` with its response, or with None if none comes in time."""
@@ -57,8 +58,15 @@ class BrokerLinks:
         """Connect to `node` and send the requests that waited.  If that fails, answer each with None."""
         link = None
         if (address := self.broker.address_of(node)) is not None:
-            with suppress(OSError, TimeoutError):
-                link = await connect(*address, self.client_id, lambda lost: None, dialler=self.broker.dialler)
+            timeout = self._connect_timeouts.setdefault(node, GrowingTimeout(*CONNECT_S))
+            try:
+                link = await connect(*address, self.client_id, lambda lost: None, timeout.seconds, self.broker.dialler)
+            except TimeoutError:
+                timeout.grow()
+            except OSError:
+                pass
+            else:
+                timeout.shrink()
                 self._links[node] = link
         for request, answered in self._dialling.pop(node):
             if link is not None and link.is_open:
@@ -70,6 +78,10 @@ class BrokerLinks:
         """End the connection to a broker, so that nobody waits for its responses any longer."""
         if (link := self._links.pop(node, None)) is not None:
             link.abort("the link is not needed any more")
+        if waiting := self._dialling.get(node):
+            self._dialling[node] = []  # the dial goes on, and may take long
+            for _, answered in waiting:
+                answered(None)
 
     def close(self) -> None:
         """End all connections."""

@@ -10,6 +10,10 @@ request to itself, without a socket.
 Heartbeats are sent to the standbys too (`tell_standbys`).  So the next active controller already knows which brokers
 are alive.
 
+A voter that does not answer in time may be dead or only slow.  So the next connection to it begins with a *probe*, which
+measures the round trip, and later requests wait accordingly.  If the probe takes longer than a session, the connection
+is not used.  So a broker that gets no metadata sends no heartbeats either, and stays fenced.
+
 A request that got no response may have been carried out, so it must be safe to repeat.  Registrations, heartbeats and ISR
 proposals are safe.  For a client's admin call, the client decides.
 
@@ -23,12 +27,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Protocol
 
-from minikafka.network.peer_link import PeerLink, connect
+from minikafka.network._timeouts import CONNECT_S, GrowingTimeout, RoundTrips
+from minikafka.network.peer_link import Answered, PeerLink, connect
 from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode, encode
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.frame import request_frame, request_header
+from minikafka.wire.messages.cluster import ApiVersionsRequest
 from minikafka.wire.messages.controller import EnvelopeRequest, EnvelopeResponse
 
 SIZE_BYTES = 4
@@ -37,7 +43,7 @@ RETRY_S = 0.05
 DOUBT_S = 1.0
 """After this much silence from a voter, a request checks whether another voter has become the active controller."""
 UNANSWERED_MAX = 10
-"""The number of unanswered heartbeats at which the connection to a standby is aborted."""
+"""The number of unanswered heartbeats at which the connection to a silent standby is aborted."""
 
 
 class ControllerUnavailable(Exception):
@@ -77,6 +83,10 @@ def ignore(response: Any) -> None:
     """Ignore the response of a standby, which is NOT_CONTROLLER."""
 
 
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()
+
+
 async def unless_silent(
     link: PeerLink, answer: asyncio.Future[Any], patience_s: float | None, waits_on: Callable[[], bool] = lambda: False
 ) -> Any:
@@ -98,10 +108,11 @@ async def unless_silent(
 class ControllerChannel:
     """Sends the requests of one broker to whichever controller is active.
 
-    voters    id -> (host, port) to dial
-    me        this node's id
-    local     this node's own controller, if it has one
-    dialler   opens the connections, with TLS and SASL if the controllers ask for these
+    voters        id -> (host, port) to dial
+    me            this node's id
+    local         this node's own controller, if it has one
+    dialler       opens the connections, with TLS and SASL if the controllers ask for these
+    round_trips   what this broker has measured; without it, no probe is sent and no timeout adapts
     """
 
     def __init__(
@@ -110,6 +121,7 @@ class ControllerChannel:
         me: int,
         local: LocalController | None,
         dialler: Dialler = UNPROTECTED,
+        round_trips: RoundTrips | None = None,
     ) -> None:
         self.voters = dict(voters)
         self.me = me
@@ -125,31 +137,38 @@ class ControllerChannel:
         self.on_no_majority: Callable[[], None] = lambda: None
         self._refusing: set[int] = set()  # the voters that have refused the last connection
         self._links: dict[int, PeerLink] = {}
-        self._dialling: dict[int, asyncio.Lock] = {voter: asyncio.Lock() for voter in self.voters}
+        self._dials: dict[int, asyncio.Task[None]] = {}
+        self._connect_timeouts = {voter: GrowingTimeout(*CONNECT_S) for voter in self.voters}
+        self._round_trips = round_trips or RoundTrips(limit_s=0)
+        self._to_probe: set[int] = set()  # the voters that have not answered in time
+        self._heard_s: dict[int, float] = {}  # when each link was opened, or last had a response
         self._order = sorted(self.voters)
         self._next = 0
-        self._standby_dials: dict[int, asyncio.Task[None]] = {}  # the standbys that `tell_standbys` is dialling
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> Any:
         """Send `request` to the active controller and return its response.  Raises ControllerUnavailable.
 
-        try_s   how long one controller may be silent before the next is asked; only for requests that are safe to
-                repeat.  A response that is still arriving does not count as silence
+        try_s   how long one controller on a fast link may be silent before the next is asked; only for requests that
+                are safe to repeat.  A response that is still arriving does not count as silence.  Such a try runs to
+                its end even after `timeout_s`, because otherwise a slow controller might never get a whole one
         """
-        try:
-            async with asyncio.timeout(timeout_s):
-                while True:
-                    voter = self._choose()
+        deadline_s = _now_s() + timeout_s
+        while _now_s() < deadline_s:
+            voter = self._choose()
+            has_own_timeout = try_s is not None and voter != self.me
+            try:
+                async with asyncio.timeout_at(None if has_own_timeout else deadline_s):
                     response = await self._ask(voter, request, try_s)
-                    if response is not None:
-                        self.active = voter
-                        return response
-                    if self.active == voter:
-                        self.active = None
-                    is_only_voter = voter == self.me and len(self.voters) == 1  # its election takes only an fsync
-                    await asyncio.sleep(RETRY_S / 10 if is_only_voter else RETRY_S)
-        except TimeoutError:
-            raise ControllerUnavailable(f"no controller answered within {timeout_s:g} s") from None
+            except TimeoutError:
+                break
+            if response is not None:
+                self.active = voter
+                return response
+            if self.active == voter:
+                self.active = None
+            is_only_voter = voter == self.me and len(self.voters) == 1  # its election takes only an fsync
+            await asyncio.sleep(RETRY_S / 10 if is_only_voter else RETRY_S)
+        raise ControllerUnavailable(f"no controller answered within {timeout_s:g} s")
 
     def has_no_majority(self) -> bool:
         """Return whether so many voters refuse connections that the others cannot have an active controller."""
@@ -184,19 +203,23 @@ class ControllerChannel:
             self.local.request(request, answered)
             return await future
 
-        link: PeerLink | None = None
+        if voter not in self._links:
+            await asyncio.wait([self._start_dial(voter)], timeout=try_s or DOUBT_S)  # a slower dial serves a later try
+        link = self._links.get(voter)
+        if link is None:
+            return None
+
+        self._send(voter, link, request, answered)
+        informed = self.informed
         try:
-            async with asyncio.timeout(try_s):
-                link = await self._link(voter)
-            link.call(wrap(request), answered)
-            informed = self.informed
-            if try_s is None and informed is not None:
+            if try_s is not None:
+                envelope = await unless_silent(link, future, self._round_trips.timeout_s(voter, try_s))
+            elif informed is not None:
                 envelope = await unless_silent(link, future, DOUBT_S, lambda: informed.active in (None, voter))
             else:
-                envelope = await unless_silent(link, future, try_s)
-        except (OSError, TimeoutError):
-            if link is not None:
-                link.abort("no answer in time")
+                envelope = await future
+        except TimeoutError:
+            self._give_up(voter, link)
             return None
 
         if envelope is None or envelope.error_code or envelope.response_data is None:
@@ -209,52 +232,91 @@ class ControllerChannel:
         """Send `request` to every controller except the one that answered last, without waiting for the responses.
 
         One of them may have become active since, even this node's own, while `call` still waits for the old one.
+        The old one gets `request` too while it owes a response, so that a slow link does not make the heartbeats rarer.
         """
         for voter in self._order:
-            if voter == self.active:
+            link = self._links.get(voter)
+            unanswered = len(link) if link is not None else 0
+            if voter == self.active and not unanswered:
                 continue
             if voter == self.me:
                 if self.local is not None:
                     self.local.request(request, ignore)
-                continue
-            link = self._links.get(voter)
-            if link is None:
-                if voter not in self._standby_dials:
-                    self._standby_dials[voter] = asyncio.create_task(
-                        self._dial_standby(voter), name=f"dialling {voter}"
-                    )
-            elif len(link) < UNANSWERED_MAX:
-                link.call(wrap(request), ignore)
+            elif link is None:
+                self._start_dial(voter)
+            elif unanswered >= UNANSWERED_MAX and self._is_silent(voter):
+                self._give_up(voter, link)
             else:
-                link.abort("it does not answer")
+                self._send(voter, link, request, ignore)
 
-    async def _dial_standby(self, voter: int) -> None:
-        """Connect to a standby, so that the next `tell_standbys` reaches it."""
+    def _send(self, voter: int, link: PeerLink, request: Any, answered: Answered) -> None:
+        """Send `request` in an Envelope, and note how long its response takes."""
+        sent_s = _now_s()
+
+        def received(envelope: EnvelopeResponse | None) -> None:
+            if envelope is not None:
+                self._heard_s[voter] = _now_s()
+                self._round_trips.answered(voter, self._heard_s[voter] - sent_s)
+            answered(envelope)
+
+        link.call(wrap(request), received)
+
+    def _is_silent(self, voter: int) -> bool:
+        """Return whether a connected voter has sent nothing for longer than its round trip explains."""
+        return _now_s() - self._heard_s[voter] > self._round_trips.timeout_s(voter, DOUBT_S)
+
+    def _give_up(self, voter: int, link: PeerLink) -> None:
+        """Abort the connection to a voter that is late."""
+        if self._round_trips.limit_s:
+            self._to_probe.add(voter)
+        link.abort("no answer in time")
+
+    def _start_dial(self, voter: int) -> asyncio.Task[None]:
+        """Return the task that dials a voter, and start it if none is running."""
+        if voter not in self._dials or self._dials[voter].done():
+            self._dials[voter] = asyncio.create_task(self._dial(voter), name=f"dialling {voter}")
+        return self._dials[voter]
+
+    async def _dial(self, voter: int) -> None:
+        """Try once to connect to a voter.  If the connection may be used, put it into `_links`."""
+        host, port = self.voters[voter]
+        timeout = self._connect_timeouts[voter]
+        on_lost = partial(self._lost, voter)
         try:
-            await self._link(voter)
-        except (OSError, TimeoutError):
-            pass
-        finally:
-            del self._standby_dials[voter]
+            link = await connect(host, port, f"broker-{self.me}", on_lost, timeout.seconds, self.dialler)
+        except TimeoutError:
+            timeout.grow()
+            return
+        except ConnectionRefusedError:
+            self._refusing.add(voter)
+            if self.has_no_majority():
+                self.on_no_majority()
+            return
+        except OSError:
+            return
+        timeout.shrink()
+        self._refusing.discard(voter)
 
-    async def _link(self, voter: int) -> PeerLink:
-        """Return the connection to a voter, and open it if needed.  Raises OSError, TimeoutError."""
-        async with self._dialling[voter]:
-            link = self._links.get(voter)
-            if link is None or not link.is_open:
-                host, port = self.voters[voter]
-                try:
-                    link = await connect(
-                        host, port, f"broker-{self.me}", partial(self._lost, voter), dialler=self.dialler
-                    )
-                except ConnectionRefusedError:
-                    self._refusing.add(voter)
-                    if self.has_no_majority():
-                        self.on_no_majority()
-                    raise
-                self._refusing.discard(voter)
-                self._links[voter] = link
-        return link
+        if voter in self._to_probe and link.is_open:
+            await self._probe(voter, link)
+        if voter not in self._to_probe and link.is_open:
+            self._links[voter] = link
+            self._heard_s[voter] = _now_s()
+
+    async def _probe(self, voter: int, link: PeerLink) -> None:
+        """Measure the round trip with ApiVersions, which a controller answers at once.  Abort `link` if it is late."""
+        round_trips = self._round_trips
+        response: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        sent_s = _now_s()
+        link.call_in(0, ApiVersionsRequest(), response.set_result)
+        try:
+            await asyncio.wait([response], timeout=round_trips.timeout_s(voter, round_trips.limit_s))
+            if response.done() and link.is_open:
+                round_trips.measured(voter, _now_s() - sent_s)
+                self._to_probe.discard(voter)
+        finally:
+            if not response.done():
+                link.abort("no answer to the probe")
 
     def _lost(self, voter: int, link: PeerLink) -> None:
         if self._links.get(voter) is link:
@@ -263,7 +325,7 @@ class ControllerChannel:
             self.active = None
 
     def close(self) -> None:
-        for task in self._standby_dials.values():
+        for task in self._dials.values():
             task.cancel()
         for link in list(self._links.values()):
             link.close()

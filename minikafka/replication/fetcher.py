@@ -61,6 +61,7 @@ class FetchSettings:
     max_bytes: int = 10_485_760
     partition_max_bytes: int = 1_048_576
     backoff_ms: int = 1000
+    lag_time_ms: int = 30_000  # replica.lag.time.max.ms, which bounds the wait for a slow leader
 
 
 class Copied:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
+from minikafka.network._timeouts import CONNECT_S, GrowingTimeout
 from minikafka.network.peer_link import PeerLink, connect
 from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.partition import Partition
@@ -31,7 +32,7 @@ logger = logging.getLogger("minikafka.replication")
 Address = tuple[str, int]
 REDIAL_S = 0.02, 1.0  # the shortest and the longest pause between two attempts to connect
 NOTHING_TO_ASK_S = 0.05  # the pause while all partitions back off
-ANSWER_MARGIN_S = 2.0  # a response is overdue this long after the fetch's `max_wait_ms`
+ANSWER_MARGIN_S = 2.0  # on a fast link, a response is overdue this long after the fetch's `max_wait_ms`
 PARTITIONS_IN_A_TURN = 32  # in one turn of the event loop; each may have to open and write files
 LAST_WAIT_MS = 20  # the `max_wait_ms` of a broker that is about to stop
 
@@ -59,6 +60,8 @@ class LeaderLink:
         self._overdue: asyncio.TimerHandle | None = None  # checks whether the response is overdue
         self._applying: asyncio.Handle | None = None  # the rest of a large response
         self._received_bytes = 0  # the bytes of the overdue response that had arrived at the last check
+        self._margin = GrowingTimeout(ANSWER_MARGIN_S, fetchers.settings.lag_time_ms / 1000)
+        self._sent_s = 0.0  # when the last fetch was sent
         self._lost = asyncio.Event()
         self._stopped = False
         self._empty_responses = 0
@@ -77,16 +80,20 @@ class LeaderLink:
         """Connect to the leader, and reconnect after each loss, until `stop` is called."""
         shortest_s, longest_s = REDIAL_S
         pause = shortest_s
+        timeout = GrowingTimeout(*CONNECT_S)
         while not self._stopped:
             address = self.owner.address_of(self.leader)
             if address is not None:
                 self._lost.clear()
                 try:
                     name = f"replica-fetcher-{self.owner.me}"
-                    self.link = await connect(*address, name, self._on_lost, dialler=self.owner.dialler)
-                except (OSError, TimeoutError):
+                    self.link = await connect(*address, name, self._on_lost, timeout.seconds, self.owner.dialler)
+                except TimeoutError:
+                    timeout.grow()
+                except OSError:
                     pass
                 else:
+                    timeout.shrink()
                     pause = shortest_s
                     self.fetcher.restart_session()
                     self.fetch()
@@ -137,10 +144,11 @@ class LeaderLink:
 
         # One timer serves many fetches: when it fires, it looks at the newest deadline.
         self._awaits_response = True
-        timeout_s = request.max_wait_ms / 1000 + ANSWER_MARGIN_S
+        timeout_s = request.max_wait_ms / 1000 + self._margin.seconds
         if self._overdue is None:
             self._overdue = self._loop.call_later(timeout_s, self._check_overdue)
-        self._response_due = self._loop.time() + timeout_s
+        self._sent_s = self._loop.time()
+        self._response_due = self._sent_s + timeout_s
         self.link.call(request, self._answered)
 
     def _flushed(self) -> None:
@@ -151,7 +159,7 @@ class LeaderLink:
         """Abort the connection if the leader is silent.  A frozen or cut-off leader can look connected for minutes.
 
         A response that is still arriving does not count as silence, however long it takes.  Otherwise a follower on a
-        slow link would request the same records again and again.
+        slow link would request the same records again and again.  For the same reason, the next connection waits longer.
         """
         self._overdue = None
         left = self._response_due - self._loop.time()
@@ -162,14 +170,21 @@ class LeaderLink:
             before = self._received_bytes
             self._received_bytes = self.link.partly_received
             if self._received_bytes > before:
-                self._overdue = self._loop.call_later(ANSWER_MARGIN_S, self._check_overdue)
+                self._overdue = self._loop.call_later(self._margin.seconds, self._check_overdue)
             else:
+                if not self._margin.has_grown:
+                    logger.info(
+                        "Broker %d does not answer the fetches of broker %d in time", self.leader, self.owner.me
+                    )
+                self._margin.grow()
                 self.link.abort("no answer to a fetch")
 
     def _answered(self, response: FetchResponse | None) -> None:
         """Take the leader's response to a fetch.  It is None if the connection was lost."""
         self._awaits_response = False
         if response is not None:
+            if self._margin.has_grown:
+                self._margin.shrink(took_s=self._loop.time() - self._sent_s)
             steps = self.fetcher.receive_in_steps(response, self.owner.now_ms(), self.owner.wall_ms())
             self._apply(steps, self.fetcher.bytes_in)
 

@@ -50,18 +50,19 @@ class TransactionCoordinator:
     """The state machine.  coordinator_log.py connects it to its log, as it does a group coordinator.
 
     expiration_ms   how long an id without an open transaction is remembered
+    write_ms        how long a request waits until its change is committed
     transactions    the committed state of each transactional id
     decided         ids and Prepare states whose markers the owner must have written
     """
 
-    def __init__(self, expiration_ms: int, new_id: rules.NewId) -> None:
+    def __init__(self, expiration_ms: int, new_id: rules.NewId, write_ms: int = WRITE_TIMEOUT_MS) -> None:
         self.expiration_ms = expiration_ms
         self.new_id = new_id
         self.phase = Phase.LOADING
         self.now = Moment(0, 0)
         self.transactions: dict[str, Transaction] = {}
         self.decided: deque[tuple[str, Transaction]] = deque()
-        self._writes = Writes(WRITE_TIMEOUT_MS)
+        self._writes = Writes(write_ms)
         self._timers = Timers()
         self._wall_timers = Timers()  # by transactional id; their times are those of the wall clock
         self._writing: set[str] = set()

@@ -17,7 +17,7 @@ from minikafka.groups.placement import partition_for
 from minikafka.handlers.internal_topics import TRANSACTIONS
 from minikafka.network.broker_links import BrokerLinks
 from minikafka.transactions import rules
-from minikafka.transactions.coordinator import Answer, Outcome, Rule, TransactionCoordinator
+from minikafka.transactions.coordinator import WRITE_TIMEOUT_MS, Answer, Outcome, Rule, TransactionCoordinator
 from minikafka.transactions.markers import Delivery
 from minikafka.transactions.state import Identity, Transaction
 from minikafka.transactions.verification import Errors
@@ -55,7 +55,9 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         self.verification_links = BrokerLinks(broker, "verification", version=5)
 
     def _coordinate(self, partition: Partition) -> TransactionLog:
-        coordinator = TransactionCoordinator(self.broker.settings.transactional_id_expiration_ms, self.new_id)
+        settings = self.broker.settings
+        write_ms = max(WRITE_TIMEOUT_MS, settings.replica_lag_time_max_ms)  # an in-sync follower may take this long
+        coordinator = TransactionCoordinator(settings.transactional_id_expiration_ms, self.new_id, write_ms)
         return TransactionLog(self.broker, partition, coordinator)
 
     def new_id(self) -> int:

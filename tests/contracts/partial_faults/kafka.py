@@ -9,11 +9,17 @@ from itertools import count
 
 from lab.faults import simulated_servers as servers
 from lab.faults.kafka import wire
+from lab.faults.kafka.transactions.wire import Session
+from lab.faults.planted import Change
+from minikafka.network.controller_channel import ControllerChannel
+from minikafka.replication.partition import Partition
 from minikafka.wire.errors import ErrorCode
 from tests.contracts.partial_faults.frame import Row, System, until
 
 REQUEST_TIMEOUT_MS = 30_000  # the default of Kafka's clients
 SPREAD_S = 10
+TRANSACTION_LOG = "__transaction_state"
+NOT_YET = (ErrorCode.CONCURRENT_TRANSACTIONS, ErrorCode.REQUEST_TIMED_OUT)
 
 
 def name_of(error):
@@ -48,9 +54,9 @@ class Kafka(System):
     def named(self, ids):
         return "".join(sorted(role for role, number in self.ids.items() if number in ids)) or "-"
 
-    async def ask(self, host, key, body):
+    async def ask(self, host, key, body, version=None):
         with closing(wire.Connection(await asyncio.open_connection(host, 9092), "contract")) as connection:
-            return await connection.ask(key, body, self.timeout_s)
+            return await connection.ask(key, body, self.timeout_s, version)
 
     async def metadata(self, host, topic):
         return wire.metadata(await self.ask(host, wire.METADATA, wire.metadata_request(topic)))
@@ -103,9 +109,114 @@ class Kafka5(Kafka):
     replicas = "ABD"
 
 
+class Transactions(Kafka):
+    """A is the transaction coordinator at first.  The producers tA and tB write to the partitions of A and of B."""
+
+    timeout_s = 60
+    rest_s = 4
+
+    async def start(self, world, arguments):
+        await super().start(world, arguments)
+        await self.create_assigned(TRANSACTION_LOG, ["ABC"])
+        await asyncio.sleep(1)
+        return {"tA": partial(self.transact, 0), "tB": partial(self.transact, 1)}
+
+    async def transact(self, index):
+        """Start a producer, and commit one record."""
+        place = "t", index
+        session = Session(f"producer-{index}", protocol=2)
+        error, identity = await self.ask_leader((TRANSACTION_LOG, 0), session.init(60_000))
+        if error:
+            return name_of(error)
+        session = Session(session.name, session.protocol, *identity)
+        produce = session.produce(place, [(b"k", b"x")], 0, int(time.time() * 1000))
+        error, _ = await self.ask_leader(place, produce)
+        if not error:
+            error, _ = await self.ask_leader((TRANSACTION_LOG, 0), session.end(commit=True))
+        return name_of(error)
+
+    async def ask_leader(self, place, request):
+        """Return the error and the result of a request.  Repeat it as a client does, while the error means "not yet"."""
+        deadline = time.monotonic() + REQUEST_TIMEOUT_MS / 1000
+        while True:
+            host = self.cluster.leader(*place) or self.controller()
+            error, result = request.read(await self.ask(host, request.key, request.body, request.version))
+            if error not in NOT_YET or time.monotonic() > deadline:
+                return error, result
+            await asyncio.sleep(1)
+
+
 HEALTHY = "controller C, brokers ABC, A/ABC B/ABC C/ABC"
+IN_SYNC = "controller ., brokers ABC, ./ABC ./ABC ./ABC"  # the leaders may have moved when the fault began
+WITHOUT_A = "controller C, brokers BC, B/BC B/BC C/BC"
+APART = "controller C, brokers ABC, A/AC B/BC C/ABC"
+NO_CONTROLLER = "reaches no active controller"
+SLOW_CONTROLLER = "Controller . is slow"
+LATE_LEADER = "does not answer the fetches"
+LONG_SESSION = "--broker.session.timeout.ms 9000"
+SHORT_LAG = "--replica.lag.time.max.ms 10000"  # so that the writes from before the ISR shrinks end before the count
+BELOW_MINIMUM = f"A|B --min.insync.replicas 3 {SHORT_LAG}"
+UNVERIFIED = {"tB": "NOT_ENOUGH_REPLICAS"}
+"""B cannot ask the coordinator, so it appends nothing.  A then lacks no record of it, and stays in sync."""
+
 ROWS = [
     Row(Kafka, "", HEALTHY),
-    Row(Kafka, "A|B", "controller C, brokers ABC, A/AC B/BC C/ABC", "out of sync", in_ci=True),
-    Row(Kafka5, "A|C", "controller C, brokers BCDE, B/BD B/BD D/BD", "reaches no active controller"),
+    Row(Kafka, "A|B", APART, LATE_LEADER),
+    Row(Kafka, "A>B", APART, LATE_LEADER),
+    Row(Kafka, "A|C", WITHOUT_A, NO_CONTROLLER),
+    Row(Kafka, "A>C", WITHOUT_A, NO_CONTROLLER),
+    Row(Kafka, "C>A", WITHOUT_A, NO_CONTROLLER),
+    Row(Kafka, "A~B=1.5", HEALTHY, LATE_LEADER),
+    Row(Kafka, "A~B=3", HEALTHY, LATE_LEADER),
+    Row(Kafka, "A~C=0.3", HEALTHY),
+    Row(Kafka, "A~C=0.5", IN_SYNC, SLOW_CONTROLLER),
+    Row(Kafka, "A~C=0.8", IN_SYNC, SLOW_CONTROLLER, in_ci=True),
+    Row(Kafka, "A~C=1.2", IN_SYNC, SLOW_CONTROLLER),
+    Row(Kafka, "A~C=1.3", WITHOUT_A, NO_CONTROLLER, in_ci=True),  # a round trip is just longer than a session
+    Row(Kafka, "A~B=1 A~C=1", IN_SYNC, SLOW_CONTROLLER),
+    Row(Kafka, "A~B=3 A~C=3", WITHOUT_A, NO_CONTROLLER),
+    Row(Kafka, f"A~C=3 {LONG_SESSION}", IN_SYNC, SLOW_CONTROLLER),
+    Row(Kafka, "C~A=1 C~B=1", IN_SYNC, SLOW_CONTROLLER),
+    Row(Kafka, "C~A=3 C~B=3", "controller [AB], brokers AB, A/AB B/AB A/AB", NO_CONTROLLER),
+    Row(Kafka, "A*20", HEALTHY),
+    Row(Kafka, "C*1", IN_SYNC),
+    Row(Kafka, "C*20", IN_SYNC),
+    Row(Kafka, "A*1 B*1 C*1 --controller.quorum.election.timeout.ms 3000", HEALTHY),
+    Row(Kafka5, "A|C", "controller C, brokers BCDE, B/BD B/BD D/BD", NO_CONTROLLER),
+    Row(
+        Kafka5,
+        f"A|B A|D {SHORT_LAG}",
+        "controller C, brokers ABCDE, A/A B/BD D/BD",
+        LATE_LEADER,
+        errors={"pA": "NOT_ENOUGH_REPLICAS"},
+    ),
+    Row(
+        Kafka,
+        BELOW_MINIMUM,
+        APART,
+        LATE_LEADER,
+        errors={"pA": "NOT_ENOUGH_REPLICAS", "pB": "NOT_ENOUGH_REPLICAS"},
+        in_ci=True,
+    ),
+    Row(Transactions, "", HEALTHY),
+    Row(Transactions, "A|C", WITHOUT_A, NO_CONTROLLER),
+    Row(Transactions, f"A|B {SHORT_LAG}", ".*, A/AC B/ABC C/ABC", LATE_LEADER, UNVERIFIED),
+    Row(Transactions, f"B>A {SHORT_LAG}", ".*, A/AC B/ABC C/ABC", LATE_LEADER, UNVERIFIED),
+    Row(Transactions, "A~C=0.8", IN_SYNC, SLOW_CONTROLLER),
+    Row(Transactions, "A~B=1.5", HEALTHY, LATE_LEADER, in_ci=True),
+    Row(Transactions, "A~B=2.6", HEALTHY, LATE_LEADER),
+    Row(Transactions, "A*20", HEALTHY),
+]
+
+PLANTED_BUGS = [
+    (
+        "Kafka A~C=0.8",
+        Change(ControllerChannel._ask, "self._round_trips.timeout_s(voter, try_s)", "try_s"),
+        "unknown to A|The decisions go on",
+    ),
+    (
+        f"Kafka {BELOW_MINIMUM}",
+        Change(Partition.expand_isr, "== self.log.log_end_offset", "!= NOT_KNOWN"),
+        "The decisions go on",
+    ),
 ]

@@ -389,7 +389,7 @@ async def test_voters_that_refuse_connections_are_counted_against_a_majority(vot
     channel, told = ControllerChannel({id: ("127.0.0.1", port) for id, port in enumerate(ports)}, 0, None), []
     channel.on_no_majority = lambda: told.append(True)
     channel.tell_standbys(BrokerHeartbeatRequest(broker_id=0, current_metadata_offset=0))
-    await asyncio.gather(*channel._standby_dials.values())
+    await asyncio.gather(*channel._dials.values())
     assert (channel.has_no_majority(), bool(told)) == (hopeless, hopeless)
     channel.close()
     living.close()
