@@ -34,8 +34,8 @@ from minikafka.wire.apis import APIS
 from minikafka.wire.compile import decode, encode
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.frame import request_frame, request_header
-from minikafka.wire.messages.cluster import ApiVersionsRequest
 from minikafka.wire.messages.controller import EnvelopeRequest, EnvelopeResponse
+from minikafka.wire.messages.metadata_log import MetadataFetchRequest
 
 SIZE_BYTES = 4
 RETRY_S = 0.05
@@ -44,6 +44,7 @@ DOUBT_S = 1.0
 """After this much silence from a voter, a request checks whether another voter has become the active controller."""
 UNANSWERED_MAX = 10
 """The number of unanswered heartbeats at which the connection to a silent standby is aborted."""
+_LAST_OFFSET = 2**63 - 1  # no record follows it, so a fetch from here has an empty response
 
 
 class ControllerUnavailable(Exception):
@@ -112,7 +113,7 @@ class ControllerChannel:
     me            this node's id
     local         this node's own controller, if it has one
     dialler       opens the connections, with TLS and SASL if the controllers ask for these
-    round_trips   what this broker has measured; without it, no probe is sent and no timeout adapts
+    round_trips   what the probes of this broker have measured
     """
 
     def __init__(
@@ -139,7 +140,7 @@ class ControllerChannel:
         self._links: dict[int, PeerLink] = {}
         self._dials: dict[int, asyncio.Task[None]] = {}
         self._connect_timeouts = {voter: GrowingTimeout(*CONNECT_S) for voter in self.voters}
-        self._round_trips = round_trips or RoundTrips(limit_s=0)
+        self._round_trips = round_trips or RoundTrips(limit_s=DOUBT_S)
         self._to_probe: set[int] = set()  # the voters that have not answered in time
         self._heard_s: dict[int, float] = {}  # when each link was opened, or last had a response
         self._order = sorted(self.voters)
@@ -267,8 +268,7 @@ class ControllerChannel:
 
     def _give_up(self, voter: int, link: PeerLink) -> None:
         """Abort the connection to a voter that is late."""
-        if self._round_trips.limit_s:
-            self._to_probe.add(voter)
+        self._to_probe.add(voter)
         link.abort("no answer in time")
 
     def _start_dial(self, voter: int) -> asyncio.Task[None]:
@@ -304,11 +304,12 @@ class ControllerChannel:
             self._heard_s[voter] = _now_s()
 
     async def _probe(self, voter: int, link: PeerLink) -> None:
-        """Measure the round trip with ApiVersions, which a controller answers at once.  Abort `link` if it is late."""
+        """Measure the round trip with a request that every voter answers at once.  Abort `link` if it is late."""
         round_trips = self._round_trips
         response: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
+        probe = MetadataFetchRequest(broker_id=self.me, offset=_LAST_OFFSET, max_wait_ms=0)
         sent_s = _now_s()
-        link.call_in(0, ApiVersionsRequest(), response.set_result)
+        link.call(wrap(probe), response.set_result)
         try:
             await asyncio.wait([response], timeout=round_trips.timeout_s(voter, round_trips.limit_s))
             if response.done() and link.is_open:

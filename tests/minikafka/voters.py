@@ -94,8 +94,8 @@ class Voters:
     def __getitem__(self, id: int) -> Voter:
         return self.voter[id]
 
-    def channel(self, me: int = 9, local: LocalController | None = None) -> ControllerChannel:
-        return ControllerChannel({id: (voter.host, PORT) for id, voter in self.voter.items()}, me, local)
+    def channel(self, me: int = 9, local: LocalController | None = None, **options: Any) -> ControllerChannel:
+        return ControllerChannel({id: (voter.host, PORT) for id, voter in self.voter.items()}, me, local, **options)
 
     def lead(self, active: int | None, answer: Callable[[Any], Any] = not_the_controller) -> None:
         """Let voter `active` answer from now on.  The others say NOT_CONTROLLER."""

@@ -15,12 +15,12 @@ PORT = 9093
 CALM = NetworkOptions(split=0.5)
 
 
-def node(node_id, heard, *, cluster="c", addresses=None):
+def node(node_id, heard, *, cluster="c", addresses=None, **options):
     """Software of a host: a transport that notes what it hears, and sends what is put into its `outbox`."""
 
     async def software(host):
         links = Transport(
-            node_id, lambda *message: heard.append((node_id, *message)), cluster=cluster, random=host.random
+            node_id, lambda *message: heard.append((node_id, *message)), cluster=cluster, random=host.random, **options
         )
         host.links = links
         await links.listen(None, PORT)
@@ -77,6 +77,19 @@ def test_nothing_is_kept_for_a_peer_that_is_away_and_it_is_dialled_again():
         one.links.send(2, b"but this")
         await asyncio.sleep(1)
         assert heard == [(2, 1, b"but this")]
+
+    run(scenario)
+
+
+def test_a_slow_link_is_opened_and_kept_if_the_owner_can_use_it():
+    async def scenario(world):
+        one, _ = await pair(world, [], slowest_s=6)
+        world.network.slow("n2", "n1", 5)
+        world.network.reset("n1")
+        await asyncio.sleep(12)
+        for _ in range(20):
+            assert one.links.peers[2].connected
+            await asyncio.sleep(1)
 
     run(scenario)
 

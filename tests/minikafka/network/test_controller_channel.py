@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from lab.processes.child import free_port
+from minikafka.network._timeouts import RoundTrips
 from minikafka.network.controller_channel import (
     ControllerChannel,
     ControllerUnavailable,
@@ -312,6 +313,57 @@ def test_one_that_is_isolated_does_not_hold_the_question_up():
         return (await channel.call(QUESTION, 10.0, try_s=1.0)).producer_id_start
 
     assert with_voters(story) == 2
+
+
+# -- slow links ---------------------------------------------------------------------------------------------------------
+
+
+def slow_down(voters: Voters, round_trip_s: float) -> None:
+    voters.world.network.slow("c1", "broker", round_trip_s)
+
+
+@pytest.mark.parametrize("round_trip_s", [1.1, 2.1, 8.9])
+def test_an_answer_counts_if_a_round_trip_is_shorter_than_the_limit(round_trip_s):
+    async def story(voters: Voters) -> int:
+        voters.lead(1, block(1))
+        slow_down(voters, round_trip_s)
+        channel = voters.channel(round_trips=RoundTrips(limit_s=9))
+        return (await channel.call(QUESTION, 120.0, try_s=1.0)).producer_id_start
+
+    assert with_voters(story) == 1
+
+
+def test_a_controller_beyond_the_limit_gets_only_probes_after_its_first_late_answer():
+    async def story(voters: Voters) -> int:
+        voters.lead(1, block(1))
+        slow_down(voters, 1.6)
+        channel = voters.channel(round_trips=RoundTrips(limit_s=1.5))
+        for _ in range(4):
+            with pytest.raises(ControllerUnavailable):
+                await channel.call(QUESTION, 5.0, try_s=1.0)
+            channel.tell_standbys(QUESTION)
+        return voters[1].asked.count(QUESTION)
+
+    assert with_voters(story) == 1
+
+
+def test_after_a_slow_spell_even_an_idle_channel_leaves_a_hanging_controller_after_the_usual_try():
+    async def story(voters: Voters) -> float:
+        voters.lead(1, block(1))
+        round_trips = RoundTrips(limit_s=9)
+        idle = voters.channel(round_trips=round_trips)
+        slow_down(voters, 3)
+        await idle.call(QUESTION, 60.0, try_s=1.0)
+        slow_down(voters, 0)
+        await voters.channel(round_trips=round_trips).call(QUESTION, 5.0, try_s=1.0)
+
+        voters.lead(2, block(2))
+        voters[1].answer = silence
+        began = now()
+        await idle.call(QUESTION, 60.0, try_s=1.0)
+        return now() - began
+
+    assert 1.0 < with_voters(story) < 1.2
 
 
 # -- standbys -----------------------------------------------------------------------------------------------------------

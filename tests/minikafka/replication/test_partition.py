@@ -105,6 +105,19 @@ def test_a_follower_joins_when_it_has_what_is_committed_of_this_epoch():
     assert partition.isr_member_epochs() == [(1, 11), (2, 12), (3, 13)]
 
 
+def test_below_the_minimum_a_removed_follower_stays_out_until_it_fetches():
+    """Kafka `Partition.updateFollowerFetchState`."""
+    partition = leader()
+    fetched(partition, 2, 0)
+    append(partition)
+    partition.shrink_isr(now_ms=2000)
+    partition.isr_decided(0, 1, (1,), now_ms=2000)
+    partition.expand_isr()
+    assert (partition.isr, partition.proposal) == ((1,), None)
+    fetched(partition, 2, 1, now_ms=3000)
+    assert partition.proposal.isr == (1, 2)
+
+
 def test_a_proposed_member_is_waited_for_before_it_is_one():
     partition = leader()
     partition.update(registration(isr=(1, 2), partition_epoch=1), now_ms=0)
