@@ -110,6 +110,7 @@ class Answering:
         self._size = 0
         self._passing = False  # marked as executed, and no longer held back
         self._over = asyncio.Event()  # set when the response is complete
+        self._sent = asyncio.Event()  # set when its last `send` has ended, too
 
     async def run(self, app: Application, scope: Scope, body: bytes) -> None:
         """Call the application.  Depending on how it ends, complete, release or abandon the key."""
@@ -143,9 +144,17 @@ class Answering:
             await self._execution.complete(problem(answers.FAILED, self._policy.documentation))
 
     async def _until_over(self) -> Message:
-        """Report a disconnect only once the response is complete, so that the application always finishes."""
-        await self._over.wait()
+        """Report a disconnect only once the response is sent, since an application that hears of one stops sending."""
+        await self._sent.wait()
         return DISCONNECT
+
+    async def _end_with(self, last_send: Awaitable[None]) -> None:
+        """Mark the response as complete, and send its end."""
+        self._over.set()
+        try:
+            await last_send
+        finally:
+            self._sent.set()
 
     async def _take(self, message: Message) -> None:
         """Handle a message that the application sends.  Drop it if a response is complete, its own or a successor's."""
@@ -159,8 +168,9 @@ class Answering:
         whole = not message.get("more_body", False)
         if self._passing:
             if whole:
-                self._over.set()
-            await self._send(message)
+                await self._end_with(self._send(message))
+            else:
+                await self._send(message)
             return
         self._pieces.append(message.get("body", b""))
         self._size += len(self._pieces[-1])
@@ -179,8 +189,7 @@ class Answering:
         """Store the whole response, and only then send it."""
         response = Answer(self._start["status"], self._head(), b"".join(self._pieces))
         to_send = await self._execution.complete(response)
-        self._over.set()
-        await say(to_send, self._send)
+        await self._end_with(say(to_send, self._send))
 
     async def _pass_on(self) -> None:
         """Mark the request as executed without storing its body, and begin to stream the response."""
@@ -188,8 +197,7 @@ class Answering:
         to_send = await self._execution.complete(response)
         self._passing = True
         if to_send is not response:  # another worker has taken over
-            self._over.set()
-            await say(to_send, self._send)
+            await self._end_with(say(to_send, self._send))
             return
         await self._send(self._start)
         await self._send({"type": "http.response.body", "body": b"".join(self._pieces), "more_body": True})

@@ -492,3 +492,28 @@ def test_a_cookie_that_all_callers_share_does_not_hide_a_second_one_of_that_name
 async def test_a_key_is_required_if_any_reading_of_the_path_requires_one(path):
     async with client_of(guarded(Shop(), required="/orders")) as client:
         assert (await client.post(path)).status_code == 400
+
+
+@pytest.mark.parametrize("answer_bytes", [100, 2], ids=["stored", "passed on"])
+async def test_an_application_that_stops_at_a_disconnect_gets_its_whole_response_to_a_slow_reader(answer_bytes):
+    """ASGI allows `http.disconnect` only after the response was sent, or the connection has closed."""
+
+    async def pieces():
+        yield b"book,"
+        yield b"7"
+
+    app = guarded(StreamingResponse(pieces()), answer_bytes=answer_bytes)
+    sent = []
+
+    async def receive():
+        return {"type": "http.request"}
+
+    async def send(message):
+        for _ in range(10):
+            await asyncio.sleep(0)
+        sent.append(message)
+
+    headers = [(name.encode(), value.encode()) for name, value in KEY.items()]
+    await app({"type": "http", "method": "POST", "path": "/", "headers": headers}, receive, send)
+    assert b"".join(message.get("body", b"") for message in sent) == b"book,7"
+    assert sent[-1]["more_body"] is False
