@@ -38,7 +38,9 @@ class _ReleasingHandler(Handler):
             if stream.wrapper is not None:
                 stream.wrapper._error = None  # its traceback is a reference cycle that holds the received bytes
 
-        super().accept(stream, headers, lambda: None)
+        # grpclib fails a call whose binary metadata is not Base64, and the limiter reads no metadata.
+        text_headers = [(name, value) for name, value in headers if not name.endswith("-bin")]
+        super().accept(stream, text_headers, lambda: None)
         self._tasks[stream].add_done_callback(release)
 
     def cancel(self, stream: protocol.Stream) -> None:
@@ -53,6 +55,8 @@ class ReleasingServer(Server):
         self.__gc_step__()  # forgets the handlers of closed connections
         handler = _ReleasingHandler(self._mapping, self._codec, self._status_details_codec, self.__dispatch__)
         self._handlers.add(handler)
+        # A proxy may copy an end user's bytes into the metadata.  With grpclib's ASCII, one of them ends the connection.
+        self._h2_config.header_encoding = "latin-1"
         return protocol.H2Protocol(handler, self._config, self._h2_config)
 
 

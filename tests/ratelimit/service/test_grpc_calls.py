@@ -32,9 +32,9 @@ class Caller:
         self.codec = H2Connection(H2Configuration(header_encoding="ascii"))
         self.codec.initiate_connection()
 
-    def begin(self, data, end_stream):
+    def begin(self, data, end_stream, metadata=()):
         stream = self.codec.get_next_available_stream_id()
-        self.codec.send_headers(stream, list(HEAD.items()))
+        self.codec.send_headers(stream, [*HEAD.items(), *metadata])
         self.codec.send_data(stream, data, end_stream=end_stream)
         return stream
 
@@ -51,8 +51,8 @@ class Caller:
         self.codec.ping(bytes(8))
         await self.events_until(PingAckReceived)
 
-    async def status_of(self, data):
-        self.begin(data, end_stream=True)
+    async def status_of(self, data, metadata=()):
+        self.begin(data, end_stream=True, metadata=metadata)
         events = await self.events_until(StreamEnded)
         fields = dict(field for event in events for field in getattr(event, "headers", ()))
         return Status(int(fields["grpc-status"]))
@@ -94,6 +94,12 @@ async def test_a_malformed_call_gets_its_status_and_logs_no_traceback(data, stat
     async with calling() as caller:
         assert await caller.status_of(data) is status
     assert [record for record in caplog.records if record.exc_info] == []
+
+
+@pytest.mark.parametrize("field", [(b"tracestate", b"a=\xe9"), (b"trace-bin", b"\xe9"), (b"trace-bin", b"a")])
+async def test_a_call_is_answered_whatever_bytes_its_metadata_has(field):
+    async with calling() as caller:
+        assert await caller.status_of(bytes(5), [field]) is Status.OK
 
 
 def ends_of_the_range():
