@@ -270,7 +270,7 @@ class Link(asyncio.BaseProtocol):
             self._check_close_timeout(seconds or CLOSE_SECONDS)
         if self.connections.stopping or why == "shutdown":
             close_when_delivered(self.transport)
-        else:
+        elif not self.transport.is_closing():  # after a second close, asyncio's TLS transport fails in every method
             self.transport.close()
 
     def _check_close_timeout(self, seconds: float) -> None:

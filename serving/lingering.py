@@ -18,7 +18,9 @@ QUIET_SECONDS = 1.0
 
 def close_when_delivered(transport: asyncio.Transport) -> None:
     """Close `transport` now if all its output has left, and otherwise when it has."""
-    if transport.is_closing() or not _has_output(transport):
+    if transport.is_closing():
+        return
+    if not _has_output(transport):
         transport.close()
     else:
         transport.set_protocol(_Lingering(transport))
@@ -48,7 +50,7 @@ class _Lingering(asyncio.Protocol):
     def _close_if_delivered(self) -> None:
         if _has_output(self._transport) or self._loop.time() < self._quiet_at:
             self._timer = self._loop.call_later(LOOK_SECONDS, self._close_if_delivered)
-        else:
+        elif not self._transport.is_closing():
             self._transport.close()
 
     def connection_lost(self, error: Exception | None) -> None:

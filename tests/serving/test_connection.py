@@ -1,11 +1,16 @@
 import asyncio
 import socket
+import ssl
 from functools import partial
 from types import SimpleNamespace
 
+import pytest
+
 from serving import connection as connection_module
 from serving.connection import READ_AHEAD, Limits
+from serving.listener import Tcp, tls_context
 from serving.open_connections import OpenConnections
+from tests.certificates import make_certificate
 from tests.serving.peers import Lines, Service, within
 from tests.waiting import eventually
 
@@ -260,3 +265,21 @@ async def test_close_waits_for_a_peer_that_goes_on_reading():
         await within(reader.readexactly(1024 * 1024))
         timers.pop()()  # CLOSE_SECONDS have passed
         assert len(await within(reader.read())) == FLOOD + len(b"bye\n") - 1024 * 1024
+
+
+@pytest.mark.parametrize("why", ["closed by the server", "shutdown"])
+async def test_closing_a_tls_connection_whose_transport_is_closing_raises_nothing(tmp_path, why):
+    certificate, key = make_certificate(tmp_path, host="here")
+    trusting = ssl.create_default_context(cafile=certificate)
+    service = Service(OpenConnections())
+    await service.listener.start([Tcp("127.0.0.1", 0, tls_context(certificate=certificate, key=key, clients="no"))])
+    _, writer = await asyncio.open_connection("127.0.0.1", service.listener.port, ssl=trusting, server_hostname="here")
+    await eventually(lambda: len(service.connections))
+    (served,) = service.made
+
+    served.transport.close()  # as the layer of TLS does when the client says goodbye
+    served.close(why)
+    await within(served.over)
+    writer.close()
+    service.listener.stop_accepting()
+    assert served.transport.get_write_buffer_size() == 0
