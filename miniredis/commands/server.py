@@ -211,6 +211,9 @@ def wait(session: Session, numreplicas: bytes, timeout: bytes) -> Any:
     return master.wait(session, Wait((), timeout_ms, timeout_reply=reached), lambda: reached() >= needed)
 
 
+_LOG_IS_OFF = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
+
+
 @command("WAITAOF numlocal numreplicas timeout", NOSCRIPT, since="7.2.0", group="generic")
 def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Any:
     """Wait until this client's writes are durable here and on `numreplicas` replicas.  Return both counts.  O(1)."""
@@ -227,8 +230,12 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just local "
             "and are not propagated."
         )
-    if local and not engine.settings.appendonly:
-        raise RedisError("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.")
+
+    def lacks_log() -> bool:
+        return bool(local) and not engine.settings.appendonly
+
+    if lacks_log():
+        raise RedisError(_LOG_IS_OFF)
     persistence = engine.persistence
 
     # The client's writes end at `log_offset`, which was noted when its last reply left.  If a reply is still in `out`, or
@@ -248,13 +255,16 @@ def waitaof(session: Session, numlocal: bytes, numreplicas: bytes, timeout: byte
 
     def is_over() -> bool:
         durable_locally, durable_replicas = reached()
-        return durable_locally >= local and durable_replicas >= replicas
+        return lacks_log() or (durable_locally >= local and durable_replicas >= replicas)
+
+    def final_reply() -> list[int] | RedisError:
+        return RedisError(_LOG_IS_OFF) if lacks_log() else reached()  # the log may be switched off during the wait
 
     if is_over() or session.in_exec:
         return reached()
     if local:
         persistence.when_durable(offset, master.end_waits)
-    return master.wait(session, Wait((), timeout_ms, timeout_reply=reached), is_over)
+    return master.wait(session, Wait((), timeout_ms, timeout_reply=final_reply), is_over)
 
 
 @command("MODULE LIST", ADMIN | NOSCRIPT, since="4.0.0", group="server")

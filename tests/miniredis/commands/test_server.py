@@ -201,6 +201,17 @@ def test_a_late_fsync_does_not_answer_another_request():
     assert redis.said(redis.client) == b""
 
 
+def test_waitaof_ends_with_an_error_when_the_log_is_switched_off():
+    redis, files = with_files(appendonly=True)
+    files.written_offset = 50
+    assert redis("WAITAOF", 1, 0, 0) == b""
+    redis.engine.settings.set({"appendonly": "no"})
+    redis.engine.replication.tick()
+    assert (
+        redis.said(redis.client) == b"-ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.\r\n"
+    )
+
+
 def test_waitaof_refuses_invalid_requests():
     redis = Redis()
     assert redis("WAITAOF", 2, 0, 0) == b"-ERR value is out of range, value must between 0 and 1\r\n"
