@@ -44,6 +44,7 @@ from miniredis.monitoring.slowlog import Slowlog
 from miniredis.monitoring.stats import EXACT_US, Rates, Stats
 from miniredis.persistence.aof import Unit
 from miniredis.persistence.contract import NoPersistence, Persistence
+from miniredis.process._data_folder import DataFolder
 from miniredis.process.host import Host, NoHost
 from miniredis.replication.roles import Replication
 from miniredis.replication.shutdown import Shutdown
@@ -193,6 +194,11 @@ class Engine(Modes):
             self.propagate_to(logged)
         if self.replicate_to is not None and replicated:
             self.replicate_to(replicated)
+
+    def _keep_pending_from_log(self) -> None:
+        """Send a transaction's changes so far only to the replicas, because the base of a new log has them."""
+        for place in range(len(self.pending)):
+            self.restricted[place] = self.restricted.get(place, TO_REPLICAS) & TO_REPLICAS
 
     def _meant_for(self, target: int, unit: Unit) -> Unit:
         """Return the changes of `unit` that go to `target`, which is TO_LOG or TO_REPLICAS."""
@@ -367,9 +373,10 @@ class Engine(Modes):
         self.started_ms = self.now_ms
         self.secret_random: Random = SystemRandom()  # for ACL GENPASS: clients can learn the state of `random`
 
-        # A real server replaces these three.
+        # A real server replaces these four.
         self.persistence: Persistence = NoPersistence(self.now_ms)
         self.host: Host = NoHost()
+        self._data_folder = DataFolder(self.settings)
         self.serve_while_busy: Callable[[], None] = lambda: None  # replies to others while a script runs
 
         # Statistics.
@@ -425,7 +432,8 @@ class Engine(Modes):
 
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
-        "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "databases", "dirty", "eviction",
+        "__dict__", "__weakref__", "_data_folder",
+        "acl", "bucket_seed", "call_later", "clock", "commands", "databases", "dirty", "eviction",
         "expiry", "functions", "host", "latency", "lazy_free", "monitors", "next_session_id", "notifications",
         "now_ms", "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready", "replaced",
         "replicate_to", "replication", "request", "restricted", "run_id", "secret_random", "serve_while_busy", "session",

@@ -13,13 +13,13 @@ from random import Random
 from durable.real_disk import RealDisk
 from miniredis import REDIS_VERSION
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
-from miniredis.process.file_claims import claim_files, is_claimed
+from miniredis.process._working_folder import WorkingFolder
+from miniredis.process.file_claims import _extend_claims, claim_files, is_claimed
 from miniredis.process.host import ShutdownOptions
 from miniredis.process.jumps import Follower
 from miniredis.process.machine import (
     Machine,
     allow_clients,
-    change_folder,
     enter_folder,
     refuse_too_many_clients,
     wish_of,
@@ -77,7 +77,7 @@ def build(process: Process[RedisSettings], arguments: Sequence[str] = ()) -> Ser
     server.request_stop = process.request_stop
     server.use_host(Machine(settings, process.config_file, server.shut_down, start_folder, overrides))
     if not settings.save:  # then `claim_files` has not claimed `dbfilename`, and another server may be saving to it
-        server.persistence.snapshot_is_foreign = lambda: is_claimed(settings.dir, settings.dbfilename)
+        server.persistence.snapshot_is_foreign = lambda: is_claimed(os.curdir, settings.dbfilename)
     follow_settings(process, server)
 
     if jumps:
@@ -126,7 +126,8 @@ def follow_settings(process: Process[RedisSettings], server: Server) -> None:
     """
     settings = process.settings
     follow(server.listener, settings)
-    settings.on_change(change_folder, "dir")
+    server.engine._data_folder = WorkingFolder(settings)
+    settings.on_change(_extend_claims, "dir", "appendonly")
     settings.on_change(refuse_too_many_clients, "maxclients")
     settings.on_change(lambda changed: logging.getLogger().setLevel(LEVELS[changed.loglevel]), "loglevel")
     process.stop_on = partial(_handle_stop_signal, process, server)

@@ -125,6 +125,7 @@ MEETS_THE_MACHINE = {
     "minikafka/network/zero_copy.py",  # real files only; a simulated disk has no mappings
     "minikafka/security/tls.py",  # key stores, and the pipe through which `ssl` reads a key
     "miniredis/process/file_claims.py",  # a lock on the data folder
+    "miniredis/process/_working_folder.py",  # the working directory
     "miniredis/process/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, random generator and disk
     "miniredis/persistence/fork_snapshotter.py",  # fork

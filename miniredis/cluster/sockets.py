@@ -69,6 +69,8 @@ class Bus:
             replace_file(self.disk, self.path, nodes_file.file_text(self.cluster.view).encode())
         except OSError as error:
             raise StartError(f"a node keeps its state in {self.path}, but cannot write it: {error}") from None
+        self.path = self._path_in_data_folder()
+        self.settings.on_change(lambda _: self._follow_dir(), "dir")
         self.settings.on_change(lambda _: self._follow_bind(), "bind")
         self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port", "cluster-announce-ip")
         self.settings.on_change(lambda _: self.cluster.describe_myself())
@@ -98,6 +100,17 @@ class Bus:
             replace_file(self.disk, self.path, text.encode())
         except OSError as error:  # a node that cannot keep its votes and claims must not make any
             stopping.fail(self.server, f"cannot write the cluster config file {self.path} ({error})")
+
+    def _path_in_data_folder(self) -> str:
+        return join(self.server.engine._data_folder.path, self.settings.cluster_config_file)
+
+    def _follow_dir(self) -> None:
+        """Write nodes.conf in the new `dir`, so that a start there keeps this node's id.  Raises ValueError."""
+        self.path = self._path_in_data_folder()
+        try:
+            replace_file(self.disk, self.path, nodes_file.file_text(self.cluster.view).encode())
+        except OSError as error:
+            raise ValueError(error.strerror) from None
 
     def _endpoints(self) -> list[Tcp]:
         return [Tcp(host, self.port, purpose="cluster bus") for host in self.settings.bind]

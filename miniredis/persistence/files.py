@@ -26,7 +26,7 @@ import asyncio
 import logging
 from bisect import insort
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
@@ -35,6 +35,7 @@ from durable.disk import Disk
 from mini_former import keep_former_names
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.aof_manifest import Manifest, ManifestError
 from miniredis.persistence.child import Child, snapshot_bytes
 from miniredis.persistence.contract import CopyWritten, PersistenceState
 from miniredis.persistence.restore import UNREADABLE, Restore, read_again
@@ -99,12 +100,14 @@ class FilePersistence:
         self.snapshot_is_foreign: Callable[[], bool] = lambda: False  # whether another server saves to `dbfilename`
         self.slice_steps = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices
+        self._logs_left: dict[Hashable, tuple[Manifest, int]] = {}  # our log and its size in each earlier `dir`
         self.settings.on_change(self._switch_log, "appendonly")
+        self.settings.on_change(self._follow_dir, "dir")
         self.settings.on_change(lambda _: self._update_write_error(), "save", "stop-writes-on-bgsave-error")
 
     def _new_folder(self) -> LogFolder:
         settings = self.settings
-        return LogFolder(self.disk, settings.dir, settings.appenddirname, settings.appendfilename)
+        return LogFolder(self.disk, self.engine._data_folder.path, settings.appenddirname, settings.appendfilename)
 
     @property
     def snapshot_path(self) -> str:
@@ -157,6 +160,7 @@ class FilePersistence:
         except UNREADABLE as error:
             raise LoadFailed(f"cannot read {restore.reading or 'the data'}: {error}") from error
 
+        self.folder._reach_through(engine._data_folder.path)  # only now, so that the errors above show whole paths
         engine.loading = False
         engine.guards.discard("loading")
         engine.dirty = 0
@@ -185,6 +189,7 @@ class FilePersistence:
                 logger.warning("appendonly is on and there is no log: %s is not read", self.snapshot_path)
             file = self.folder.begin(snapshot_bytes(self.engine, Progress(), base=True))
         self.log.open(file)
+        self.folder._is_written = True
         self.folder.delete_unfinished_bases()
         self.engine.propagate_to = self.log.append
         base = self.folder.manifest.base
@@ -407,6 +412,7 @@ class FilePersistence:
             self.state.rewrite_scheduled = False
             raise ValueError("Unable to turn on AOF. Check server logs.") from None
         self.engine.propagate_to = self.log.append
+        self.engine._keep_pending_from_log()
         if not self._child.running and not self.begin_rewrite():
             self.state.rewrite_scheduled = False
             self._close_log()
@@ -420,8 +426,63 @@ class FilePersistence:
             logger.error("the end of the append-only file may be missing: %s", error)
         self.engine.propagate_to = None
         self.log.close()
+        self.log.incomplete = False  # or the next rewrite would open the log again, to complete it
         self.state.rewrite_scheduled = False
         self._update_write_error()
+
+    # -- changing the folder --------------------------------------------------------------------------------------
+
+    def _follow_dir(self, settings: RedisSettings) -> None:
+        """Apply CONFIG SET dir.  Raises ValueError with the text for the client."""
+        data_folder = self.engine._data_folder
+        try:
+            if data_folder.is_at(settings.dir):
+                data_folder.refresh_name()
+                return
+            self._prepare_to_leave()
+            with data_folder.entering() as identity:
+                self._take_log_along(identity)
+        except OSError as error:
+            raise ValueError(error.strerror) from None
+
+        if settings.save:
+            self.engine.dirty += 1  # the new folder lacks a snapshot of this data
+        if self.log.is_open:
+            logger.warning("the append-only file is in %s now: the next start needs this dir", settings.dir)
+            with suppress(OSError):
+                self._measure(self.folder.size())
+
+    def _prepare_to_leave(self) -> None:
+        """Postpone the child's work in the present folder, and note how our log looks there."""
+        if self.state.child == "rdb":
+            self._child.cancel("rdb")
+            self.state.save_scheduled = True
+        elif self.state.child == "aof":
+            self._child.cancel("aof")
+            self.state.rewrite_scheduled = True
+        if self.folder._is_written:
+            with suppress(OSError):  # a failing disk may be the reason for the move
+                self._logs_left[self.engine._data_folder.identity] = self.folder.manifest, self.folder.size()
+
+    def _take_log_along(self, identity: Hashable) -> None:
+        """Use the log's folder in the new `dir`, and write all data there if the log is on.  Raises OSError, ValueError.
+
+        Clients wait meanwhile.  With a child, they would get replies to writes that are in no whole log.
+        """
+        folder = self._new_folder()
+        try:
+            folder.read()
+            is_foreign = folder.exists and self._logs_left.get(identity) != (folder.manifest, folder.size())
+        except (ManifestError, OSError):
+            is_foreign = True
+
+        if self.log.is_open:
+            if is_foreign:
+                raise ValueError("that folder has an append-only file which this server did not write")
+            self._rewriter._rewrite_into(folder)
+            self.engine._keep_pending_from_log()
+        self.folder = folder
+        self._rewriter.folder = folder
 
     # -- DEBUG ----------------------------------------------------------------------------------------------------
 

@@ -12,8 +12,8 @@ Source: Redis 7.2 `aof.c`.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
-from contextlib import closing
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from functools import partial
 from posixpath import join
 from typing import TYPE_CHECKING
@@ -107,18 +107,36 @@ class Rewriter:
     def rewrite_now(self) -> None:
         """Begin a new log without a child, while all clients wait.  Raises OSError, as `adopt` does."""
         self._child.cancel("aof")  # it writes to a file of the same name
-        path = join(self.folder.path, temporary_name(self.engine, UNFINISHED_BASE))
+        with self._new_base(self.folder) as path:
+            self.adopt(path)
+
+    def _rewrite_into(self, folder: LogFolder) -> None:
+        """Begin a new log in another folder, while all clients wait.  After an OSError, the old log is still in use."""
+        with self._new_base(folder) as path:
+            increment = folder.open_waiting()
+            try:
+                folder.commit(path, kept=0, waiting=True)
+            except OSError:
+                increment.close()
+                raise
+        self.log.open_incomplete(increment)  # this drops the queued changes, which are in the base
+        self.log.completed()
+
+    @contextmanager
+    def _new_base(self, folder: LogFolder) -> Iterator[str]:
+        """Write all data to a durable file, and yield its path.  The block makes it the base.  Raises OSError."""
+        path = join(folder.path, temporary_name(self.engine, UNFINISHED_BASE))
         try:
-            self.disk.mkdir(self.folder.path)
+            self.disk.mkdir(folder.path)
             with closing(self.disk.open(path, "w")) as file:
                 write_all(file, snapshot_bytes(self.engine, Progress(), base=True))
                 file.fsync_now()
-            self.adopt(path)
+            yield path
         except OSError:
             remove_temporary(self.disk, path)
             raise
         self.state.rewrite_scheduled = False
-        logger.info("the append-only file begins with %s now", self.folder.manifest.files[0].name)
+        logger.info("the append-only file begins with %s now", folder.manifest.files[0].name)
 
     def adopt(self, path: str) -> None:
         """Begin a new log whose base is the durable snapshot at `path`.

@@ -47,13 +47,16 @@ class Saver:
 
     @property
     def path(self) -> str:
-        settings = self.settings
-        return join(str(settings.dir), str(settings.dbfilename))
+        return join(self.engine._data_folder.refresh_name(), self.settings.dbfilename)
+
+    @property
+    def _folder(self) -> str:
+        return self.engine._data_folder.path
 
     def warn_of_unfinished(self) -> None:
         """Name the files of saves that a crash may have ended.  They stay, because other servers may share the folder."""
         with suppress(OSError):
-            if names := matching(self.disk.listdir(self.settings.dir), UNFINISHED.format("*")):
+            if names := matching(self.disk.listdir(self._folder), UNFINISHED.format("*")):
                 logger.warning(
                     "delete these unfinished snapshots, unless another server writes them: %s", " ".join(names)
                 )
@@ -72,7 +75,7 @@ class Saver:
         state = self.state
         engine = self.engine
         self._child.cancel("rdb")  # it writes to a file of the same name, and its older copy would replace this one
-        temporary = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
+        temporary = join(self._folder, temporary_name(self.engine, UNFINISHED))
         state.saves += 1
 
         try:
@@ -97,8 +100,8 @@ class Saver:
 
     def _put_in_place(self, written: str) -> None:
         """Replace the old snapshot with the file at `written`.  The fsync of the folder makes the new name durable."""
-        self.disk.rename(written, self.path)
-        self.disk.fsync_dir(self.settings.dir)
+        self.disk.rename(written, join(self._folder, self.settings.dbfilename))
+        self.disk.fsync_dir(self._folder)
 
     def adopt(self, path: str) -> None:
         """Make the durable file at `path`, which holds all data, the snapshot.  Raises OSError."""
@@ -107,7 +110,8 @@ class Saver:
 
     def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None) -> bool:
         """Start a child that writes a snapshot for replicas.  The file has no name any more while it is sent."""
-        path = join(self.settings.dir, temporary_name(self.engine, UNFINISHED_COPY))
+        folder = self.engine._data_folder.refresh_name()  # by its name, since this child goes on if `dir` changes
+        path = join(folder, temporary_name(self.engine, UNFINISHED_COPY))
 
         def ended(error: str | None) -> None:
             self._child.ended()
@@ -128,7 +132,7 @@ class Saver:
         self.state.save_scheduled = False
         self._dirty_before = self.engine.dirty
         self._tried_ms = self.engine.monotonic_ms()
-        path = join(self.settings.dir, temporary_name(self.engine, UNFINISHED))
+        path = join(self._folder, temporary_name(self.engine, UNFINISHED))
         if not self._child.begin("rdb", path, self._ended):
             self.state.last_save_ok = False
             self._on_result()

@@ -7,31 +7,82 @@ releases the lock when the process ends, and no lock file is left in the user's 
 Source: `man 2 fcntl`, "Open file description locks".
 """
 
+import logging
 import os
 import zlib
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
 from durable.system import is_byte_locked, share_byte
 from mini_former import keep_former_names
 from miniredis.settings.typed_settings import RedisSettings
 
+_logger = logging.getLogger("miniredis")
+
+_folders: list[int] = []  # the open folders on which this process has locks, the newest last
+
 
 def claim_files(settings: RedisSettings) -> str | None:
     """Claim the files that `settings` make this process write.  Return the name of one that another server has claimed."""
+    try:
+        _folders.append(os.open(settings.dir, os.O_RDONLY | os.O_DIRECTORY))
+    except OSError:
+        return None
+    taken = _lock_names(settings)
+    return taken[0] if taken else None
+
+
+def _lock_names(settings: RedisSettings) -> list[str]:
+    """Lock the names of the data files in the newest folder.  Return those that another server has locked too."""
+    if not _folders:
+        return []
     names = [settings.dbfilename] if settings.save else []
     if settings.appendonly:
         names.append(f"{settings.appenddirname}/{settings.appendfilename}")
     if settings.cluster_enabled:  # two nodes with one file would have one id
         names.append(settings.cluster_config_file)
+
+    folder = _folders[-1]
+    taken = []
     with suppress(OSError):  # a file system without such locks gets no protection
-        folder = os.open(settings.dir, os.O_RDONLY | os.O_DIRECTORY)
-        os.register_at_fork(after_in_child=lambda: os.close(folder))  # a snapshot's child must not keep the claim
         for name in names:
             # A folder takes only shared locks.  So take one, and ask whether another's lock would block an exclusive one.
             share_byte(folder, _byte_of(name))
             if is_byte_locked(folder, _byte_of(name)):
-                return str(name)
-    return None
+                taken.append(name)
+    return taken
+
+
+def _extend_claims(settings: RedisSettings) -> None:
+    """Claim the files that a change of the settings has added, and warn of those that another server writes."""
+    for name in _lock_names(settings):
+        _logger.warning("another miniredis writes %s in %s too", name, settings.dir)
+
+
+@contextmanager
+def _moving_claims(settings: RedisSettings) -> Iterator[None]:
+    """Claim the files in a new `dir`.  Release the former claims after the block, or the new ones if it raises.
+
+    Raises OSError, or ValueError if the move would replace a file of a running server.  A move writes no snapshot.
+    """
+    _folders.append(os.open(settings.dir, os.O_RDONLY | os.O_DIRECTORY))
+    try:
+        for name in _lock_names(settings):
+            if name != settings.dbfilename:
+                raise ValueError(f"another miniredis writes {name} there")
+        yield
+    except BaseException:
+        os.close(_folders.pop())
+        raise
+    _release(keep_newest=1)
+
+
+def _release(keep_newest: int = 0) -> None:
+    while len(_folders) > keep_newest:
+        os.close(_folders.pop(0))
+
+
+os.register_at_fork(after_in_child=_release)  # a snapshot's child must not keep the claims
 
 
 def is_claimed(path: str, name: str) -> bool:

@@ -44,7 +44,8 @@ class FullResync:
         self.loading = False
         self._reader: RdbReader | None = None
         self.stream_database = 0  # the database that is selected where the stream continues
-        self._path = join(engine.settings.dir, temporary_name(engine, UNFINISHED))
+        folder = engine._data_folder.refresh_name()  # by its name, since the transfer goes on if `dir` changes
+        self._path = join(folder, temporary_name(engine, UNFINISHED))
         self._file = files.disk.open(self._path, "w")
         self._databases = [Database(engine, index) for index in range(len(engine.databases))]
         self._functions = Functions(engine)

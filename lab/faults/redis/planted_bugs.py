@@ -69,7 +69,7 @@ BUGS = [
         Change(rdb_writer._pieces, "if expires_at_ms is not None:", "if False:"),
         verdict="no number of them explains|after its deadline", needs=SNAPSHOTS, seed=1),
     Bug("snapshot-name-not-synced", "SAVE replies before the name of the new snapshot is durable.",
-        Change(Saver._put_in_place, "self.disk.fsync_dir(self.settings.dir)", "pass"),
+        Change(Saver._put_in_place, "self.disk.fsync_dir(self._folder)", "pass"),
         verdict="must survive; only the first", needs=SNAPSHOTS, seed=1),
     Bug("failed-snapshot-not-retried", "After a failed snapshot, writes are refused until the next save point.",
         Change(FilePersistence._start_what_is_due, " or self.engine.write_error == SNAPSHOT_FAILED", ""),

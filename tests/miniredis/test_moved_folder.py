@@ -1,0 +1,128 @@
+"""The data folder is renamed, or CONFIG SET names another.  A start in the last folder has every acknowledged write."""
+
+import shutil
+
+import pytest
+
+from mini_infra.testing import Redis
+from miniredis.process.file_claims import is_claimed
+from tests.miniredis.test_main import said
+from tests.waiting import until
+
+pytestmark = pytest.mark.slow
+
+LOG = "appendonlydir/appendonly.aof"
+
+
+@pytest.fixture
+def old(tmp_path):
+    (tmp_path / "old").mkdir()
+    return tmp_path / "old"
+
+
+@pytest.fixture
+def new(tmp_path):
+    (tmp_path / "new").mkdir()
+    return tmp_path / "new"
+
+
+def server_in(folder, **settings):
+    return Redis({"dir": folder, "enable-protected-configs": "yes", **settings})
+
+
+def ask(server, commands):
+    """Return the lines of the replies to commands that have semicolons between them."""
+    return said(server.port, *commands.split(";"), "QUIT").decode().splitlines()[:-1]
+
+
+def run(server, commands):
+    """Run commands that must succeed, and wait for the children that they start."""
+    assert [line for line in ask(server, commands) if line.startswith("-")] == []
+    idle = {"aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0", "rdb_bgsave_in_progress:0"}
+    until(lambda: idle <= set(ask(server, "INFO persistence")))
+
+
+def restart_in(server, folder):
+    server.kill()
+    server.settings["dir"] = folder
+    server.restart()
+
+
+MOVES = {
+    "plainly": "INCR n; CONFIG SET dir ../new",
+    "before a rewrite": "CONFIG SET dir ../new; BGREWRITEAOF; INCR n",
+    "during a rewrite": "BGREWRITEAOF; INCR n; CONFIG SET dir ../new",
+    "in a transaction": "MULTI; INCR n; CONFIG SET dir ../new; EXEC",
+    "with the log off": "CONFIG SET appendonly no; CONFIG SET dir ../new; INCR n; CONFIG SET appendonly yes",
+    "with the log switched on": "CONFIG SET appendonly no; INCR n; CONFIG SET dir ../new appendonly yes",
+    "back and forth": "CONFIG SET dir ../new; CONFIG SET dir ../old; INCR n; CONFIG SET dir ../new; CONFIG SET dir .",
+}
+
+
+@pytest.mark.parametrize("commands", MOVES.values(), ids=MOVES)
+def test_the_log_and_its_lock_follow_dir(old, new, commands):
+    with server_in(old) as server:
+        run(server, f"INCR n; {commands}; INCR n")
+        assert (is_claimed(old, LOG), is_claimed(new, LOG)) == (False, True)
+        restart_in(server, new)
+        assert ask(server, "GET n") == ["$1", "3"]
+
+
+@pytest.mark.parametrize(("appendonly", "commands"), [("yes", "BGREWRITEAOF; INCR n"), ("no", "INCR n; BGSAVE")])
+def test_a_renamed_folder_stays_in_use(old, new, appendonly, commands):
+    with server_in(old, appendonly=appendonly) as server:
+        run(server, "INCR n")
+        old.rename(new)
+        run(server, commands)
+        assert (ask(server, "CONFIG GET dir")[-1], old.exists()) == (str(new), False)
+        restart_in(server, new)
+        assert ask(server, "GET n") == ["$1", "2"]
+
+
+def test_a_move_that_fails_leaves_the_log_where_it_was(old, new):
+    with server_in(old) as server:
+        (new / "appendonlydir").symlink_to("nowhere")
+        assert ask(server, f"INCR n; CONFIG SET dir {new}")[-1].endswith("File exists")
+        (new / "appendonlydir").unlink()
+        shutil.copytree(old, new, dirs_exist_ok=True)
+        assert ask(server, f"CONFIG SET dir {new}")[-1].endswith("which this server did not write")
+
+        run(server, "BGREWRITEAOF; INCR n")
+        assert (is_claimed(old, LOG), is_claimed(new, LOG)) == (True, False)
+        restart_in(server, old)
+        assert ask(server, "GET n") == ["$1", "2"]
+
+
+def test_a_log_that_another_server_has_continued_is_not_replaced(old, new):
+    with server_in(old) as server:
+        run(server, f"CONFIG SET dir {new}")
+        with server_in(old) as other:
+            assert ask(server, f"CONFIG SET dir {old}")[-1].endswith(f"another miniredis writes {LOG} there")
+            run(other, "INCR n")
+        assert ask(server, f"CONFIG SET dir {old}")[-1].endswith("which this server did not write")
+        assert ask(server, f"CONFIG SET appendonly no dir {old}") == ["+OK"]
+
+
+def test_a_node_of_a_cluster_keeps_its_id(old, new):
+    server = server_in(old)
+    server.settings |= {"cluster-enabled": True, "cluster-port": server._port("bus")}
+    with server:
+        before = ask(server, "CLUSTER MYID")
+        run(server, f"CONFIG SET dir {new}")
+        restart_in(server, new)
+        assert ask(server, "CLUSTER MYID") == before
+
+
+SWITCHES = {
+    "in a transaction": "MULTI; INCR n; CONFIG SET appendonly no; CONFIG SET appendonly yes; EXEC",
+    "after a first rewrite was given up": "INCR n; CONFIG SET appendonly no; CONFIG SET appendonly yes; "
+    "CONFIG SET appendonly no; BGREWRITEAOF; CONFIG SET appendonly yes",
+}
+
+
+@pytest.mark.parametrize("commands", SWITCHES.values(), ids=SWITCHES)
+def test_a_log_that_is_switched_on_has_each_write_once(old, commands):
+    with server_in(old) as server:
+        run(server, f"{commands}; INCR n")
+        restart_in(server, old)
+        assert ask(server, "GET n") == ["$1", "2"]
