@@ -35,6 +35,7 @@ class Gossip:
         self._peers = peers
         self._view = peers.view  # what this node knows of the cluster
         self._membership = peers.view.membership
+        self._slow_round_trips: dict[str, float] = {}  # in seconds, of the members whose last reply was slow
         peers.serve(PING, self._on_ping)
         peers.serve_in_task(PING_REQ, self.ping)
 
@@ -47,14 +48,26 @@ class Gossip:
             self._peers.background.start(self._probe(target, incarnation), "probe")
 
     async def ping(self, name: str, seconds: float = SLOW_AFTER_S) -> bool:
-        """Exchange the cluster state with a member, and return whether it has answered within `seconds`."""
+        """Exchange the cluster state with a member, and return whether it has answered within `seconds`.
+
+        A member whose last reply was slow gets twice as long as that took, up to the failure timeout.  Otherwise no reply
+        over a slow link would ever count.
+        """
+        last_round_trip = self._slow_round_trips.get(name, 0.0)
+        extended_seconds = min(2 * last_round_trip, self._peers.silence_max)
+        sent_at = self._peers.now()
         answered = asyncio.get_running_loop().create_future()
 
         def on_answer(_: str, result: Any) -> None:
             """Merge the member's reply, even if it is late, and end the wait for it."""
+            self._slow_round_trips.pop(name, None)
             if isinstance(result, KvError):
                 answered.set_result(False)
                 return
+            round_trip = self._peers.now() - sent_at
+            if round_trip > SLOW_AFTER_S:
+                self._slow_round_trips[name] = round_trip
+
             rumours, news = result
             if news:
                 self._view.learn(news)
@@ -63,7 +76,7 @@ class Gossip:
 
         # With ANY_RING, the member answers even if its version of the ring differs from ours.
         self._peers.call(name, PING, ANY_RING, (self._membership.table, self._view.fingerprint), on_answer)
-        await asyncio.wait([answered], timeout=seconds)
+        await asyncio.wait([answered], timeout=max(seconds, extended_seconds))
         has_answered = answered.done() and bool(answered.result())
         logger.debug("%s pings %s, and gets %s reply", self._view.name, name, "a" if has_answered else "no")
         return has_answered
