@@ -8,6 +8,7 @@ It has no atomic step, so two heartbeats at the same time leave two versions of 
 backend, the entry with the highest counter counts.
 """
 
+import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections import deque
@@ -17,7 +18,7 @@ from random import Random
 from typing import Any
 
 from ratelimit.stores.redis_connection import ReplyError
-from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
+from ratelimit.stores.redis_link import SILENCE_TIMES, RedisLink, StoreUnavailable
 from serving.resolver import create_connection
 
 from ..config.pools import BACKENDS_MAX
@@ -27,6 +28,8 @@ from .entries import Entry, read_entry
 logger = logging.getLogger("lb")
 
 TIMEOUT_MS = 1000
+_SLOW_TIMEOUT_MS = SILENCE_TIMES * TIMEOUT_MS
+"""The timeout for a node whose last call was slow.  After this time, a link gives up a silent connection."""
 ENTRIES_MAX = 10 * BACKENDS_MAX
 MISTAKES_LOGGED_MAX = 3
 
@@ -44,6 +47,7 @@ class Registry(ABC):
         self._links = deque(
             RedisLink(node, timeout_ms=TIMEOUT_MS, random=random, dial=create_connection) for node in url.nodes
         )
+        self._slow_links: set[RedisLink] = set()  # those whose last call took more than half of TIMEOUT_MS
         self._dials = 0  # how often all links had connected at the last `has_reconnected`
         self._mistakes: dict[bytes, str] = {}  # what was wrong with each invalid entry at the last read
 
@@ -74,12 +78,27 @@ class Registry(ABC):
         """Send a command to the current node, and return its reply.  Raises RegistryDown, and then moves to the next."""
         link = self._links[0]
         try:
-            return await link.call(*words)
+            return await self._call_with_timeout(link, words)
         except (StoreUnavailable, ReplyError) as error:
             if str(error).startswith("READONLY"):  # a master that was demoted: the name may lead to its successor
                 link.redial(str(error))
             self._links.rotate(-1)
             raise RegistryDown(str(error).removeprefix("Redis at ")) from None
+
+    async def _call_with_timeout(self, link: RedisLink, words: Sequence[str | bytes]) -> Any:
+        """Send a command to one node.  A node that is slow but connected gets more time, or no reply would ever count."""
+        is_slow = link in self._slow_links and link.connected
+        link._use_timeout(_SLOW_TIMEOUT_MS if is_slow else TIMEOUT_MS)
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        try:
+            return await link.call(*words)
+        finally:
+            took_ms = 1000 * (loop.time() - began)
+            if took_ms > TIMEOUT_MS / 2:
+                self._slow_links.add(link)
+            else:
+                self._slow_links.discard(link)
 
     def _merged(self, pairs: Iterable[tuple[bytes, bytes]]) -> dict[str, Entry]:
         """Return the newest entry of each address.  An entry with a mistake is left out, and is logged once."""
