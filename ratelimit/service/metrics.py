@@ -64,7 +64,8 @@ def admin_of(server: Server) -> Admin:
 
     def health_error() -> str | None:
         store = server.store
-        if isinstance(store, GuardedStore) and store.breaker is not None and store.breaker.state.value == "open":
+        # A half-open breaker still waits for its probe.
+        if isinstance(store, GuardedStore) and store.breaker is not None and store.breaker.state.value != "closed":
             return "the store does not answer"
         return None
 
