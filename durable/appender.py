@@ -62,7 +62,7 @@ class Appender:
         """Write `data` at the end, and return the new `written`.  If OSError is raised, none of `data` is kept."""
         if self.broken:
             assert self.error is not None
-            raise self.error
+            raise self.error.with_traceback(None)  # or its traceback would grow with each call, and hold all their data
         try:
             if self._torn:
                 self._truncate_torn_tail()
@@ -120,7 +120,7 @@ class Appender:
         """Block until all written bytes are durable.  If OSError is raised, the appender is broken."""
         if self.broken:
             assert self.error is not None
-            raise self.error
+            raise self.error.with_traceback(None)
         if self.written == self.durable:
             return
         self.syncs += 1

@@ -53,6 +53,7 @@ from miniredis.settings.typed_settings import RedisSettings
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from miniredis.scripting.scripts import Scripts
@@ -127,7 +128,7 @@ class Engine(Modes):
             target = session if command.takes_session else database
             reply = command.handler(target, *request[name_words:])  # type: ignore[misc]
         except RedisError as error:
-            reply = error
+            reply = _without_traceback(error)
         except Exception as error:
             reply = self.fault(command, error)
         self.session = outer_session

@@ -121,7 +121,7 @@ class RateLimitMiddleware:
             await self.app(scope, receive, send)
             return
         if self._mistake is not None:
-            raise self._mistake
+            raise self._mistake.with_traceback(None)  # or its traceback would grow with each request
 
         # Decide about the request.
         rules = self._rules or cast(RulesFile, self._file).current()

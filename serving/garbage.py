@@ -13,6 +13,9 @@ drop its buffers itself, or break its cycles.
 
 import gc
 import sys
+from typing import TypeVar
+
+_Error = TypeVar("_Error", bound=BaseException)
 
 YOUNG_OBJECTS = 40_000
 YOUNG_LOOKS = 1
@@ -52,3 +55,14 @@ def count_ended() -> None:
         gc.collect()
         _ended = 0
         _least_blocks = sys.getallocatedblocks()
+
+
+def _without_traceback(error: _Error) -> _Error:
+    """Return an expected error so that it can be kept as a value, such as a reply.  A bug must keep its traceback.
+
+    A traceback refers to the running functions, with all their variables.  If one of those holds the error, that is a
+    cycle, and the whole request waits for the collector.  The errors that led to this one have tracebacks too.
+    """
+    error.__cause__ = None
+    error.__context__ = None
+    return error.with_traceback(None)

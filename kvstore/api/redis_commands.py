@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from serving.garbage import _without_traceback
+
 from ..cluster.buckets import Quorum, quorum_of
 from ..errors import BadRequest, KvError, NoAnswer, TooLarge
 from ..keys import DEFAULT_TYPE, PARTITIONS, key_of, prefix_of
@@ -155,7 +157,7 @@ class Session:
             try:
                 result = convert(await work)
             except KvError as error:
-                self.reply(error)
+                self.reply(_without_traceback(error))
             except Exception:  # a bug: the client must not wait forever, and `background` reports it
                 self.reply(NoAnswer("internal error: the command may have been carried out in part"))
                 raise

@@ -14,12 +14,14 @@ import asyncio
 import logging
 import socket
 from collections.abc import Awaitable, Callable, Iterable
+from copy import copy
 from functools import partial
 from typing import Any, TypeVar
 
 from mini_former import keep_former_names
 from serving.background import Background
 from serving.clock import uptime_s
+from serving.garbage import _without_traceback
 from serving.open_connections import OpenConnections
 from serving.resolver import create_connection
 
@@ -70,7 +72,8 @@ async def result_of(begin: Callable[[Reply], None]) -> Any:
     begin(reply)
     result = await future
     if isinstance(result, KvError):
-        raise result
+        # The future keeps `result`.  With a traceback, the two would form a cycle that holds the request.
+        raise copy(_without_traceback(result))
     return result
 
 
@@ -207,7 +210,7 @@ class Peers:
             else:
                 raise BadRequest(f"{self.name} does not know the message {message!r}")
         except KvError as error:
-            result = error
+            result = _without_traceback(error)
         callback(label, result)
 
     # Greetings

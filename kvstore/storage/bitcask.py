@@ -21,6 +21,7 @@ import re
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
+from copy import copy
 
 from durable.appender import Appender
 from durable.disk import Disk, File
@@ -219,7 +220,7 @@ class Bitcask:
         if is_new_value:
             self.keep_reserve()
             if self.reserve.error:
-                raise self.reserve.error
+                raise self.reserve.error.with_traceback(None)  # or its traceback would grow by each refused value
 
     def _append_with_reserve(self, encoded: bytes, for_merge: bool) -> int:
         """Repeat an append that has failed, with room from the reserve.  Return the new end.  Raises OSError."""
@@ -228,7 +229,7 @@ class Bitcask:
             error = self._appender.error
             assert error is not None
             if error.errno not in FULL or not self.reserve.release(size, for_merge):
-                raise error
+                raise copy(error)  # `error` itself would form a cycle with its traceback, which holds the value
             self._prepared_until = 0  # the next new value must restore the reserve first
             with suppress(OSError):
                 return self._appender.append(encoded)

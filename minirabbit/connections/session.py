@@ -55,6 +55,7 @@ from minirabbit.wire.methods import (
     ConnectionUnblocked,
 )
 from minirabbit.wire.reader import PROTOCOL_HEADER, Item, Reader
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -458,7 +459,7 @@ class Session:
                     check_right(self.user, "read", channel.vhost.name, "queue", consumer.queue.name)
                 except AccessRefused as error:
                     consumer._begin_to_close()
-                    refusals[channel.number] = error
+                    refusals[channel.number] = _without_traceback(error)
         return refusals
 
     def end_channels(self, *channels: Channel) -> None:

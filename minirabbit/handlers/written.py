@@ -25,6 +25,7 @@ from minirabbit.wire.methods import (
     QueuePurge,
     QueueUnbind,
 )
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -83,5 +84,5 @@ def _write(broker: Broker) -> OSError | None:
     try:
         broker.store.flush_or_raise()
     except OSError as error:
-        return error
+        return _without_traceback(error)
     return None

@@ -18,6 +18,7 @@ from minirabbit.errors import AmqpError, ConnectionForced, PreconditionFailed
 from minirabbit.wire.content import with_content
 from minirabbit.wire.declaring import METHODS, Method
 from minirabbit.wire.reader import Reader
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.definitions.access import User
@@ -92,9 +93,12 @@ class DirectSession(Session):
     def _raise_error(self) -> None:
         error = self._error
         self._error = None
-        if error is not None:
-            raise error
+        try:
+            if error is not None:
+                raise error
+        finally:
+            del error  # it would form a cycle with its traceback, which holds the request
 
     def refuse(self, number: int, payload: bytes, error: AmqpError) -> None:
         """Keep the error for the caller, instead of sending it as a Channel.Close."""
-        self._error = error
+        self._error = _without_traceback(error)

@@ -40,6 +40,7 @@ from minirabbit.management.rates import Rates
 from minirabbit.management.reports import PATIENCE_SECONDS, gather, key_of
 from minirabbit.management.routes import REPORTS, ROUTES, Answer
 from minirabbit.management.views import as_json, cluster_view
+from serving.garbage import _without_traceback
 from serving.site import Guard, Site
 
 if TYPE_CHECKING:
@@ -115,28 +116,40 @@ def handler(
     async def handle(request: web.Request) -> web.StreamResponse:
         try:
             return await respond(server, rates, needs, answer, request)
-        except node.Unhealthy as error:
-            return failed(error)
-        except Refused as error:
-            return refusal(error.status, error.error, error.reason)
-        except ConnectionForced as error:
-            return refusal(503, "service_unavailable", f"The request may still take effect: {error.explanation}")
-        except AccessRefused as error:  # RabbitMQ gives the full text for Get, and a short one otherwise
-            return refusal(401, "not_authorised", error.text if answer is messages.get else "Access refused.")
-        except Deprecated as error:
-            return refusal(400, "bad_request", error.explanation)
-        except InternalError as error:
-            return refusal(500, "internal_server_error", error.text)
-        except AmqpError as error:
-            return refusal(400, "bad_request", error.explanation)
-        except (BadPolicy, BadParameter) as error:
-            return refusal(400, "bad_request", f"Validation failed\n\n{error}\n")
-        except (BadUser, BadDefinitions) as error:
-            return refusal(400, "bad_request", str(error))
-        except UnicodeEncodeError:  # JSON can write half of a surrogate pair, and UTF-8 cannot
-            return refusal(400, "bad_request", "a string is not valid Unicode")
+        except Exception as error:
+            response = _refusal_for(error, answer)
+            if response is None:
+                raise
+            _without_traceback(error)  # a session or an answer of the cluster may have kept it
+            return response
 
     return handle
+
+
+def _refusal_for(error: Exception, answer: Answer) -> web.Response | None:
+    """Return the response for an error that refuses a request, or None for any other error."""
+    match error:
+        case node.Unhealthy():
+            return failed(error)
+        case Refused():
+            return refusal(error.status, error.error, error.reason)
+        case ConnectionForced():
+            return refusal(503, "service_unavailable", f"The request may still take effect: {error.explanation}")
+        case AccessRefused():  # RabbitMQ gives the full text for Get, and a short one otherwise
+            return refusal(401, "not_authorised", error.text if answer is messages.get else "Access refused.")
+        case Deprecated():
+            return refusal(400, "bad_request", error.explanation)
+        case InternalError():
+            return refusal(500, "internal_server_error", error.text)
+        case AmqpError():
+            return refusal(400, "bad_request", error.explanation)
+        case BadPolicy() | BadParameter():
+            return refusal(400, "bad_request", f"Validation failed\n\n{error}\n")
+        case BadUser() | BadDefinitions():
+            return refusal(400, "bad_request", str(error))
+        case UnicodeEncodeError():  # JSON can write half of a surrogate pair, and UTF-8 cannot
+            return refusal(400, "bad_request", "a string is not valid Unicode")
+    return None
 
 
 def open_check(server: Server, check: Callable[[Server], None]) -> Callable[[web.Request], Awaitable[web.Response]]:

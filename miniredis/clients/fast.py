@@ -24,6 +24,7 @@ from miniredis.errors import RedisError
 from miniredis.wire.replies import BULK_FORMATS, NO_REPLY, OK, SMALL_INTEGERS, STATUS_LINES, Encoded, Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock, SystemClock
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from miniredis.session import Session
@@ -80,7 +81,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             else:
                 reply = handler(target, *request[1:])
         except RedisError as error:
-            reply = error
+            reply = _without_traceback(error)
         except Exception as error:
             reply = engine.fault(command, error)
 

@@ -243,7 +243,7 @@ class Log:
         self._write_failed_us = self.clock.monotonic_us() - RETRY_EVERY_US  # so a failed write is retried at once
         self.flush(sync=False)
         if self.error is not None:
-            raise self.error
+            raise self.error.with_traceback(None)
         if self._appender is not None:
             self._appender.sync_now()
 

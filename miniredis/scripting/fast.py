@@ -23,6 +23,7 @@ from miniredis.scripting.arguments import request_of
 from miniredis.wire.replies import OK
 from miniredis.wire.requests import Request
 from serving.clock import SystemClock
+from serving.garbage import _without_traceback
 
 if TYPE_CHECKING:
     from miniredis.scripting.scripts import Scripts
@@ -105,7 +106,7 @@ class FastCalls:
             else:
                 reply = handler(database, *request[1:])
         except RedisError as error:
-            reply = error
+            reply = _without_traceback(error)
         except Exception as error:
             reply = engine.fault(command, error)
         spent_us = (now_ns() - started) // 1000

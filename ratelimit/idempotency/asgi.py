@@ -61,7 +61,7 @@ class IdempotencyMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if self._mistake is not None:
             if scope["type"] != "lifespan":
-                raise self._mistake
+                raise self._mistake.with_traceback(None)  # or its traceback would grow with each request
             return await fail_the_start(f"IdempotencyMiddleware: {self._mistake}", receive, send)
         if scope["type"] == "lifespan":
             return await self.app(scope, partial(self._lifespan_event, receive), send)
