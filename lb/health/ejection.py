@@ -2,6 +2,7 @@
 
 An active check needs seconds to find a dead backend, but a refused connection shows it at once.  Only failures of the
 transport count here: refused, reset, timed out, malformed.  A response with 500 is a matter for the circuit breaker.
+Silence after the head of a response does not count, since a healthy stream may have nothing to say.
 
 A backend that fails again soon after its return is ejected for longer, so a flapping one disturbs ever fewer requests.
 

@@ -271,6 +271,8 @@ class BackendStream:
             self.fail(408, "the client does not read the answer", Fault.NOT_THE_BACKEND)
         elif self._sending and not self._output:
             self.fail(408, "the request came too slowly", Fault.NOT_THE_BACKEND)
+        elif self._head is not None:  # the head has come, and a healthy stream may have nothing to say
+            self.fail(504, "the backend did not answer in time", Fault.UNKNOWN)
         else:
             self.fail(504, "the backend did not answer in time", Fault.BACKEND)
 

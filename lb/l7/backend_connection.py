@@ -364,6 +364,8 @@ class BackendConnection(Leg):
             awaits_head = not self._sending and self._reader.trailers is not None
             slow = awaits_head and self.now() - forward.began > forward.settings.timeouts.total / 2
             self._fail(504, "the total timeout has passed", Fault.BACKEND if slow else Fault.NOT_THE_BACKEND)
+        elif self._reader.trailers is None:  # the head has come, and a healthy stream may have nothing to say
+            self._fail(504, "the backend did not answer in time", Fault.UNKNOWN)
         else:
             self._fail(504, "the backend did not answer in time", Fault.BACKEND)
 
