@@ -20,6 +20,10 @@ Try it:
   mini lb drain 8001
   mini lb example > lb.toml
       # a file to start from
+
+\b
+To try another algorithm or a weight in the lab of `mini up`,
+edit data/lb/lb.toml, which lists them, and type `mini lb reload`.
 """
 
 WORDS = {

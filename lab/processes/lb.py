@@ -120,8 +120,9 @@ path = "/cached/**"
 pool = "demo"
 cache = { size = "16MB" }
 """
+_EXAMPLE_PORT = 8001
 LB_TOML = f"""# Change this file, and then type `mini lb reload`.  `mini lb settings` lists all keys.
-# At each start, `mini up` sets the port of the first listener and writes backends.txt.
+# At each start, `mini up` sets the port of the first listener and those of the demo backends, and writes backends.txt.
 # It sets the mode and the algorithm only if you have changed them in mini.toml.
 
 [[listeners]]
@@ -130,7 +131,12 @@ pool = "demo"
 {CACHED_ROUTE}
 [pools.demo]
 backends_file = "backends.txt"
+# These algorithms ignore weights: round_robin, least_connections, least_response_time.
+# These use them: weighted_round_robin, weighted_least_connections, two_choices, peak_ewma, random.
+# These use them too, and keep each client on one backend: ip_hash, ring_hash, maglev.
 algorithm = "round_robin"
+# To give the first backend three times the share, choose an algorithm that uses weights, and uncomment this line:
+# backends = [{{ address = "127.0.0.1:{_EXAMPLE_PORT}", weight = 3 }}]
 check = {{ path = "/health", interval = "1s", timeout = "500ms", fall = 2 }}
 """
 SETTINGS_IN_FILE = {
@@ -157,8 +163,8 @@ def lb_command(port: int, directory: Path, *demo_ports: int, admin: int, **setti
             raise ChildError(f"lb: mini.toml cannot set `{name}`; change it in {file}")
 
     last_start = directory / "applied-settings.json"
-    content = LB_TOML
-    applied: dict[str, str] = {}
+    content = _with_demo_ports(LB_TOML, [_EXAMPLE_PORT], demo_ports)
+    applied: dict[str, Any] = {}
     if file.exists():
         content = file.read_text("utf-8", "surrogateescape")
         with suppress(FileNotFoundError, ValueError):
@@ -169,10 +175,11 @@ def lb_command(port: int, directory: Path, *demo_ports: int, admin: int, **setti
             content = _with_key(content, table, name, settings.get(name, default))
     if settings.get("mode") != applied.get("mode"):
         content = _with_route_for(settings.get("mode"), content)
+    content = _with_demo_ports(content, applied.get("demo_ports", ()), demo_ports)
     content = re.sub(r"(?m)^(\s*listen\s*=\s*(?:[\"']\S*:)?)\d+", rf"\g<1>{port}", content, count=1)
 
     file.write_text(content, "utf-8", "surrogateescape")
-    last_start.write_text(json.dumps(settings))
+    last_start.write_text(json.dumps({**settings, "demo_ports": demo_ports}))
     (directory / "backends.txt").write_text("".join(f"127.0.0.1:{each}\n" for each in demo_ports))
     return our_program("cli.main", "lb", "start", str(file), "--admin-port", str(admin))
 
@@ -187,6 +194,12 @@ def _with_key(content: str, table: str, key: str, value: str) -> str:
     if not replaced:
         keys = f"{line}\n{keys}"
     return content[: found.start("keys")] + keys + content[found.end("keys") :]
+
+
+def _with_demo_ports(content: str, before: Sequence[int], now: Sequence[int]) -> str:
+    """Return the text of lb.toml with the present address of each demo backend, so that a weight stays with its backend."""
+    moved = {f"127.0.0.1:{old}": f"127.0.0.1:{new}" for old, new in zip(before, now, strict=False)}
+    return re.sub(r"127\.0\.0\.1:\d+", lambda address: moved.get(address[0], address[0]), content)
 
 
 def _with_route_for(mode: str | None, content: str) -> str:
