@@ -37,6 +37,7 @@ from ratelimit.stores.circuit_breaker import CircuitBreaker, State
 
 from .backend import Backend, Mode
 from .balancing import ALGORITHMS
+from .config._members import members_of
 from .config.pools import BackendSettings, Breaker, PoolSettings
 from .config.values import KeySource
 from .health.checks import Health
@@ -141,7 +142,10 @@ class Pool:
             tier = self._apply_slow_start(tier, key, now)
 
         # The algorithm chooses among them.
-        backend = self.algorithm.choose(tier, key, now)
+        if seeker.tried:
+            backend = self.algorithm._choose_for_retry(tier, key, now)
+        else:
+            backend = self.algorithm.choose(tier, key, now)
         return self._remember_session(session_id, backend, now) if session_id else backend
 
     def tier(self, tried: Collection[Backend], now: float) -> list[Backend]:
@@ -160,8 +164,10 @@ class Pool:
     def _apply_slow_start(self, tier: list[Backend], key: bytes, now: float) -> list[Backend]:
         """Apply slow start: a new or recovered backend is a candidate only for a growing share of the requests.
 
-        This works with every algorithm.  A request's key replaces the random draw, so a key that has moved does not
-        move back.
+        An algorithm that looks at the load would give it all of those, since it is the least busy backend.  So its load
+        is also limited to that share of the highest load.
+
+        A request's key replaces both the random draw and that limit, so a key that has moved does not move back.
         """
         if key:
             draw = position_of(b"slow start" + key) / HASH_RANGE
@@ -169,12 +175,19 @@ class Pool:
             draw = self.random.random()
 
         seconds = self.settings.slow_start or inf
+        highest_load = max(map(self._load_of, tier))
         candidates = []
         for backend in tier:
-            share = (now - backend.in_service_since) / seconds
-            if draw < max(COLD_SHARE, share):
+            progress = min(1, (now - backend.in_service_since) / seconds)
+            share = max(COLD_SHARE, progress)
+            has_room = self._load_of(backend) <= share * highest_load
+            if draw < share and (key or has_room):
                 candidates.append(backend)
         return candidates or tier  # some backend must take the request
+
+    def _load_of(self, backend: Backend) -> float:
+        """Return the active requests of `backend`, for each unit of its weight if the algorithm looks at weights."""
+        return backend.active / backend.weight if self.algorithm.weighted else backend.active
 
     # Sorting into tiers
 
@@ -379,7 +392,7 @@ class Pool:
         """Take new settings and members.  A backend that stays keeps all state whose settings have not changed."""
         before = self.settings
         self.settings = settings
-        self._set_members(_members(settings, discovered), before)
+        self._set_members(members_of(settings, discovered), before)
         limits = [limit for limit in (settings.max_requests, settings.max_connections) if limit]
         self.capacity = min(limits, default=0)
         self._rebuild_algorithm()
@@ -430,7 +443,7 @@ class Pool:
 
     def lay_out(self, settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Iterator[None]:
         """Compute in short steps the table that `configure` would compute at once.  The pool serves as before meanwhile."""
-        weights = {str(each.address): each.weight for each in _members(settings, discovered) if each.weight}
+        weights = {str(each.address): each.weight for each in members_of(settings, discovered) if each.weight}
         name = algorithm_of(settings, set(weights.values()))
         if self._layout_inputs != (name, weights):
             self._layout = yield from ALGORITHMS[name].lay_out(weights)
@@ -450,11 +463,6 @@ def algorithm_of(settings: PoolSettings, weights: Collection[int]) -> str:
     if settings.algorithm:
         return settings.algorithm
     return "weighted_round_robin" if len(weights) > 1 else "round_robin"
-
-
-def _members(settings: PoolSettings, discovered: Sequence[BackendSettings]) -> Collection[BackendSettings]:
-    """Return the backends of a pool.  If an address occurs twice, the last one counts."""
-    return {each.address: each for each in (*settings.backends, *discovered)}.values()
 
 
 def _untried(tier: list[Backend], tried: Collection[Backend]) -> list[Backend]:

@@ -30,6 +30,7 @@ from serving.program import StartError
 
 from .admin.access_log import AccessLog
 from .backend import Backend
+from .config._members import override_warnings
 from .config.configuration import ConfigError, Configuration, Files, ListenerConfig
 from .config.pools import BackendSettings, Check, PoolSettings
 from .config.typed_settings import LbSettings
@@ -333,6 +334,12 @@ class Server:
         if list(pool.backends) != before:
             names = ", ".join(pool.backends) or "no backend"
             logger.info("The pool %s now has %s", pool.name, names, extra={"event": "discovered"})
+
+        for warning in override_warnings(pool.name, pool.settings, backends):
+            is_known = any(known.endswith(warning) for known in self.warnings)  # those of a reload begin with a line
+            if not is_known:
+                self.warnings += (warning,)
+                logger.warning("%s", warning)
 
 
 async def _run_incrementally(steps: Iterable[None]) -> None:

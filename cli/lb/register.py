@@ -46,16 +46,16 @@ def _lease_seconds(text: str) -> int:
     metavar="TIME",
     help="The backend is removed after this time without a heartbeat: from 3s to 1h.",
 )
-@click.option("--weight", default=1, show_default=True, type=click.IntRange(0, 256), help="Its relative share.")
+@click.option("--weight", type=click.IntRange(0, 256), help="Its relative share; by default that in lb.toml, or 1.")
 @click.option("--standby", is_flag=True, help="It gets traffic only if no primary can.")
-def register(pool: str, address: str, url: RegistryUrl, lease: int, weight: int, standby: bool) -> None:
+def register(pool: str, address: str, url: RegistryUrl, lease: int, weight: int | None, standby: bool) -> None:
     """Keep the backend at ADDRESS listed in POOL, until Ctrl-C or SIGTERM takes it off the list.
 
     ADDRESS is HOST:PORT as the balancer reaches it, or a port on loopback.
     """
     if not re.fullmatch(POOL_NAME, pool):
         raise click.BadParameter("a name has 1 to 64 letters, digits, dashes and underscores", param_hint="POOL")
-    options = [f"weight={weight}"]
+    options = [] if weight is None else [f"weight={weight}"]
     if standby:
         options.append("standby")
     try:

@@ -44,6 +44,7 @@ class Algorithm(ABC):
         self.random = random
         self.load_factor = load_factor
         self.turn = -1  # the position of the last choice, for the algorithms in which backends take turns
+        self._weights_differ = len({backend.weight for backend in members}) > 1
         if not layout:
             weights = {backend.name: backend.weight for backend in members}
             layout = _run_to_end(self.lay_out(weights))
@@ -73,6 +74,28 @@ class Algorithm(ABC):
         """Return the candidate with the lowest score.  Candidates that tie take turns."""
         self.turn = least_busy(scores, self.turn)
         return candidates[self.turn]
+
+    def _choose_for_retry(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+        """Return one of the `candidates` that a request has not tried yet, and leave the turn where it is.
+
+        The turn is a position in the full list.  In this shorter list it would favour the same backend after each
+        failure, so a retry begins at a random position.  A hash does not look at the turn.
+        """
+        turn = self.turn
+        self.turn = self.random.randrange(len(candidates))
+        backend = self.choose(candidates, key, now)
+        self.turn = turn
+        return backend
+
+    def _draw_two(self, candidates: Sequence[Backend]) -> list[Backend]:
+        """Return two different candidates, drawn at random by their weights, or else the only one."""
+        if len(candidates) == 1 or not self._weights_differ:
+            return self.random.sample(candidates, min(2, len(candidates)))
+        weights = [backend.weight for backend in candidates]
+        [first] = self.random.choices(candidates, weights)
+        weights[candidates.index(first)] = 0  # so that it is not drawn again
+        [second] = self.random.choices(candidates, weights)
+        return [first, second]
 
 
 def _run_to_end(steps: Generator[None, None, Any]) -> Any:

@@ -1,7 +1,13 @@
 """Peak EWMA, as in Finagle: two choices, compared by a response time that rises at once and falls slowly.
 
+    cost = peak response time * (active requests + 1) / weight
+
 One slow response is enough to turn traffic away.  The new request counts in the cost, so a slow backend is avoided even while
 it is idle.  It gets another chance because its peak fades with time (health/response_times.py).
+
+The formula fails for a frozen backend: it gives no samples, so its peak fades until it looks like the fastest.  We add two
+rules.  The wait of a client that gives up raises the peak.  And a busy backend without a recent sample never counts as faster
+than the other one that was drawn.
 """
 
 from collections.abc import Sequence
@@ -16,11 +22,14 @@ class PeakEwma(Algorithm):
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Draw two candidates, and return the one with the lower cost."""
+        drawn = self._draw_two(candidates)
 
         def cost(backend: Backend) -> float:
-            if not backend.times.measured:  # it gets one request, and the others wait for that measurement
-                return inf if backend.active else 0
-            return backend.times.peak(now) * (backend.active + 1) / backend.weight
+            if backend.active and not backend.times.measured:  # further requests wait for its first measurement
+                return inf
+            peak = backend.times.peak(now)
+            if backend.active and backend.times._is_stale(now):  # it may be frozen
+                peak = max(each.times.peak(now) for each in drawn)
+            return peak * (backend.active + 1) / backend.weight
 
-        drawn = self.random.sample(candidates, min(2, len(candidates)))
         return min(drawn, key=cost)

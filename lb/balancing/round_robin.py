@@ -4,7 +4,8 @@ It needs no measurement, and it is exact: in each cycle every backend gets one r
 become slow gets its full share, and soon most of the waiting clients wait for that one.
 
 `turn` counts the choices, and goes through the *candidates*: the backends that are healthy and have room.  If it went through
-all backends, and a dead one's turn passed to its neighbour, that neighbour would get double load.
+all backends, and a dead one's turn passed to its neighbour, that neighbour would get double load.  A retry would upset the
+cycle too, so it begins at a random candidate and does not move the turn (algorithm.py).
 """
 
 from collections.abc import Sequence

@@ -3,6 +3,8 @@
 The second draw brings nearly all the benefit of looking at every backend, at a constant cost.  It also suits many balancers
 in front of one pool: with least connections they would all rush to the same idle backend.
 
+With an even draw, none of n backends could get more than 2/n of the requests, whatever its weight.  So we draw by weight.
+
 Source: Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing" (2001).
 """
 
@@ -17,5 +19,5 @@ class TwoChoices(Algorithm):
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Draw two candidates, and return the one with fewer active requests for its weight."""
-        drawn = self.random.sample(candidates, min(2, len(candidates)))
+        drawn = self._draw_two(candidates)
         return min(drawn, key=lambda backend: backend.active / backend.weight)

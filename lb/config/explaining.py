@@ -10,6 +10,7 @@ from ratelimit.matching.client_address import Network
 
 from ..balancing import ALGORITHMS
 from ..pool import algorithm_of
+from ._members import members_of
 from .configuration import Configuration
 from .consistency import pools_used
 from .declaring import ANY_MODE, REQUIRED, Key, keys_of
@@ -32,10 +33,12 @@ def explain(configuration: Configuration) -> Iterator[str]:
         yield from (f"  {line}" for line in _listener(listener))
 
     for name, pool in configuration.pools.items():
-        backends = (*pool.backends, *configuration.discovered.get(name, ()))
+        backends = members_of(pool, configuration.discovered.get(name, ()))
         names = ", ".join(map(_backend, backends)) or "no backends of its own"
         yield f"The pool {name} has {names}."
         yield from (f"  {line}" for line in _pool(pool, backends))
+        if pool.registry and any(each.standby or not each.weight for each in backends):
+            yield "  If one of these backends registers, its entry overrides `standby` and a weight of 0."
         if name not in used:
             yield "  No listener uses this pool."
 

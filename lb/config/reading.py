@@ -22,6 +22,7 @@ from serving.encodings import decode_utf8
 
 from ..discovery.file import read_backends
 from ..options import SERVER_KEYS
+from ._members import override_warnings
 from .configuration import ConfigError, Configuration, Files, ListenerConfig
 from .consistency import contradictions
 from .declaring import REQUIRED, Key, keys_of
@@ -113,6 +114,8 @@ class _ConfigReader(Reading):
             if pool.backends_file is not None:
                 with self.loading(("pools", name, "backends_file"), pool.backends_file):
                     discovered[name] = read_backends(self.files.read(pool.backends_file))
+                    for warning in override_warnings(name, pool, discovered[name]):
+                        self.doubts.append((("pools", name, "backends"), warning))
             if pool.tls is not None and self.files.backend_tls is not None:
                 with self.loading(("pools", name, "tls"), ""):
                     tls = replace(pool.tls, alpn="h2") if pool.http2 else pool.tls

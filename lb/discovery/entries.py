@@ -28,8 +28,10 @@ class Entry(NamedTuple):
     lease_seconds: int
 
     def __str__(self) -> str:
+        has_no_weight = self.backend._inherits_weight and self.backend.weight == 1
+        weight = "" if has_no_weight else f" weight={self.backend.weight}"
         standby = " standby" if self.backend.standby else ""
-        return f"counter={self.counter} lease={self.lease_seconds} weight={self.backend.weight}{standby}"
+        return f"counter={self.counter} lease={self.lease_seconds}{weight}{standby}"
 
 
 def read_entry(address: str, text: str) -> Entry:

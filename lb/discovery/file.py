@@ -46,14 +46,19 @@ def read_backends(data: bytes) -> Backends:
 
 def read_backend(address: str, *options: str) -> BackendSettings:
     """Return the backend that the words of one line describe.  Raises ValueError."""
-    weight = 1
+    weight = None
     for option in options:
         name, _, digits = option.partition("=")
         if name == "weight" and digits.isdecimal():
             weight = keys_of(BackendSettings)["weight"].read(int(digits))
         elif option != "standby":
             raise ValueError(f"expected weight=NUMBER or standby, not {option!r}")
-    return BackendSettings(address=backend_address(address), weight=weight, standby="standby" in options)
+    return BackendSettings(
+        address=backend_address(address),
+        weight=1 if weight is None else weight,
+        standby="standby" in options,
+        _inherits_weight=weight is None,
+    )
 
 
 class BackendsFile(WatchedFile):

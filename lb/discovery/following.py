@@ -82,15 +82,16 @@ class Discovery:
 
     async def _follow_registry(self, pool: Pool, url: RegistryUrl) -> None:
         """Poll a pool's registry and report each change of its backends, until this task is cancelled."""
-        reported: Backends | None = None
+        reported: object = None
         async with aclosing(registry_at(url, pool.name, self._random)) as registry:
             while True:
                 with isolated("following a registry"):
                     await self._poll(pool.name, registry)
                     backends = self._leases[pool.name].backends()
-                    if backends != reported:
+                    listed = [(each, each._inherits_weight) for each in backends]  # `==` ignores that field
+                    if listed != reported:
                         await self._found(pool, backends)
-                        reported = backends
+                        reported = listed
                 await asyncio.sleep(POLL_SECONDS)
 
     async def _poll(self, name: str, registry: Registry) -> None:

@@ -11,6 +11,11 @@ from math import exp, inf
 MEAN_SECONDS = 0.5
 PEAK_SECONDS = 10.0
 
+# The averages are stale if no sample has come for a second plus three mean response times, or for ten seconds.
+_FRESH_SECONDS_MIN = 1.0
+_FRESH_MEANS = 3
+_FRESH_SECONDS_MAX = 10.0
+
 PENALTY_SECONDS = 1.0
 """A failure counts as at least this slow, or a backend that fails quickly would look like the best one."""
 BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, inf)
@@ -20,12 +25,24 @@ BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 
 class ResponseTimes:
     """The times to first byte of one backend, in seconds.  At L4 they are the times to connect."""
 
-    __slots__ = ("_peak", "_sampled_at", "counts", "mean", "total")
+    __slots__ = (
+        "_abandoned_at",
+        "_abandoned_wait",
+        "_last_has_failed",
+        "_peak",
+        "_sampled_at",
+        "counts",
+        "mean",
+        "total",
+    )
 
     def __init__(self) -> None:
         self.mean = PENALTY_SECONDS  # the first sample replaces it
         self._peak = 0.0
         self._sampled_at = -inf
+        self._last_has_failed = False
+        self._abandoned_wait = 0.0  # of the last attempt that has raised the peak without getting a response
+        self._abandoned_at = -inf
         self.counts = [0] * len(BOUNDS)  # the samples in each bucket
         self.total = 0.0
 
@@ -39,6 +56,7 @@ class ResponseTimes:
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
 
+        self._last_has_failed = failed
         if failed:
             seconds = max(seconds, PENALTY_SECONDS)
         age = now - self._sampled_at
@@ -51,9 +69,22 @@ class ResponseTimes:
         else:
             self._peak = seconds + (self._peak - seconds) * exp(-age / PEAK_SECONDS)
 
+    def _add_abandoned(self, seconds: float, now: float) -> None:
+        """Note that an attempt has waited for `seconds` in vain.  That is only a lower bound, so it can only raise the peak."""
+        if seconds > self.peak(now):
+            self._abandoned_wait = seconds
+            self._abandoned_at = now
+
+    def _is_stale(self, now: float) -> bool:
+        """Return whether there is no sample recent enough to say how fast the backend is now."""
+        age = now - self._sampled_at
+        return age > _FRESH_SECONDS_MIN + _FRESH_MEANS * self.mean or age > _FRESH_SECONDS_MAX
+
     def peak(self, now: float) -> float:
         """Return the average that follows a slow sample at once.  Without new samples it fades towards 0."""
-        return self._peak * exp((self._sampled_at - now) / PEAK_SECONDS)
+        answered = self._peak * exp((self._sampled_at - now) / PEAK_SECONDS)
+        abandoned = self._abandoned_wait * exp((self._abandoned_at - now) / PEAK_SECONDS)
+        return max(answered, abandoned)
 
     def quantile(self, share: float) -> float:
         """Return the bound of the histogram below which at least `share` of all samples lie."""

@@ -188,6 +188,10 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
+    def _is_answer_due(self) -> bool:
+        """Return False, since many protocols over UDP have no replies."""
+        return False
+
     def _check_idle(self) -> None:
         """End the session if it has been silent for `timeouts.idle`, and otherwise look again when it could have been."""
         left = self._active_at + self.settings.timeouts.idle - self.frontend.now()

@@ -261,6 +261,10 @@ class Forward(Dispatch[Carrier]):
         else:
             self.asker.answer_abort(failure)
 
+    def _is_answer_due(self) -> bool:
+        """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""
+        return self._exchange.body is not None or self._trailers is not None
+
     def _attempt_succeeded(self) -> None:
         """End the attempt, and reset the backend's count of consecutive failures."""
         assert self.backend is not None

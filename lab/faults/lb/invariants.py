@@ -42,16 +42,20 @@ class Watcher:
         candidates = [each for each in usable if not 0 < pool.capacity <= each.active]
         situation = (pool.algorithm, candidates)
         name = pool.algorithm_name
-        last = self._last.get(pool)
-        self._last[pool] = (situation, choice)
+        last = None
+        if not seeker.tried:  # a retry takes nobody's turn
+            last = self._last.get(pool)
+            self._last[pool] = (situation, choice)
         if pool.sessions is not None and seeker.value_of(pool.sessions.source):  # a session comes before the algorithm
-            del self._last[pool]
+            self._last.pop(pool, None)
             return None
         if usable and choice not in candidates:
             return "is full" if choice in usable else "is not a healthy primary"
         if not usable or pool.settings.slow_start or pool.settings.breaker:  # those hold candidates back for a moment
             return None
-        if name in SCORES and SCORES[name](choice) > min(map(SCORES[name], candidates)):
+        if name == "least_response_time":  # its formula holds among the backends whose last sample is recent and good
+            candidates = [each for each in candidates if not (each.times._is_stale(now) or each.times._last_has_failed)]
+        if name in SCORES and choice in candidates and SCORES[name](choice) > min(map(SCORES[name], candidates)):
             return "does not have the lowest score"
         if name == "round_robin" and len(candidates) > 1 and last == (situation, choice):
             return "has just had its turn"
