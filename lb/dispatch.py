@@ -39,7 +39,7 @@ class Dispatch(ABC, Generic[Connection]):
     """The attempts of one request or connection.  A subclass opens the connection, and uses it."""
 
     __slots__ = (
-        "_has_blamed", "_has_sample", "_pending", "_ticket",
+        "_has_blamed", "_is_unanswered", "_pending", "_ticket",
         "backend", "began", "deadline", "frontend", "pool", "settings", "tried",
     )  # fmt: skip
 
@@ -50,7 +50,7 @@ class Dispatch(ABC, Generic[Connection]):
         self.backend: Backend | None = None  # of the attempt that is running
         self.tried: tuple[Backend, ...] = ()
         self.began = 0.0  # the backend's response time counts from here
-        self._has_sample = False  # whether the time of this attempt has been recorded
+        self._is_unanswered = False  # whether an attempt is running whose response has not begun
         self.deadline = inf  # of all attempts together
         self._ticket: Ticket | None = None  # from the backend's circuit breaker, until it is told the outcome
         self._has_blamed = False  # whether a backend that got this request has been blamed for failing on it
@@ -133,11 +133,12 @@ class Dispatch(ABC, Generic[Connection]):
         """Begin an attempt on `backend`, and count it as active there."""
         self.backend = backend
         self.began = now
-        self._has_sample = False
         if self.tried:
             self.pool.retries += 1
         self.tried += (backend,)
         backend.active += 1
+        backend._unanswered += 1
+        self._is_unanswered = True
         backend.requests += 1
         if backend.breaker is not None:
             self._ticket = self.pool.ask_breaker(backend, now)
@@ -191,7 +192,9 @@ class Dispatch(ABC, Generic[Connection]):
         assert backend is not None
         failed = status >= 500
         backend.times.add(now - self.began, now, failed)
-        self._has_sample = True
+        if self._is_unanswered:
+            self._is_unanswered = False
+            backend._unanswered -= 1
         backend.ejection.answered_at = now
         backend.ejection.confirmed = False
 
@@ -234,7 +237,6 @@ class Dispatch(ABC, Generic[Connection]):
         """Count a failed connection against the backend: in its response times, its circuit breaker and its ejection."""
         assert self.backend is not None
         self.backend.times.add(now - self.began, now, failed=True)
-        self._has_sample = True
         self._report_to_breaker(self.backend, succeeded=False)
         self.backend.ejection.silent = False
         self.pool.failed(self.backend, reason, now, confirmed)
@@ -247,13 +249,20 @@ class Dispatch(ABC, Generic[Connection]):
         self.backend = None
         if backend is not None:
             backend.active -= 1
-            if not self._has_sample and self._is_answer_due():  # without this, a frozen backend would never look slow
-                now = self.frontend.now()
-                backend.times._add_abandoned(now - self.began, now)
+            if self._is_unanswered:
+                self._abandon(backend)
             if self._ticket is not None:
                 self._report_to_breaker(backend, succeeded=None)
             if self.pool.queue.waiters:
                 self.pool.queue.wake_soon()
+
+    def _abandon(self, backend: Backend) -> None:
+        """Note that the attempt ends without an answer.  Its wait counts, or a frozen backend would never look slow."""
+        self._is_unanswered = False
+        backend._unanswered -= 1
+        if self._is_answer_due():
+            now = self.frontend.now()
+            backend.times._add_abandoned(now - self.began, now)
 
     def _is_answer_due(self) -> bool:
         """Return whether the backend has all that it needs to answer, so that a wait says something about its speed."""

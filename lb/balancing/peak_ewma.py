@@ -6,8 +6,8 @@ One slow response is enough to turn traffic away.  The new request counts in the
 it is idle.  It gets another chance because its peak fades with time (health/response_times.py).
 
 The formula fails for a frozen backend: it gives no samples, so its peak fades until it looks like the fastest.  We add two
-rules.  The wait of a client that gives up raises the peak.  And a busy backend without a recent sample never counts as faster
-than the other one that was drawn.
+rules.  The wait of a client that gives up raises the peak.  And while requests wait for a silent backend, its peak does not
+fade below that of the other backend that was drawn.
 """
 
 from collections.abc import Sequence
@@ -28,8 +28,10 @@ class PeakEwma(Algorithm):
             if backend.active and not backend.times.measured:  # further requests wait for its first measurement
                 return inf
             peak = backend.times.peak(now)
-            if backend.active and backend.times._is_stale(now):  # it may be frozen
-                peak = max(each.times.peak(now) for each in drawn)
+            if backend._unanswered and backend.times._is_stale(now):  # it may be frozen
+                unfaded_peak = max(peak, backend.times._peak)
+                highest_peak = max(each.times.peak(now) for each in drawn)
+                peak = min(unfaded_peak, highest_peak)
             return peak * (backend.active + 1) / backend.weight
 
         return min(drawn, key=cost)

@@ -1,6 +1,6 @@
 """The members of a pool: its `backends` in lb.toml, merged with those that service discovery has found.
 
-If both name an address, the discovered entry counts.  If that entry states no weight, it inherits a positive one from lb.toml.
+If both name an address, the discovered entry counts.  If it states no weight, it inherits a positive one from lb.toml.
 It never inherits the weight 0 or `standby`, since a pool could then be left without a backend that serves.
 """
 

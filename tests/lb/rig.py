@@ -48,7 +48,8 @@ def _with_rig(test, run):
             finally:
                 await rig.stop()
             assert errors == []
-            assert not any(each.active for pool in rig.server.pools.values() for each in pool.backends.values())
+            backends = [each for pool in rig.server.pools.values() for each in pool.backends.values()]
+            assert not any(each.active or each._unanswered for each in backends)
 
         with tempfile.TemporaryDirectory() as folder:
             run(play)
