@@ -69,6 +69,7 @@ def test_a_slow_backend_still_gets_requests_and_each_is_slow(page):
     start_traffic(page)
     (slow,) = run_experiment(page, "Slow a backend down")
     expect(backend(page, slow)).to_have_text(re.compile(r"(?<!not )serving[1-9]\d*%share([2-9]\d\d|\d,\d+)ms latency"))
+    expect(backend(page, slow)).to_contain_text(re.compile(r"weight 1, \d+ active request"))
 
 
 def test_an_experiment_that_needs_more_nodes_says_so_and_has_no_button(page):

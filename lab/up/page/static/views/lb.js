@@ -79,7 +79,8 @@ function figures(backend, share, y) {
     figure(0, 0, backend.state, backend.serving ? "serving" : "not serving", backend.serving ? "" : "bad"),
     figure(156, 0, share === null ? "–" : `${Math.round(share * 100)}%`, "share", "end"),
     figure(244, 0, backend.recent_ms === null || !backend.serving ? "–" : count(backend.recent_ms), "ms latency", "end"),
-    countedFigure(314, 0, backend.failures, "failure", "failures", "end"));
+    countedFigure(314, 0, backend.failures, "failure", "failures", "end"),
+    label(0, 32, `weight ${backend.weight}, ${several(backend.active, "active request")}`, "small soft"));
 }
 
 export function experiments() {
