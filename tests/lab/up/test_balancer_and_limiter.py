@@ -1,13 +1,15 @@
 """What mini.toml says of the lab's balancer and limiter, and what becomes of a reader's edits to their files."""
 
+import re
 from pathlib import Path
 
 import pytest
 
 from lab.processes.child import ChildError
-from lab.processes.lb import http_status
+from lab.processes.lb import LB_TOML, http_status, lb_command
 from lab.up.project import ProjectError, read_project
 from lb.balancing import ALGORITHMS
+from lb.config.explaining import explain
 from lb.main import check
 
 RULES = '[server]\nstore_timeout_ms = 30000\n[[rules]]\nname = "once"\nwho = "ip"\nlimit = "1 per hour"\n'
@@ -47,6 +49,17 @@ def test_an_edit_of_lb_toml_stays_until_mini_toml_changes_the_same_key():
     assert started_with('algorithm = "maglev", mode = "tcp"') == ("tcp", "random", 0)
     assert started_with('algorithm = "ip_hash"') == ("http", "ip_hash", 1)
     assert '"ip_hash"  # mine' in Path("lb.toml").read_text()
+
+
+def test_the_labs_file_names_every_algorithm():
+    assert set(ALGORITHMS) <= set(re.findall(r"\w+", LB_TOML))
+
+
+def test_an_uncommented_weight_stays_with_its_backend_at_the_next_start():
+    lb_command(8080, Path(), 9001, 9002, admin=8404)
+    edit("# backends = ", "backends = ")
+    lb_command(8080, Path(), 9002, 9003, admin=8404)
+    assert "The pool demo has 127.0.0.1:9002 (weight 3), 127.0.0.1:9003." in explain(check(Path("lb.toml")))
 
 
 def test_a_deleted_lb_toml_comes_back_with_the_settings():

@@ -1,0 +1,76 @@
+"""Each algorithm gives the shares that its purpose demands.  A usual run plays a sample of the table, a thorough one all."""
+
+import re
+
+import pytest
+
+from lab.faults.planted import Change
+from lb.balancing import ALGORITHMS
+from lb.balancing.algorithm import Algorithm
+from lb.balancing.least_response_time import LeastResponseTime
+from lb.balancing.peak_ewma import PeakEwma
+from lb.config._members import members_of
+from lb.dispatch import Dispatch
+from lb.http2.backend_stream import BackendStream
+from lb.l7.backend_connection import BackendConnection
+from lb.pool import Pool
+from tests.effort import THOROUGH
+from tests.lb.shares.conditions import CONDITIONS
+from tests.lb.shares.table import CHAPTER, CHAPTER_TABLE, IN_CHAPTER, play, played
+
+pytestmark = pytest.mark.slow
+
+BUGS = {
+    # a cell, and a bug that it catches
+    "quiet_streams http round_robin": Change(BackendConnection.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
+    "quiet_streams grpc round_robin": Change(BackendStream.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
+    "one_retried http_serial round_robin": Change(Pool.choose, "if seeker.tried:", "if False:"),
+    "two_retried http round_robin": Change(Algorithm._choose_for_retry, "self.random.randrange(len(candidates))", "1"),
+    "one_error_beside_streams http least_response_time": Change(
+        LeastResponseTime.choose, "* best_mean", "* backend.times.mean"
+    ),
+    "failing http least_response_time": Change(LeastResponseTime.choose, "(backend.active + 1)", "backend.active"),
+    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self._is_answer_due()", "False"),
+    "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend._unanswered", "False"),
+    "weights http two_choices": Change(Algorithm._draw_two, "not self._weights_differ", "True"),
+    "slow_start http least_connections": Change(Pool._apply_slow_start, "(key or has_room)", "True"),
+    "discovered_without_its_weight http weighted_round_robin": Change(members_of, "found._inherits_weight", "False"),
+}
+ALL_CELLS = [
+    f"{condition} {clients} {algorithm}"
+    for condition, (_, kinds) in CONDITIONS.items()
+    for clients in kinds
+    for algorithm in ALGORITHMS
+]
+SAMPLE = [
+    *BUGS,
+    "quiet_streams tcp round_robin",
+    "quiet_websockets http round_robin",
+    "sends_no_head http round_robin",
+    "sends_no_head grpc round_robin",
+    "was_slow_beside_streams http_serial peak_ewma",
+]
+
+
+@pytest.mark.parametrize("cell", ALL_CELLS if THOROUGH else SAMPLE)
+def test_the_backends_get_the_expected_shares(cell):
+    result = played(*cell.split())
+    assert result.is_right, result
+
+
+@pytest.mark.parametrize("cell", BUGS)
+def test_a_cell_catches_its_bug(cell):
+    with BUGS[cell].applied():
+        result = play(*cell.split())
+    assert not result.is_right, result
+
+
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_a_backend_in_trouble_gets_the_expected_share_which_chapter_3_shows(algorithm):
+    results = [played(condition, "http", algorithm) for condition in IN_CHAPTER]
+    assert all(result.is_right for result in results), results
+
+    table = CHAPTER_TABLE.search(CHAPTER.read_text())[0]
+    row = "".join(re.findall(f"`{algorithm}`(.*)", table))
+    shown = [int(percent) for percent in re.findall(r"\d+", row)]
+    assert shown == pytest.approx([each.percent for each in results], abs=5), "run `python -m tests.lb.shares.table`"
