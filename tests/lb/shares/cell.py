@@ -110,7 +110,7 @@ class Cell:
         lines += [f'algorithm = "{self.algorithm}"', f"backends = [{', '.join(members)}]"]
         if self.protocol == "grpc":
             lines.append("http2 = true")
-        if self.is_keyed and self.protocol != "tcp":
+        if ALGORITHMS[self.algorithm].keyed and self.protocol != "tcp":
             lines.append('hash_by = "header:user"')
         return "\n".join(lines)
 

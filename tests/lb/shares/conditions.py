@@ -167,6 +167,16 @@ async def two_retried(cell):
 # A backend that has recovered
 
 
+async def open_streams_evenly(cell, streams):
+    """A backend with more streams than the others would rightly get fewer requests, so round robin places them."""
+    algorithm = cell.algorithm
+    cell.algorithm = "round_robin"
+    await cell.reload()
+    await cell.traffic(streams, path="/stream")
+    cell.algorithm = algorithm
+    await cell.reload()
+
+
 async def a_minute_later(cell):
     await cell.traffic(60, rate=1)
     await cell.traffic()
@@ -176,7 +186,7 @@ async def a_minute_later(cell):
 @condition(*HTTP)
 async def was_slow(cell, streams=0):
     first = await cell.start('timeouts.idle = "never"')
-    await cell.traffic(streams, path="/stream")
+    await open_streams_evenly(cell, streams)
     first.seconds = 1
     await cell.traffic(60, rate=30)
     first.seconds = WORK_SECONDS
@@ -191,7 +201,7 @@ async def was_slow_beside_streams(cell):
 @condition("http", "grpc")
 async def one_error_beside_streams(cell):
     first = await cell.start('timeouts.idle = "never"')
-    await cell.traffic(8, path="/stream")
+    await open_streams_evenly(cell, 8)
     await asyncio.sleep(2)
     first.errors_left = 1
     await cell.traffic(24)

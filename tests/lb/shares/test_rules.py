@@ -1,14 +1,17 @@
 """The edges of the rules behind the shares: abandoned attempts, retries of a hash, and discovered weights."""
 
 import asyncio
+from random import Random
 
 import pytest
 
+from lb.balancing.peak_ewma import PeakEwma
 from lb.config.explaining import explain
 from lb.config.reading import read_configuration
 from lb.discovery.entries import read_entry
 from lb.machine import files_in
 from tests.lb.rig import HOST, now, ok, request, simulated
+from tests.lb.test_choosing import backends
 
 POST = request("POST", body=b"whole")
 
@@ -28,6 +31,16 @@ async def test_an_abandoned_request_raises_only_the_peak_and_only_if_it_was_whol
     backend = rig.backend(origin)
     assert (backend.times.peak(now()) > 1) == counts
     assert (backend.active, backend.failures, sum(backend.times.counts)) == (0, 0, 1)
+
+
+@pytest.mark.parametrize(("unanswered", "is_chosen"), [(0, True), (1, False)])
+def test_a_peak_fades_beside_an_open_stream_but_not_beside_an_unanswered_request(unanswered, is_chosen):
+    silent, other = members = backends(1, 1)
+    silent.times.add(0.05, now=0)
+    other.times.add(0.05, now=60)
+    silent.active = 1
+    silent._unanswered = unanswered
+    assert (PeakEwma(members, Random(1)).choose(members, b"", now=60) is silent) == is_chosen
 
 
 @pytest.mark.parametrize("algorithm", ["ip_hash", "ring_hash", pytest.param("maglev", marks=pytest.mark.slow)])

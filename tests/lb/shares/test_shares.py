@@ -48,7 +48,6 @@ SAMPLE = [
     "quiet_websockets http round_robin",
     "sends_no_head http round_robin",
     "sends_no_head grpc round_robin",
-    "was_slow_beside_streams http_serial peak_ewma",
 ]
 
 
