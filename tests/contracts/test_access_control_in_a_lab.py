@@ -215,10 +215,11 @@ def test_a_trace_knows_each_secret_setting(row):
 
 @pytest.mark.slow
 def test_a_trace_shows_no_password_of_an_acl_file(mini):
+    """ACL LOAD comes last, because it closes the connection."""
     write_project({"cache": WITH_USERS})
     client = "import os, redis; cache = redis.from_url(os.environ['REDIS_URL']); cache.acl_list(); cache.acl_load()"
     command = our_program("cli.main", "trace", "--", sys.executable, "-c", client)
-    result = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=180)
+    result = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=180, check=True)
     shown = Path("trace.html").read_text() + result.stderr
     assert "ACL LOAD" in shown
     assert leaked(CANARY.encode(), shown) + leaked(BOBS_PASSWORD.encode(), shown) == []
