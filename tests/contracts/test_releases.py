@@ -158,7 +158,8 @@ def test_a_release_is_left_out_only_if_an_older_one_has_its_kinds_and_it_is_not_
 @pytest.mark.slow
 @pytest.mark.parametrize(("part", "case", "release"), MIXED.values(), ids=MIXED)
 def test_old_and_new_nodes_agree_and_lose_nothing(part, case, release, tmp_path, tmp_path_factory):
-    seen = play(case, released(RELEASES[release], tmp_path_factory), Source(ROOT), tmp_path)
+    today = Source(ROOT, varies_hashes=release == list(RELEASES)[-1])
+    seen = play(case, released(RELEASES[release], tmp_path_factory), today, tmp_path)
     shared = kinds.of_today(part).keys() & kinds.recorded(part, RELEASES[release]).keys()
     missed = sorted(kind for kind in shared - seen if matches(kind, case.covers) and not matches(kind, case.left_out))
     assert not missed, f"the history must also cause {missed}"

@@ -101,7 +101,7 @@ def fork_or_exec(*arguments):
     """Start the child of a `Popen`, and return its pid."""
     order = server.order_for(arguments)
     modules = order and modules_for(order.words)
-    if not modules or is_customised(order.environment):
+    if not modules or is_customised(order.environment) or "PYTHONHASHSEED" in order.environment:
         return server.FORK_EXEC(*arguments)
     with LOCK:
         return server.send(connection_for(modules, order.environment), order)

@@ -12,6 +12,7 @@ import pytest
 
 from lab.processes.child import Child
 from tests.forks import plugin
+from tests.released.sources import Source
 from tests.systems import only_linux
 from tests.waiting import until
 
@@ -58,3 +59,20 @@ def test_a_fork_can_be_paused_and_killed(tmp_path):
     until(lambda: psutil.Process(child.pid).status() == psutil.STATUS_STOPPED)
     child.kill()
     assert child.exit_code == -signal.SIGKILL
+
+
+@pytest.mark.slow
+@only_linux
+def test_a_fork_prints_the_warnings_of_pythons_finalisation():
+    code = "import miniredis\nasync def forgotten(): pass\nminiredis.kept = forgotten()"
+    assert "was never awaited" in subprocess.run(as_redis(code), capture_output=True, text=True).stderr
+
+
+@pytest.mark.slow
+def test_the_nodes_of_a_cluster_can_have_different_hash_secrets(tmp_path):
+    (tmp_path / "node.py").write_text("print(hash('key'))")
+    source = Source(tmp_path, varies_hashes=True)
+    for name in "a", "b":
+        source.child(name, [sys.executable, "-P", "-m", "node", "cli.main", "redis"], tmp_path / name).start()
+    until(lambda: [child.exit_code for child in source.children] == [0, 0])
+    assert (tmp_path / "a").read_text().split()[-1] != (tmp_path / "b").read_text().split()[-1]

@@ -45,17 +45,24 @@ runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 
 
 class Source:
-    """A folder with our packages.  `commit` is that of a release, and `children` are all that were made from it."""
+    """A folder with our packages.  `commit` is that of a release, and `children` are all that were made from it.
 
-    def __init__(self, folder, commit=None):
+    Forks share one hash secret, so they agree on the order of sets.  With `varies_hashes`, each child has its own.
+    """
+
+    def __init__(self, folder, commit=None, varies_hashes=False):
         self.folder, self.commit, self.children = folder, commit, []
+        self.varies_hashes = varies_hashes
 
     def child(self, name, command, log):
         """Return a child for a command of `our_program`.  It refuses to start if Python finds our packages elsewhere."""
         assert command[:3] == [sys.executable, "-P", "-m"]
         command = [sys.executable, "-P", "-c", RUN_FROM, str(self.folder), *command[3:]]
         # Without bytecode, each start would compile the whole server again.
-        self.children.append(Child(name, command, log, {"PYTHONPATH": str(self.folder), "PYTHONDONTWRITEBYTECODE": ""}))
+        environment = {"PYTHONPATH": str(self.folder), "PYTHONDONTWRITEBYTECODE": ""}
+        if self.varies_hashes:
+            environment["PYTHONHASHSEED"] = str(len(self.children) + 1)
+        self.children.append(Child(name, command, log, environment))
         return self.children[-1]
 
 
