@@ -5,12 +5,17 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Any
 
+from mini_former._calls import keep_former_calls
 from mini_former.finder import import_present, table_key
 from mini_former.tables import MOVED, NAMES
 
 
 def keep_former_names(namespace: dict[str, Any]) -> None:
-    """Give the module with these globals a `__getattr__`.  A type checker that saw one would accept any misspelled name."""
+    """Give the module with these globals its adapters for former calls, and a `__getattr__` for its former names.
+
+    A type checker that saw that `__getattr__` would accept any misspelled name.
+    """
+    keep_former_calls(namespace)
     namespace["__getattr__"] = former(namespace["__name__"])
 
 

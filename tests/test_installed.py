@@ -20,7 +20,6 @@ from lab.processes.child import free_port
 from lab.processes.redis import redis_answers
 from mini_infra.package_page import PackagePage
 from mini_infra.testing.kafka_security import certificates
-from tests.released.test_names import RELEASES
 from tests.test_surface import OFFERED
 from tests.waiting import until
 
@@ -172,7 +171,7 @@ def test_all_that_the_releases_offered_is_in_the_wheel(environment, tmp_path):
     program = f"""
 import runpy, sys, mini_infra
 sys.path.insert(0, str(mini_infra.PARTS))
-sys.argv = ["", "check", *{RELEASES}]
+sys.argv = ["", "check"]
 runpy.run_path("{released / "names.py"}", run_name="__main__")
 """
     assert succeed(environment / "bin/python", "-c", program, cwd=tmp_path) == ""

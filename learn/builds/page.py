@@ -4,6 +4,7 @@ from html import escape
 from pathlib import Path
 
 from lab.terminal import printable
+from mini_former import keep_former_names
 
 from .run import Evidence
 
@@ -38,3 +39,6 @@ def page(evidence: Evidence) -> str:
 def as_html(text: str) -> str:
     """Return any text as harmless HTML."""
     return escape("\n".join(printable(line) for line in text.split("\n")))
+
+
+keep_former_names(globals())

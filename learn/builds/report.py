@@ -3,6 +3,7 @@
 from textwrap import wrap
 
 from lab.terminal import WIDTH, printable
+from mini_former import keep_former_names
 
 from .run import Evidence
 
@@ -45,3 +46,6 @@ def printed(evidence: Evidence) -> tuple[str, list[str]]:
 def wrap_output(lines: list[str]) -> list[str]:
     wrapped = (wrap(f"  {printable(line)}", WIDTH, subsequent_indent="    ", max_lines=2) for line in lines)
     return [part for parts in wrapped for part in parts]
+
+
+keep_former_names(globals())

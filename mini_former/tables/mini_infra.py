@@ -8,6 +8,9 @@ MOVED: dict[str, str] = {
 SPLIT: dict[str, tuple[str, ...]] = {}
 
 NAMES: dict[str, dict[str, str]] = {
+    "mini_infra.testing.chaos.protocols": {
+        "mini_infra.testing.chaos.protocols.frames": "Parser Result TLS_HANDSHAKE Unreadable"
+    },
     "mini_infra.testing.embedded": {"mini_infra.our_packages": "NEEDED=NAMES"},
     "mini_infra.testing.launcher": {
         "mini_infra.testing.remote": "OWNER_POLL_S",

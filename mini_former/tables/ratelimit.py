@@ -54,5 +54,6 @@ NAMES: dict[str, dict[str, str]] = {
         "ratelimit.stores.redis_cluster": "Unheard",
     },
     "ratelimit.stores.redis_link": {"ratelimit.stores.redis_address": "AddressError without_password"},
+    "ratelimit.stores.sync_redis": {"ratelimit.stores.call_queue": "POLL_S"},
     "ratelimit.timeout": {"ratelimit.timeout": "Patience=PauseAwareTimeout"},
 }

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from mini_former import keep_former_names
 from miniredis.process import host
 
 
@@ -9,3 +10,6 @@ from miniredis.process import host
 class ProcessFacts(host.ProcessFacts):
     port: int = 0
     listeners: tuple[str, ...] = ()
+
+
+keep_former_names(globals())

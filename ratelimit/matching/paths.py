@@ -62,18 +62,20 @@ class Where:
         if "GET" in self.methods:
             self.methods |= {"HEAD"}
 
-    def matches(self, method: str, *spellings: str) -> bool:
+    def matches(self, method: str, *spellings: str, path: str | None = None) -> bool:
         """Return whether `method` and one of the `spellings` of a path match.  They must be normalised."""
+        if path is not None:  # the former name of a single spelling
+            spellings = (path,)
         if self.methods and method not in self.methods:
             return False
         if not self.paths:
             return True
         for patterns, expression, longest in self._groups:
-            for path in spellings:
-                if len(path) <= longest:
-                    if expression.fullmatch(path):
+            for spelling in spellings:
+                if len(spelling) <= longest:
+                    if expression.fullmatch(spelling):
                         return True
-                elif any(fits(each, path) for each in patterns):  # the expression could be too slow on a long path
+                elif any(fits(each, spelling) for each in patterns):  # the expression could be too slow on a long path
                     return True
         return False
 

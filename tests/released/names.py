@@ -1,43 +1,84 @@
-"""What a release offers to programs: modules, their names, and the signatures.
+"""What a release offers to programs: every module, every name without a leading underscore, and the signatures.
 
-    python -P tests/released/names.py record FOLDER      write one file for each package
-    python -P tests/released/names.py check FOLDER...    print what is recorded there and no longer works
+    python -P tests/released/names.py record VERSION     write public_names/VERSION.xz
+    python -P tests/released/names.py check              print what a release offered, and what no longer works
 
-To record a release, export it with `git archive`, and name the export in PYTHONPATH.
-
-A file has a line for each module, and below it an indented line for each name:
+To record a release, export it with `git archive`, and name the export in PYTHONPATH.  `xzcat` shows a record.  It has a
+line for each module, and below it an indented line for each fact:
 
     hashring.ring
-        Ring(nodes, points=...)
-        Ring.walk(self, position)
+        Ring(weights, points=...)        a name, with its signature if it can be called
+        Ring.walk(self, position)        a member of a class
+        Ring.weights: attribute          an attribute of each instance
+        Ring: abstract                   the methods that a subclass must write, here none
+        Point: fields position node      the fields of a named tuple, which a program may unpack
 
-A release records the names of docs/surface.md, the fixtures, and the methods of `sim`.  Those up to 0.3.0 recorded every name
-without a leading underscore.
+This file imports nothing of the tests, because it also runs beside an export and beside the wheel.
 """
 
+import ast
+import csv
+import gc
 import inspect
+import lzma
+import re
 import sys
 from collections.abc import Iterator
 from enum import EnumType
-from functools import cache
+from functools import cache, cached_property
 from importlib import import_module
 from inspect import Parameter
 from operator import attrgetter
 from pathlib import Path
 
+import cli
+
+PARTS = Path(cli.__file__).parents[1]
+"""The folder of our packages: a checkout, an export, or a part of the wheel."""
+RECORDS = Path(__file__).with_name("public_names")
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
+NOT_IN_THE_WHEEL = {"mini_infra.bare_names", "mini_infra.package_page", "mini_infra.wheel_layout"}
+PUBLIC_MEMBER = re.compile(r"[^_].*|__(a?enter|a?exit|a?iter|a?next|await|call|contains|len|[gs]etitem|delitem)__")
+DEFINITIONS = ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef
 
 
-# Recording
+# Looking at the source that is installed
 
 
-def offered() -> dict[str, list[str]]:
-    """Return the names that this version offers, by module."""
-    plugin = import_module("mini_infra.testing.plugin")
-    fixtures = [name for name, each in vars(plugin).items() if type(each) is type(plugin.mini_redis) and name[0] != "_"]
-    listed = import_module("tests.test_surface").OFFERED
-    return {**listed, plugin.__name__: fixtures, "mini_infra.testing.simulating.sim": ["Sim"]}
+@cache
+def syntax_of(module: str) -> ast.Module:
+    return ast.parse(Path(sys.modules[module].__file__).read_text())
+
+
+@cache
+def is_ours(module: str) -> bool:
+    package = module.partition(".")[0]
+    return package in ("mini_infra", "mini_former") or (PARTS / package / "__init__.py").exists()
+
+
+def our_bases(kind: type) -> list[type]:
+    return [base for base in kind.__mro__ if is_ours(base.__module__)]
+
+
+@cache
+def declared_attributes(kind: type) -> set[str]:
+    """Return the fields that the body of a class declares, and the attributes that its methods assign to `self`."""
+    definition = syntax_of(kind.__module__)
+    for name in kind.__qualname__.split("."):
+        classes = {each.name: each for each in definition.body if isinstance(each, ast.ClassDef)}
+        if name not in classes:  # a function has made the class
+            return set()
+        definition = classes[name]
+    found = {each.target.id for each in definition.body if isinstance(each, ast.AnnAssign)}
+    for node in ast.walk(definition):
+        if isinstance(node, ast.Attribute) and type(node.ctx) is ast.Store and getattr(node.value, "id", "") == "self":
+            found.add(node.attr)
+    return found
+
+
+def instance_attributes(kind: type) -> set[str]:
+    return {name for base in our_bases(kind) for name in declared_attributes(base)}
 
 
 def signature_of(thing) -> inspect.Signature | None:
@@ -60,28 +101,58 @@ def has_pythons_signature(thing) -> bool:
     return isinstance(thing, EnumType) or (inspect.isclass(thing) and thing.__module__ in sys.stdlib_module_names)
 
 
-def lines_of(name: str, thing) -> Iterator[str]:
-    """Yield the line of one name.  For a class, also yield its public members, and those of our base classes."""
-    signature = None if has_pythons_signature(thing) else signature_of(thing)
+# Recording
+
+
+def modules() -> list[str]:
+    """Return all public modules.  A former name of a module is in the record of the release that had it."""
+    packages = [init.parent for init in PARTS.glob("*/__init__.py") if init.parent.name != "tests"]
+    paths = [path.relative_to(PARTS).with_suffix("") for package in packages for path in package.rglob("*.py")]
+    names = {".".join(path.parts).removesuffix(".__init__") for path in paths}
+    return sorted(name for name in names - NOT_IN_THE_WHEEL if "._" not in name)
+
+
+def defined_in(node: ast.AST) -> Iterator[str]:
+    """Yield the names that the statements of a module define, or import as `name as name`."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, DEFINITIONS) or (isinstance(child, ast.alias) and child.asname == child.name):
+            yield child.name
+        elif isinstance(child, ast.Name) and type(child.ctx) is ast.Store:
+            yield child.id
+        elif not isinstance(child, ast.For | ast.comprehension):  # the variable of a loop is not offered
+            yield from defined_in(child)
+
+
+def names_of(module) -> list[str]:
+    found = {*vars(module).get("__all__", ()), *defined_in(syntax_of(module.__name__))}
+    return sorted(name for name in found if not name.startswith("_") and hasattr(module, name))
+
+
+def lines_of(name: str, thing, module: str) -> Iterator[str]:
+    """Yield the line of one name.  If it is a class that `module` defines, also yield the facts about that class."""
+    signature = None if has_pythons_signature(thing) or name.endswith("__") else signature_of(thing)
     yield name + str(signature or "").replace("Ellipsis", "...")
-    if inspect.isclass(thing) and "." not in name:
-        ours = [base for base in thing.__mro__ if base.__module__.partition(".")[0] not in sys.stdlib_module_names]
-        for member in sorted({member for base in ours for member in vars(base)}):
-            if not member.startswith("_") and hasattr(thing, member):
-                yield from lines_of(f"{name}.{member}", getattr(thing, member))
+    if not (inspect.isclass(thing) and (thing.__module__, thing.__qualname__) == (module, name)):
+        return
+    yield " ".join([f"{name}: abstract", *sorted(getattr(thing, "__abstractmethods__", ()))])
+    if issubclass(thing, tuple) and hasattr(thing, "_fields"):
+        yield " ".join([f"{name}: fields", *thing._fields])
+    members = {member for base in our_bases(thing) for member in vars(base)} | instance_attributes(thing)
+    for member in sorted(filter(PUBLIC_MEMBER.fullmatch, members)):
+        value = getattr(thing, member, None)
+        if not hasattr(thing, member) or inspect.isdatadescriptor(value) or isinstance(value, cached_property):
+            yield f"{name}.{member}: attribute"
+        else:
+            yield from lines_of(f"{name}.{member}", value, module)
 
 
-def record(folder: Path) -> None:
-    folder.mkdir(exist_ok=True)
-    files: dict[str, list[str]] = {}
-    for name, names in sorted(offered().items()):
-        lines = files.setdefault(name.partition(".")[0], [])
-        lines.append(name)
+def record_of(module_names: list[str]) -> str:
+    lines = []
+    for name in module_names:
         module = import_module(name)
-        for each in sorted(names):
-            lines += [f"    {line}" for line in lines_of(each, getattr(module, each))]
-    for package, lines in files.items():
-        (folder / f"{package}.txt").write_text("\n".join(lines) + "\n")
+        lines.append(name)
+        lines += [f"    {line}" for each in names_of(module) for line in lines_of(each, getattr(module, each), name)]
+    return "\n".join(lines) + "\n"
 
 
 # Checking
@@ -113,42 +184,95 @@ def parsed(parameters: str) -> inspect.Signature:
     return inspect.signature(eval(f"lambda {parameters[1:-1]}: None"))
 
 
-def exceptions_in(folder: Path) -> dict[str, str]:
-    """Return the names that the file `exceptions` of a release lists, each with what is still checked."""
-    file = folder / "exceptions"
-    lines = file.read_text().splitlines() if file.exists() else []
-    return dict(line.split() for line in lines if line and not line.startswith("#"))
-
-
 def by_keyword(signature: inspect.Signature) -> inspect.Signature:
     """Return the signature of those calls that name all their arguments."""
     return inspect.Signature([each.replace(kind=Parameter.KEYWORD_ONLY) for each in signature.parameters.values()])
 
 
-def broken(folder: Path) -> Iterator[str]:
-    """Yield a line for each recorded name that is gone, or that no longer takes the calls that it took."""
-    exceptions = exceptions_in(folder)
-    for file in sorted(folder.glob("*.txt")):
-        for line in file.read_text().splitlines():
+FACT = re.compile(r" +(?P<name>[\w.]+)(?P<parameters>\(.*\))?(: (?P<kind>\w+)(?P<words>.*))?")
+MISSING = object()
+
+
+def find(module, name: str):
+    try:
+        return attrgetter(name)(module)
+    except AttributeError:
+        return MISSING
+
+
+def difference(module, fact: re.Match, checked: str = "all") -> str | None:
+    """Return how today's module differs from a recorded fact, if it does.  public_names/README.md explains `checked`."""
+    owner_name, _, member = fact["name"].rpartition(".")
+    owner = find(module, owner_name) if owner_name else module
+    if checked == "nothing" or owner is MISSING:  # the line of a lost class reports it, and its members need not
+        return None
+    if fact["kind"] == "attribute":
+        return None if has_attribute(owner, member) else "is gone"
+    thing = find(owner, member)
+    if thing is MISSING:
+        return "is gone"
+
+    if fact["kind"] == "abstract":
+        added = set(getattr(thing, "__abstractmethods__", ())) - set(fact["words"].split())
+        return f"has the new abstract methods {sorted(added)}" if added else None
+    if fact["kind"] == "fields" and checked == "all":
+        then, now = tuple(fact["words"].split()), getattr(thing, "_fields", ())
+        return None if then == now else f"had the fields {then}, and now has {now}"
+    if fact["parameters"] and checked != "name" and not has_pythons_signature(thing):
+        then, now = parsed(fact["parameters"]), signature_of(thing)
+        if now is None or not takes_every_call(by_keyword(then) if checked == "keywords" else then, now):
+            return f"took {fact['parameters']}, and now takes {now}".replace("Ellipsis", "...")
+    return None
+
+
+def has_attribute(kind, name: str) -> bool:
+    return hasattr(kind, name) or (inspect.isclass(kind) and name in instance_attributes(kind))
+
+
+def releases_by_line(records: dict[str, str]) -> dict[str, dict[str, list[str]]]:
+    """Return for each module its lines, each with the releases that have it.  Most lines are in many records."""
+    by_module = {}
+    for release, text in records.items():
+        for line in text.splitlines():
             if not line.startswith(" "):
-                module_name, module = line, import_module(line)
+                lines = by_module.setdefault(line, {})
+            else:
+                lines.setdefault(line, []).append(release)
+    return by_module
+
+
+def broken(records: dict[str, str], exceptions: dict[tuple[str, str], str]) -> list[str]:
+    """Return a line for each difference that no exception excuses, and for each exception that excuses nothing.
+
+    records       the text of each release's record
+    exceptions    for a name and a release: what is still checked
+    """
+    releases_by_report, unused = {}, set(exceptions)
+    for module_name, lines in releases_by_line(records).items():
+        module = import_module(module_name)
+        for line, releases in lines.items():
+            fact = FACT.fullmatch(line)
+            if not difference(module, fact):
                 continue
-            name, bracket, rest = line.strip().partition("(")
-            checked = exceptions.get(f"{module_name}.{name}", "all")
-            try:
-                thing = attrgetter(name)(module)
-            except AttributeError:
-                if checked != "nothing":
-                    yield f"{module_name}.{name} is gone"
-                continue
-            if bracket and checked in ("all", "keywords") and not has_pythons_signature(thing):
-                then, now = parsed(bracket + rest), signature_of(thing)
-                if now is None or not takes_every_call(by_keyword(then) if checked == "keywords" else then, now):
-                    yield f"{module_name}.{line.strip()} has become {now}"
+            name = f"{module_name}.{fact['name']}"
+            for release in releases:
+                unused.discard((name, release))
+                if found := difference(module, fact, exceptions.get((name, release), "all")):
+                    releases_by_report.setdefault(f"{name} {found}", set()).add(release)
+    reports = [f"{report} [{' '.join(sorted(releases))}]" for report, releases in releases_by_report.items()]
+    return reports + [f"{name} is listed, but does not differ [{release}]" for name, release in sorted(unused)]
+
+
+def check() -> list[str]:
+    records = {path.stem: lzma.decompress(path.read_bytes()).decode() for path in sorted(RECORDS.glob("*.xz"))}
+    rows = csv.DictReader((RECORDS / "differences.tsv").read_text().splitlines(), delimiter="\t")
+    exceptions = {(row["name"], release): row["still checked"] for row in rows for release in row["releases"].split()}
+    return broken(records, exceptions)
 
 
 if __name__ == "__main__":
+    gc.disable()  # all modules and their syntax trees stay, so a collection would only take time
     if sys.argv[1] == "record":
-        record(Path(sys.argv[2]))
+        (RECORDS / f"{sys.argv[2]}.xz").write_bytes(lzma.compress(record_of(modules()).encode()))
     else:
-        sys.stdout.writelines(f"{line}\n" for folder in sys.argv[2:] for line in broken(Path(folder)))
+        sys.stdout.writelines(f"{line}\n" for line in check())
