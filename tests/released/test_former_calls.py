@@ -12,7 +12,6 @@ from lab.benchmarks import kafka as kafka_bench
 from lab.child import ChildError
 from minikafka.addresses import parse_listener
 from ratelimit.rules import Where
-from serving.config import SettingError
 
 from minikafka.controller import configs
 from minikafka.controller.image import MetadataImage
@@ -21,6 +20,7 @@ from minikafka.records.metadata import PartitionRecord, RegisterBrokerRecord, To
 from minikafka.wire.errors import ErrorCode, KafkaError
 from miniredis.scripting.scripts import Script
 from ratelimit.algorithms.base import Algorithm
+from serving.config import SettingError
 
 TOPIC = b"t" * 16
 FIELDS = {
