@@ -51,44 +51,44 @@ MECHANISMS = {
 }
 
 _SECTIONS = {
-    "RESP": "1-redis.md#read-its-core",
-    "AOF": "1-redis.md#a-crash-the-aof",
-    "RDB": "1-redis.md#snapshots-keep-the-log-short-rdb",
-    "TTL": "1-redis.md#keys-that-expire-ttl",
-    "eviction": "1-redis.md#when-the-memory-is-full-lru-and-lfu-eviction",
-    "Sentinel": "1-redis.md#a-network-partition-sentinel",
-    "replication": "1-redis.md#a-second-node-replication",
-    "slot": "4-dynamo.md#slots-or-a-ring",
-    "limiter": "2-ratelimit.md",
-    "token bucket": "2-ratelimit.md#the-heart-a-token-bucket",
-    "leaky bucket, GCRA": "2-ratelimit.md#two-more-buckets-leaky-bucket-and-gcra",
-    "fixed window, sliding window": "2-ratelimit.md#windows-and-the-burst-at-the-edge",
-    "balancer": "3-lb.md",
-    "layer 4, layer 7, L7": "3-lb.md#layer-4-and-layer-7",
-    "round robin, least connections": "3-lb.md#which-backend",
-    "health check": "3-lb.md#health-checks",
-    "breaker": "3-lb.md#a-backend-is-sick",
-    "Dynamo": "4-dynamo.md",
-    "quorum": "4-dynamo.md#a-put-and-a-get-quorums",
-    "hashing": "4-dynamo.md#which-nodes-hold-a-key-consistent-hashing",
-    "vector clock": "4-dynamo.md#concurrent-writes-vector-clocks",
-    "gossip": "4-dynamo.md#who-is-alive-gossip",
-    "Merkle": "4-dynamo.md#replicas-that-have-drifted-apart-merkle-trees",
-    "handoff": "4-dynamo.md#a-node-crashes-hinted-handoff",
-    "RabbitMQ": "5-rabbit.md",
-    "exchange": "5-rabbit.md#exchanges-and-bindings",
-    "prefetch": "5-rabbit.md#a-slow-consumer-prefetch",
-    "dead letter": "5-rabbit.md#a-message-that-keeps-failing-dead-letters",
-    "Raft": "6-raft.md",
-    "election": "6-raft.md#terms-and-votes",
-    "quorum queue": "6-raft.md#quorum-queues-a-queue-on-raft",
-    "leader": "7-kafka.md#a-broker-dies-replicas-and-the-high-watermark",
-    "acks": "7-kafka.md#acks-and-mininsyncreplicas",
-    "ISR": "7-kafka.md#a-slow-follower-the-isr",
-    "partition": "7-kafka.md#too-much-for-one-log-partitions-and-keys",
-    "consumer": "7-kafka.md#too-much-for-one-reader-consumer-groups",
+    "RESP": "learn/1-redis.md#read-its-core",
+    "AOF": "learn/1-redis.md#a-crash-the-aof",
+    "RDB": "learn/1-redis.md#snapshots-keep-the-log-short-rdb",
+    "TTL": "learn/1-redis.md#keys-that-expire-ttl",
+    "eviction": "learn/1-redis.md#when-the-memory-is-full-lru-and-lfu-eviction",
+    "Sentinel": "learn/1-redis.md#a-network-partition-sentinel",
+    "replication": "learn/1-redis.md#a-second-node-replication",
+    "slot": "learn/4-dynamo.md#slots-or-a-ring",
+    "limiter": "learn/2-ratelimit.md",
+    "token bucket": "learn/2-ratelimit.md#the-heart-a-token-bucket",
+    "leaky bucket, GCRA": "learn/2-ratelimit.md#two-more-buckets-leaky-bucket-and-gcra",
+    "fixed window, sliding window": "learn/2-ratelimit.md#windows-and-the-burst-at-the-edge",
+    "balancer": "learn/3-lb.md",
+    "layer 4, layer 7, L7": "learn/3-lb.md#layer-4-and-layer-7",
+    "round robin, least connections": "learn/3-lb.md#which-backend",
+    "health check": "learn/3-lb.md#health-checks",
+    "breaker": "learn/3-lb.md#a-backend-is-sick",
+    "Dynamo": "learn/4-dynamo.md",
+    "quorum": "learn/4-dynamo.md#a-put-and-a-get-quorums",
+    "hashing": "learn/4-dynamo.md#which-nodes-hold-a-key-consistent-hashing",
+    "vector clock": "learn/4-dynamo.md#concurrent-writes-vector-clocks",
+    "gossip": "learn/4-dynamo.md#who-is-alive-gossip",
+    "Merkle": "learn/4-dynamo.md#replicas-that-have-drifted-apart-merkle-trees",
+    "handoff": "learn/4-dynamo.md#a-node-crashes-hinted-handoff",
+    "RabbitMQ": "learn/5-rabbit.md",
+    "exchange": "learn/5-rabbit.md#exchanges-and-bindings",
+    "prefetch": "learn/5-rabbit.md#a-slow-consumer-prefetch",
+    "dead letter": "learn/5-rabbit.md#a-message-that-keeps-failing-dead-letters",
+    "Raft": "learn/6-raft.md",
+    "election": "learn/6-raft.md#terms-and-votes",
+    "quorum queue": "learn/6-raft.md#quorum-queues-a-queue-on-raft",
+    "leader": "learn/7-kafka.md#a-broker-dies-replicas-and-the-high-watermark",
+    "acks": "learn/7-kafka.md#acks-and-mininsyncreplicas",
+    "ISR": "learn/7-kafka.md#a-slow-follower-the-isr",
+    "partition": "learn/7-kafka.md#too-much-for-one-log-partitions-and-keys",
+    "consumer": "learn/7-kafka.md#too-much-for-one-reader-consumer-groups",
 }
-"""Where learn/ explains a word.  A word that is missing here has the section of the first word in its row above."""
+"""Where the book explains a word.  A word that is missing here has the section of the first word in its row above."""
 
 
 def _section_about(typed: str) -> str | None:
@@ -97,7 +97,7 @@ def _section_about(typed: str) -> str | None:
     for word in (typed, *first_words):
         for words, section in _SECTIONS.items():
             if is_among(word, words):
-                return f"learn/{section}"
+                return section
     return None
 
 
