@@ -34,6 +34,7 @@ from serving.shrinking import shrink
 if TYPE_CHECKING:
     from minirabbit.cluster.answers import Answer
     from minirabbit.queues.entry import Entry
+    from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.store.contract import Store
     from minirabbit.store.definitions import Definitions
@@ -132,6 +133,10 @@ class Broker(Catalog):
             self.alarms.check_paging(self.memory_bytes())
             self._page_out_soon()
         self.timers.work_left = TURN_WORK
+
+    def _forward(self, held: HeldLetters) -> None:
+        """Let one queue forward its held letters.  If that fails, it tries again later, and the other queues go on."""
+        held.forward(isolate=True)
 
     def go_on(self) -> None:
         """Let each busy session do its share of this turn."""

@@ -18,12 +18,14 @@ again only after three minutes.
 from __future__ import annotations
 
 import logging
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.limits import DEAD_LETTER_WORK
 from minirabbit.queues.queue import Queue
+from serving.background import isolated
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
@@ -85,16 +87,27 @@ class HeldLetters(Queue):
         """Ask the host for an attempt, at the latest when this turn ends."""
         self.host.forward_soon(self)
 
-    def forward(self) -> None:
-        """Try to hand the letters to their targets, the oldest first.  Set a timer if some are left."""
+    def forward(self, *, isolate: bool = False) -> None:
+        """Try to hand the letters to their targets, the oldest first.  Set a timer if some are left.
+
+        isolate   an exception is reported, and counts as a failed attempt.  Replicas must not use this: the nodes of all
+                  releases must skip the same letters
+        """
         timers = self.timers
         failed: list[Entry] = []
 
         # While the disk refuses writes, forwarded letters would pile up in memory.
         may_go_on = self.store.refusing is None
         while may_go_on and self.ready > len(failed) and timers.work_left > 0:
-            entry = self.take()
-            if self._try_forward(entry):
+            entry = None
+            is_done = False
+            with isolated("forwarding a held dead letter") if isolate else nullcontext():
+                entry = self.take()
+                is_done = self._try_forward(entry)
+
+            if entry is None:  # the log could not be read
+                may_go_on = False
+            elif is_done:
                 timers.work_left -= len(entry.message.body) + DEAD_LETTER_WORK
                 self._forget(entry)
                 self.forwarded_ms = self.host.now_ms
@@ -123,8 +136,9 @@ class HeldLetters(Queue):
             self._last_position += 1
             entry.place = self._last_position
         self.offered = entry.place
-        reached = self._reached.pop(entry.place, set())
+        reached = self._reached.setdefault(entry.place, set())  # it stays there if the next line raises
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
+        del self._reached[entry.place]
         if not obstacle:
             return True
 

@@ -11,6 +11,7 @@ from minirabbit.connections.session import Session
 from minirabbit.definitions.transfer import export_definitions
 from minirabbit.management.views import as_json
 from minirabbit.queues import limits
+from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.server import Server
 from minirabbit.virtual_host import VirtualHost
 from tests.contracts.bystander.cases import ODD, Loop, OddValues, strict_json
@@ -18,6 +19,7 @@ from tests.contracts.cases import Exempt
 from tests.contracts.servers.rabbit.subjects import TO_DEAD, Rabbit, declare
 from tests.contracts.subject import Refused, recorded
 from tests.minirabbit.management.test_site import site
+from tests.minirabbit.queues.test_held_letters import SAFE
 from tests.waiting import eventually
 
 
@@ -25,18 +27,26 @@ class Roomy(Rabbit):
     segment_bytes = 1024 * 1024
 
 
-async def the_other_message_is_dead_lettered(subject, bug):
+async def the_other_message_is_dead_lettered(subject, bug, arguments=()):
     """Two queues get a message in the same turn, so both expire in the same turn."""
     async with subject.client() as client:
         await declare(client, "dead")
         for name in "ab":
-            await declare(client, name, {"x-message-ttl": 100, **TO_DEAD})
+            await declare(client, name, {"x-message-ttl": 100, **TO_DEAD, **dict(arguments)})
             await client.call("queue.bind", 0, name, "amq.fanout", "", False, {})
         await client.call("basic.consume", 0, "dead", "", False, True, False, False, {})
         client.publish("amq.fanout", "", b"late", False, {})
         await asyncio.sleep(0.05)
         bug.arm()
         assert await client.receive(0.2)
+
+
+async def the_other_held_letter_arrives(subject, bug):
+    """Two quorum queues dead-letter a message in the same turn.  The one that fails keeps its letter, and tries again."""
+    await the_other_message_is_dead_lettered(subject, bug, SAFE)
+    await bug.until_repeated()
+    await asyncio.sleep(3)
+    assert bug.failures < 20
 
 
 async def the_other_connection_is_checked(subject, bug):
@@ -51,8 +61,12 @@ LOOPS = {
     "dead letters": Loop(
         Rabbit, VirtualHost, "publish_dead_letter", the_other_message_is_dead_lettered, lambda host, queue, *_: queue
     ),
+    "reading held dead letters": Loop(Rabbit, HeldLetters, "take", the_other_held_letter_arrives),
+    "forwarding held dead letters": Loop(
+        Rabbit, VirtualHost, "forward_letter", the_other_held_letter_arrives, lambda host, queue, *_: queue
+    ),
     "the checks of connections": Loop(Rabbit, Session, "tick", the_other_connection_is_checked),
-    "the timers and dead letters of quorum queues": Exempt("They run while the replicated log is applied."),
+    "the timers and dead letters of a cluster's quorum queues": Exempt("They run while the replicated log is applied."),
     "the tick of a cluster's member": Exempt(
         "It serves no single client.  After a failure, the next tick tries again."
     ),

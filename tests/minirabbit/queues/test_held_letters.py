@@ -1,6 +1,8 @@
 """At-least-once dead-lettering: a quorum queue holds a dead letter until every target has it."""
 
+import asyncio
 from random import Random
+from unittest.mock import patch
 
 import pytest
 
@@ -163,3 +165,15 @@ async def test_held_letters_survive_a_crash_and_reach_no_consumer_of_their_queue
         [b"alive"],
         None,
     )
+
+
+async def test_letters_that_were_paged_out_arrive_once_the_log_can_be_read_again(host):
+    failures = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(type(context["exception"])))
+    work = declare(host, "work", SAFE | TO_DEAD)
+    reject(work, b"1", b"2", b"3")
+    assert all([work.held_letters.page_out(), work.held_letters.page_out()])
+    with patch.object(host.store, "read", side_effect=OSError):
+        pass_time(host.broker, 3000)
+    declare(host, "dead")
+    assert (set(failures), collect(host, "dead")) == ({OSError}, [b"1", b"2", b"3"])
