@@ -42,6 +42,7 @@ from minirabbit.queues.queue_types import new_queue
 from minirabbit.routing.exchanges import Exchange, check_new, check_same
 from minirabbit.routing.routes import KINDS, Removed, Routing, extra_keys
 from minirabbit.versions import DEFAULT_VERSION
+from minirabbit.wire.methods import ExchangeDeclare, QueueDeclare
 from minirabbit.wire.properties import Properties, changed, properties_of
 from minirabbit.wire.types import with_entries
 
@@ -101,6 +102,12 @@ class VirtualHost:
         if exchange is None:
             raise NotFound(f"no exchange '{name}' in vhost '{self.name}'")
         return exchange
+
+    def _has_declared(self, method: object) -> bool:
+        """Return whether an AMQP method declares a queue or exchange that exists already."""
+        if isinstance(method, QueueDeclare):
+            return without_line_ends(method.queue) in self.queues
+        return isinstance(method, ExchangeDeclare) and without_line_ends(method.exchange) in self.routing.exchanges
 
     def declare_exchange(
         self,

@@ -19,8 +19,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from minirabbit.cluster.answers import Answer, all_of
 from minirabbit.cluster.commands import NodeDown, QueueGone
 from minirabbit.cluster.proxies import LOG, Delivery, QueueProxy, RemoteConfirms, RemoteSubscription
+from minirabbit.definitions.access import check
 from minirabbit.definitions.refusals import PSEUDO_QUEUE, without_line_ends
-from minirabbit.errors import NotFound, NotImplemented_, PreconditionFailed
+from minirabbit.errors import AccessRefused, NotFound, NotImplemented_, PreconditionFailed
 from minirabbit.handlers import basic, confirm
 from minirabbit.handlers import queue as single_node
 from minirabbit.handlers.table import HANDLERS
@@ -33,6 +34,7 @@ from minirabbit.wire.declaring import Method
 if TYPE_CHECKING:
     from minirabbit.cluster.forwarding import Forwarder
     from minirabbit.connections.channel import Channel
+    from minirabbit.virtual_host import QueueOwner
 
 Steps = Generator[Answer, Any, Any]
 Handler = Callable[["Forwarder", "Channel", Any], Steps | Method | None]
@@ -71,9 +73,25 @@ def ask(queue: QueueProxy, *command: Any) -> Steps:
 @handles(m.ExchangeDeclare, m.ExchangeDelete, m.ExchangeBind, m.ExchangeUnbind, m.QueueBind, m.QueueUnbind)
 def define(node: Forwarder, channel: Channel, asked: Method) -> Steps:
     """Let every node carry out the method, in the order of the log."""
-    if getattr(asked, "passive", False):
+    if getattr(asked, "passive", False) or _may_only_redeclare(channel, asked):
         return HANDLERS[asked.ID].run(channel, asked)
     return (yield node.define(channel, asked))
+
+
+def _may_only_redeclare(channel: Channel, asked: Method) -> bool:
+    """Return whether the user may declare this only because it exists.  Raises AccessRefused if it no longer does.
+
+    Such a declaration must stay out of the log.  A deletion could get there first, and then it would create something.
+    """
+    user = channel.session.user
+    assert user is not None
+    try:
+        check(user, channel.vhost.name, asked)
+    except AccessRefused:
+        if not channel.vhost._has_declared(asked):
+            raise
+        return True
+    return False
 
 
 @handles(m.QueueDeclare)
@@ -93,7 +111,9 @@ def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
     yield from wait_if_vanishing(node, channel, asked.queue)
     while True:
         name = asked.queue
-        if not asked.passive:
+        if name and _may_only_redeclare(channel, asked):
+            name = _compare_with_existing(node, channel, asked)
+        elif not asked.passive:
             declared = yield node.define(channel, asked)
             name = declared.queue
         if asked.passive or name in channel.vhost.queues:
@@ -103,11 +123,27 @@ def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
             except QueueGone:  # its home has deleted it, and the log will soon know: then it can be declared again
                 if asked.passive:
                     raise
+                if asked.queue and _may_only_redeclare(channel, asked):
+                    yield node.member.next_tick  # the repetition would not wait for the log
                 continue
             channel.last_queue = name
             return m.QueueDeclareOk(name, ready, consumers)
         if not asked.queue:  # a queue with a name of the server's choice has expired already
             raise NotFound(f"no queue '{name}' in vhost '{channel.vhost.name}'")
+
+
+def _compare_with_existing(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> str:
+    """Check a declaration against this node's copy of the queue, and return the queue's name.  Raises AmqpError."""
+    queue = node.queue(channel, without_line_ends(asked.queue))  # this refuses the queue of another connection
+    channel.vhost.declare_queue(
+        cast("QueueOwner", queue.owner or channel.session),
+        queue.name,
+        durable=asked.durable,
+        exclusive=asked.exclusive,
+        auto_delete=asked.auto_delete,
+        arguments=asked.arguments,
+    )
+    return queue.name
 
 
 def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:

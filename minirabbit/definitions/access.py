@@ -84,7 +84,7 @@ NEEDS_BY_ARGUMENT = {
     "queue.declare": ("queue", "x-dead-letter-exchange"),
 }
 """Declarations with this argument pass messages on to another exchange: they also need `read` on what they declare and
-`write` on that exchange."""
+`write` on that exchange.  As in RabbitMQ, that holds only if they create something."""
 
 BINDS = {"queue.bind": "exchange", "queue.unbind": "exchange", "exchange.bind": "source", "exchange.unbind": "source"}
 """The methods whose routing key a topic permission may forbid (`read`), each with the field that names the exchange."""
@@ -191,10 +191,11 @@ class User:
             raise NotAllowed(f"{opened} has reached the maximum allowed user limit of ({limit})")
 
 
-def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
+def check(user: User, vhost: str, method: Method, queue: str = "", exists: bool = False) -> None:
     """Raise AccessRefused if the user lacks a right that the method needs.
 
     queue   the queue that is meant if the method names none: the one that the channel declared last, or a new name
+    exists  the method declares a queue or exchange that exists, so it creates nothing
     """
     if method.NAME not in NEEDS:
         raise AccessRefused(f"access to {method.NAME} refused: the broker does not know which rights it needs")
@@ -208,7 +209,7 @@ def check(user: User, vhost: str, method: Method, queue: str = "") -> None:
         else:
             check_right(user, right, vhost, "exchange", name or "")
 
-    if method.NAME in NEEDS_BY_ARGUMENT:
+    if method.NAME in NEEDS_BY_ARGUMENT and not exists:
         field, argument = NEEDS_BY_ARGUMENT[method.NAME]
         target = getattr(method, "arguments", {}).get(argument)
         if isinstance(target, str):
