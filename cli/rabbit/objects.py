@@ -10,7 +10,7 @@ import json
 import stat
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
@@ -123,7 +123,8 @@ def status(api: str, limit: int, as_json: bool) -> None:
             if not cluster["serving"]:
                 return
         if rows := found["queues"]:
-            yield table_of_queues(rows, bool(cluster)) + more(len(rows), totals["queues"], "queues")
+            online = [node["name"] for node in cluster["nodes"] if node["online"]] if cluster else []
+            yield table_of_queues(rows, bool(cluster), online) + more(len(rows), totals["queues"], "queues")
         if shown := found["bindings"][: limit // 2 or 1]:
             yield table_of_bindings(shown) + more(len(shown), totals["bindings"], "bindings")
         alarms = f"\nAlarm: low on {' and '.join(found['alarms'])}; publishers wait" if found["alarms"] else ""
@@ -136,6 +137,7 @@ def status(api: str, limit: int, as_json: bool) -> None:
 
 def table_of_nodes(cluster: dict[str, Any]) -> str:
     """Return the nodes as the asked node sees them."""
+    paused = {node["name"] for node in cluster["nodes"] if node.get("paused")}
 
     def state_of(name: str, online: bool) -> str:
         if not cluster["serving"]:
@@ -144,13 +146,14 @@ def table_of_nodes(cluster: dict[str, Any]) -> str:
             return "reachable" if online else "unreachable"
         if not online:
             return "down"
-        return "online, leader" if name == cluster["leader"] else "online"
+        state = "paused" if name in paused else "online"
+        return f"{state}, leader" if name == cluster["leader"] else state
 
     rows = [(node["name"], state_of(node["name"], node["online"])) for node in cluster["nodes"]]
     return table(("node", f"as {cluster['node']} sees it"), rows)
 
 
-def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool) -> str:
+def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool, online: Collection[str] = ()) -> str:
     """Return the queues of a summary.  In a cluster, a classic queue is on one node, and a quorum queue on all members."""
 
     def row(queue: dict[str, Any]) -> Iterator[object]:
@@ -160,7 +163,8 @@ def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool) -> str:
             if queue["type"] == "quorum":
                 yield "all members"
             elif is_down:
-                yield f"{queue['node']} (down)"
+                why = "no answer" if queue["node"] in online else "down"
+                yield f"{queue['node']} ({why})"
             else:
                 yield queue["node"]
         yield from ("-" if is_down else queue[name] for name in ("ready", "unacked", "consumers", "dead_lettered"))

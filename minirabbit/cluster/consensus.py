@@ -49,6 +49,10 @@ PROPOSAL = b"p"
 """The first byte of a payload with a message of Raft, and of one with an entry for the leader."""
 SETTINGS = Settings(election_ticks=7, kept_bytes=64 << 20, in_flight_bytes_max=4 << 20, answers_commits=False)
 """A tick is 0.1 s, so followers wait 0.7 to 1.4 s for their leader.  Its heartbeats wait behind the entries in flight."""
+_TICK_MS = 100
+_READ_TICKS_MIN = 20
+_QUICK_TERMS = 2
+"""After this many terms in a row without a leader, the votes are probably slow, and not merely split."""
 SLOW_DISK_TICKS = 25
 """A leader keeps its role through an fsync of this length.  Snapshots slow down the disks of all members at once."""
 HOLD_SECONDS = 0.02
@@ -103,6 +107,8 @@ class Consensus:
         self._holding: asyncio.TimerHandle | None = None
         self._peak_bytes = member.replica.backlog.size_bytes  # the largest backlog since the last snapshot
         self._applying_us = 0  # the CPU time that the entries since then took
+        self._lease_ticks: int = member.settings.cluster_pause_after // _TICK_MS
+        self._leaderless_since: int | None = None  # the term in which the last leader was lost
 
     @property
     def term(self) -> int:
@@ -157,6 +163,7 @@ class Consensus:
             self._storage,
             self,
             self._send,
+            read_ticks=max(_READ_TICKS_MIN, self._lease_ticks),  # a slow read still renews the lease
             snapshot_due=self._snapshot_due,
             slow_disk_ticks=SLOW_DISK_TICKS,
             on_failed=self._on_failed,
@@ -304,7 +311,27 @@ class Consensus:
     def leadership(self, term: int, leader: int | None) -> None:
         """Take note of a new term or a new leader."""
         self._begin_turn()
+        self._adapt_election_timeout(term, leader)
         self._member.on_leader(leader)
+
+    def _adapt_election_timeout(self, term: int, leader: int | None) -> None:
+        """Give each further election more time while they fail, up to the lease.  A leader brings the usual timeout back.
+
+        A vote takes a round trip and two fsyncs.  If that is longer than the timeout, no candidate would ever win.
+        """
+        assert self.driver is not None
+        node = self.driver.node
+        if leader is not None:
+            self._leaderless_since = None
+        elif self._leaderless_since is None:
+            self._leaderless_since = term
+
+        failed_terms = 0 if self._leaderless_since is None else term - self._leaderless_since
+        longer_ticks = SETTINGS.election_ticks * (1 + failed_terms - _QUICK_TERMS)
+        ticks = max(SETTINGS.election_ticks, min(longer_ticks, self._lease_ticks))
+        if ticks != node.settings.election_ticks:
+            node.settings = replace(SETTINGS, election_ticks=ticks)
+            node.reset_election_timer()
 
     def restore(self, snapshot: bytes) -> None:
         """Replace the state by the leader's snapshot."""

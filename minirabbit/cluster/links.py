@@ -49,7 +49,13 @@ VERSIONS = (VERSION, GUARDED_VERSION, UPGRADED_VERSION, _SIZES_VERSION)
 HANDSHAKE_BYTES_MAX = 2048
 PAYLOAD_BYTES_MAX = 2**30
 CONNECT_S = 1.0
+_CONNECT_MAX_S = 8.0
+"""The time to connect doubles after each timeout, up to the lease or to this.  Within one attempt, TCP repeats itself ever
+more rarely, so a longer one would be late to notice that a partition has healed."""
 HANDSHAKE_S = 2.0
+"""The least time for a handshake."""
+_HANDSHAKE_ROUND_TRIPS = 1.5
+"""Each of them may take a whole lease.  Over a slower link, a member could not serve anyway."""
 LOOK_UP_S = 5.0
 BACKOFF_S = 0.05, 0.5
 """The wait before dialling again: at first, and at most."""
@@ -98,6 +104,7 @@ class Links:
         self._started = False
         self.closed = False
         self.version = VERSION
+        self._lease_s: float = settings.cluster_pause_after / 1000
 
     async def listen(self) -> None:
         """Open the port, unless it is open.  It hangs up on all callers until `start`.  Raises ListenError."""
@@ -164,15 +171,19 @@ class Links:
         """Dial a member whenever there is no connection to it."""
         shortest_s, longest_s = BACKOFF_S
         wait_s = shortest_s
+        connect_s = CONNECT_S
+        longest_connect_s = max(CONNECT_S, min(self._lease_s, _CONNECT_MAX_S))
         hang_ups = 0
         host, port = self.settings.cluster[name]
         no_link = f"No link with {name} at {shown((host, port))}"
         while True:
             try:
-                async with asyncio.timeout(CONNECT_S):
+                async with asyncio.timeout(connect_s):
                     _, link = await create_connection(lambda: Link(self, name), host, port, ssl=tls)
             except ssl.SSLError as error:
                 self.log_refusal(f"{no_link}: TLS failed: {error}")
+            except TimeoutError:
+                connect_s = min(2 * connect_s, longest_connect_s)
             except (OSError, UnicodeError):  # the member is down, or its host has no address
                 pass
             else:
@@ -183,6 +194,7 @@ class Links:
                     self.log_refusal(f"{no_link}: it keeps hanging up.  If it runs, compare the TLS settings of both")
                 if link.member:
                     wait_s = shortest_s
+                    connect_s = CONNECT_S
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, longest_s)
 
@@ -230,7 +242,8 @@ class Link(Frames):
         super().connection_made(transport)
         links = self.links
         links.connections[self] = None
-        self._deadline = self._loop.call_later(HANDSHAKE_S, self._refuse, "it did not answer in time")
+        handshake_s = max(HANDSHAKE_S, _HANDSHAKE_ROUND_TRIPS * links._lease_s)
+        self._deadline = self._loop.call_later(handshake_s, self._refuse, "it did not answer in time")
         hello = (list(links.ids), links.settings.node_name, links.cluster_id(), links.random.randbytes(16))
         self._our_hello = cast(bytes, msgpack.packb((PROTOCOL, self.version, *hello)))
         self.transport.write(frame(self._our_hello))

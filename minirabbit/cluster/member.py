@@ -102,6 +102,7 @@ class Peer:
     alarms: tuple[str, ...] = ()
     serves_until_ms: int = 0
     may_vote: bool = True
+    _is_paused: bool = False  # it serves no clients, as its last status says
 
 
 class _SpreadingChange(NamedTuple):
@@ -162,10 +163,14 @@ class Member:
         self._waiting_join = b""  # the changes of a join that is not proposed yet
         self._log_events: deque[Event] = deque()  # the replica's answers and deliveries for this node's clients
         self._lease_ends_ms = 0
+        self._ticked_ms = self.now_ms
+        self._serves_since_ms = 0
+        self._margin_ms = 0  # how much of a new lease must be left for this node to begin to serve
         self._leads_since_ms = 0  # when the present leader became known
         self._last_change = 0  # the index of the replica's last change
         self._last_change_ms = 0  # when this node saw it
         self._spreading: deque[_SpreadingChange] = deque()
+        self._lost_links: set[int] = set()  # the members whose lost link is in the log, and whose return is not
 
     @property
     def now_ms(self) -> int:
@@ -292,8 +297,11 @@ class Member:
             if self._waiting_join and not self.is_stopping:
                 self._propose_waiting_join()
             waits_to_serve = self.has_joined and not self.serving and not self.is_stopping
-            if waits_to_serve and self.now_ms < self._lease_ends_ms:
+            if waits_to_serve and self.now_ms + self._margin_ms < self._lease_ends_ms:
                 self.serving = True
+                self._serves_since_ms = self.now_ms
+                self._margin_ms = 0
+                self.send_status()
                 logger.info("%s has joined the cluster, and serves clients", self.name, extra={"event": "joined"})
                 if self.broker.version.name != self.settings.rabbitmq_version:
                     text = "The cluster follows RabbitMQ %s until every member has joined with rabbitmq_version = %s"
@@ -311,7 +319,24 @@ class Member:
         if self.serving and self.now_ms >= self._lease_ends_ms:
             for session in self.broker.sessions:
                 session.take_output()
-            self.pause(f"it has not reached a majority for {self.settings.cluster_pause_after} ms")
+            lease_ms = self.settings.cluster_pause_after
+            if not self._hears_majority():
+                self.pause(f"it has not reached a majority for {lease_ms} ms")
+                return
+
+            # Reads that take nearly a whole lease would let this node serve for a moment, and pause again, without end.
+            has_served_briefly = self.now_ms - self._serves_since_ms < 2 * lease_ms
+            if has_served_briefly:
+                self._margin_ms = lease_ms // 2
+            self.pause(f"it hears a majority, but has not renewed its lease within {lease_ms} ms")
+
+    def _hears_majority(self) -> bool:
+        """Return whether this node has a leader, and has lately heard from a majority.  After a freeze it cannot know."""
+        lately_ms = self.settings.cluster_pause_after // 2
+        was_frozen = self.now_ms - self._ticked_ms > lately_ms
+        heard = [peer for peer in self.peers.values() if self.running_ms - peer.heard_ms <= lately_ms]
+        is_majority = 2 * len(heard) >= len(self.peers)  # together with this node
+        return is_majority and self.leader is not None and not was_frozen
 
     def pause(self, why: str) -> None:
         """End this incarnation: close all clients, give up all open commands, and join again."""
@@ -405,7 +430,14 @@ class Member:
         peer.term = None
         peer.alarms = ()
         peer.may_vote = True
+        self._log_lost_link(node)
         self._end_classic_traffic(node)
+
+    def _log_lost_link(self, node: int) -> None:
+        """Log once that a member has no link with this one, unless a pause or a stop of either explains that."""
+        if self.serving and node in self.online and node not in self._lost_links:
+            self._lost_links.add(node)
+            logger.info("%s has no link with %s, and cannot reach its classic queues", self.name, self.names[node])
 
     def _end_classic_traffic(self, node: int) -> None:
         """Fail our open commands for a node's classic queues, and end its consumers of ours."""
@@ -428,7 +460,11 @@ class Member:
         peer = self.peers[node]
         kind = payload[:1]
         if kind == STATUS:
-            peer.term, peer.applied, peer.alarms, peer.may_vote = unpack(payload[1:])
+            peer.term, peer.applied, peer.alarms, peer.may_vote, *remarks = unpack(payload[1:])
+            peer._is_paused = "paused" in remarks
+            if node in self._lost_links:  # only a status shows that both ends have accepted the new link
+                self._lost_links.remove(node)
+                logger.info("%s has a link with %s again", self.name, self.names[node])
         elif kind == COMMANDS:
             last_queue = int.from_bytes(payload[1:9])  # the highest queue number that the sender knows
             self.home.receive(node, last_queue, payload[9:])
@@ -436,8 +472,11 @@ class Member:
             self.forwarder.outboxes[node].receive(unpack(payload[1:]))
 
     def send_status(self) -> None:
-        """Tell the other members this one's term, progress and alarms."""
-        status = STATUS + pack((self.log.term, self.replica.applied, self.broker.alarms.local, self.log.may_vote))
+        """Tell the other members this one's term, progress and alarms, and whether it is paused."""
+        fields = [self.log.term, self.replica.applied, self.broker.alarms.local, self.log.may_vote]
+        if not self.serving and self.replica.log_format >= _SIZES_FORMAT:  # earlier releases expect exactly four fields
+            fields.append("paused")
+        status = STATUS + pack(fields)
         for node in self.peers:
             self.network.send(node, status)
 
@@ -448,6 +487,7 @@ class Member:
     def tick(self) -> None:
         """Renew the lease, repeat lost proposals, and look for silent peers.  This runs twice a second."""
         now_ms = self.running_ms
+        self._ticked_ms = self.now_ms
         self._renew_lease()
         self._proposals.tick(self.now_ms)
         self.record_clock()
@@ -459,8 +499,11 @@ class Member:
         for node, peer in self.peers.items():
             if self.leader == self.id and node in self.online:
                 self._declare_down_if_lost(node, peer, now_ms)
-            if peer.is_linked and now_ms - peer.heard_ms > self.settings.cluster_pause_after:
+            is_silent = now_ms - peer.heard_ms > self.settings.cluster_pause_after
+            if is_silent and peer.is_linked:
                 self.network.drop(node)
+            elif is_silent:  # the link may have been missing since before this node served
+                self._log_lost_link(node)
 
         this_tick = self.next_tick
         self.next_tick = Answer()

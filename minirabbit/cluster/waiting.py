@@ -33,6 +33,10 @@ def waits_for(member: Member) -> str:
             host, port = member.settings.cluster[peer_name]
             unlinked.append(f"{peer_name} at {host}:{port}")
     whom = "a majority" if log.may_vote else "all other members, because its folder is new"
+    if member.leader == member.id or (member.leader is not None and member.has_joined):
+        return (
+            f"{name} waits for a majority to confirm its lease.  A disk or link may be too slow for cluster_pause_after"
+        )
     if unlinked:
         return f"{name} waits for {whom}.  It has no link with {' and '.join(unlinked)}"
     if member.leader is None:

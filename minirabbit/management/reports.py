@@ -38,9 +38,9 @@ if TYPE_CHECKING:
 
 PIECE = 500
 PATIENCE_SECONDS = 1.0
-"""How long a node may take to answer one question."""
+"""How long a node may stay silent after a question.  One that is heard meanwhile has `cluster_pause_after` to answer."""
 FORGET_SECONDS = 5.0
-"""How long the rest of a report waits for its question."""
+"""How long the rest of a report waits for its question, unless `cluster_pause_after` is longer."""
 OF_CONSUMERS = {"consumers", "waiting"}
 """The subjects for which a node also asks itself: the queues in its virtual hosts are proxies, which list no consumers."""
 BY_QUEUE = {"queues", "tallies", *OF_CONSUMERS}
@@ -100,7 +100,8 @@ class Reporter:
         if len(rest) > PIECE:
             ticket = next(self._tickets)
             self._rests[ticket] = rest[PIECE:]
-            self.server.loop.call_later(FORGET_SECONDS, self._rests.pop, ticket, None)
+            forget_s = max(FORGET_SECONDS, self.member.settings.cluster_pause_after / 1000)
+            self.server.loop.call_later(forget_s, self._rests.pop, ticket, None)
         piece = {key: make_view() for key, make_view in rest[:PIECE]}
         return json.dumps([piece, ticket], default=views.plain).encode()
 
@@ -218,11 +219,23 @@ async def tell(server: Server, member: Member, questions: Mapping[str, Question]
 async def ask(
     server: Server, member: Member, node: int, question: Question, patience_s: float = PATIENCE_SECONDS
 ) -> Any:
-    """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none."""
+    """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none.
+
+    A node that is only slow gets more time, unless the caller is in a hurry, and names less than PATIENCE_SECONDS.
+    """
     server.begin_turn()  # the question leaves at the end of a turn
-    async with asyncio.timeout(patience_s):
-        answer = member.ask(node, json.dumps(question).encode())
-        return json.loads(await result_of(answer))
+    answer = member.ask(node, json.dumps(question).encode())
+    deadline_ms = member.now_ms + member.settings.cluster_pause_after
+    while True:
+        began_ms = member.running_ms
+        try:
+            async with asyncio.timeout(patience_s):
+                return json.loads(await result_of(answer))
+        except TimeoutError:
+            is_heard = node in member.peers and member.peers[node].heard_ms > began_ms
+            is_in_a_hurry = patience_s < PATIENCE_SECONDS
+            if not is_heard or is_in_a_hurry or member.now_ms >= deadline_ms:
+                raise
 
 
 async def result_of(answer: Answer) -> Any:

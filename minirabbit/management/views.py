@@ -198,12 +198,17 @@ def online_of(broker: Broker) -> dict[str, bool]:
 
 
 def cluster_view(member: Member) -> View:
-    """The cluster as one member sees it, for the summary."""
+    """The cluster as one member sees it, for the summary.  A node that is online, but serves no clients, has `paused`."""
+    paused = {member.names[node] for node, peer in member.peers.items() if peer._is_paused}
+    nodes: list[View] = [{"name": name, "online": is_online} for name, is_online in online_of(member.broker).items()]
+    for node in nodes:
+        if node["online"] and node["name"] in paused:
+            node["paused"] = True
     return {
         "node": member.name,
         "serving": member.serving,
         "leader": member.names.get(member.leader or 0) if member.serving else None,
-        "nodes": [{"name": name, "online": is_online} for name, is_online in online_of(member.broker).items()],
+        "nodes": nodes,
     }
 
 

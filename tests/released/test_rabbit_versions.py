@@ -1,6 +1,6 @@
 """A restart with another `rabbitmq_version`, and what the releases do with a folder or a cluster that follows 4.2.
 
-The last test shows what they do with a cluster whose log is upgraded.
+The last two tests show what they do with a cluster whose log is upgraded.
 """
 
 from functools import partial
@@ -11,6 +11,7 @@ import pytest
 from lab.processes.child import ROOT, free_port, our_program
 from lab.processes.rabbit import rabbit_answers
 from lab.processes.rabbit_cluster import DEADLINE_S
+from minirabbit.cluster.commands import CREDIT_BYTES
 from tests.contracts.releases.rabbit import ONE, QUORUM, THREE, TWO, Mixed
 from tests.released.sources import RELEASES, Source, released
 from tests.waiting import until
@@ -135,11 +136,61 @@ def test_an_upgraded_cluster_replays_its_old_log_as_before_and_refuses_the_relea
     with cluster.connected(THREE) as channel:
         counts = [channel.queue_declare(queue, passive=True).method.message_count for queue in ("before", "after")]
     assert counts == [1, 3]
+    check_refused(cluster, old)
 
+
+def check_refused(cluster, old):
+    """Assert that a release can use neither the folder of THREE, nor an empty one."""
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
-    assert "a later version has written it, in format 4" in refusal_of(cluster.children[THREE])
-    (tmp_path / THREE).rename(tmp_path / "lost")
+    assert "a later version has written it, in format 5" in refusal_of(cluster.children[THREE])
+    (cluster.folder / THREE).rename(cluster.folder / "lost")
     cluster.launch(THREE, old)
-    wait_for_line(cluster.children[THREE], "its links have version 4, and ours have version 2")
+    wait_for_line(cluster.children[THREE], "its links have version 5, and ours have version 2")
     assert not rabbit_answers(cluster.ports[THREE])
+
+
+def fill_beside_busy_worker(cluster, queue):
+    """Publish to a worker that has room for all large messages, but whose node is frozen.  Return the dead letters' queue."""
+    dead = f"{queue}-dead"
+    arguments = {"x-max-length-bytes": 100, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead}
+    leader = until(cluster.leader)
+    follower = next(name for name in cluster.names if name != leader)
+    with cluster.connected(leader) as channel, cluster.connected(follower) as worker:
+        channel.queue_declare(dead, durable=True, arguments=QUORUM)
+        channel.queue_declare(queue, durable=True, arguments=QUORUM | arguments)
+        worker.basic_qos(prefetch_count=11)
+        worker.basic_consume(queue, lambda *_: None)
+        cluster.children[follower].pause()
+        for body in [bytes(CREDIT_BYTES), *[bytes(100)] * 10, *[b"s"] * 10]:
+            channel.basic_publish("", queue, body)
+        cluster.children[follower].resume()
+        channel.queue_delete(queue)
+    return dead
+
+
+@pytest.mark.parametrize("sources", ["0.9.0"], indirect=True)
+def test_a_rolling_upgrade_from_0_9_0_keeps_all_messages_and_replays_the_average_sizes(sources, tmp_path):
+    old, new = sources
+    cluster = Mixed(tmp_path)
+    for name in cluster.names:
+        cluster.launch(name, old)
+    cluster.wait_for(*cluster.names)
+    dead_queues = []
+    for name in cluster.names:
+        dead_queues.append(fill_beside_busy_worker(cluster, f"before-{name}"))
+        with cluster.connected(name) as channel:
+            for queue, arguments in {f"classic-{name}": {}, f"quorum-{name}": QUORUM}.items():
+                channel.queue_declare(queue, durable=True, arguments=arguments)
+                cluster.fill(channel, queue)
+        cluster.replace(name, new)
+    for name in cluster.names:
+        wait_for_line(cluster.children[name], "none can go back to 0.9.0")
+    dead_queues.append(fill_beside_busy_worker(cluster, "after"))
+
+    for name in cluster.names:
+        with cluster.connected(name) as channel:
+            dropped = [channel.queue_declare(queue, passive=True).method.message_count for queue in dead_queues]
+        assert dropped == [7, 7, 7, 0]
+    cluster.check()
+    check_refused(cluster, old)

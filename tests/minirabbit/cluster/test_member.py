@@ -4,6 +4,7 @@ import logging
 
 import pytest
 
+from cli.rabbit.objects import table_of_nodes
 from minirabbit.cluster.commands import NodeDown, pack
 from minirabbit.cluster.member import BACKLOG, UNLINKED_MS
 from minirabbit.cluster.outbox import FULL_BYTES
@@ -11,6 +12,7 @@ from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
 from minirabbit.cluster.replica import DOWN, LEADER
 from minirabbit.errors import ConnectionForced
+from minirabbit.management.views import cluster_view
 from minirabbit.message import Message
 from minirabbit.queues.entry import ENTRY_OCTETS
 from minirabbit.wire import methods as m
@@ -100,7 +102,8 @@ def test_a_late_read_does_not_shorten_the_lease_and_the_start_of_serving_is_logg
         read()
     cluster.clock.ms += LEASE_MS - 251
     b.member.check_lease()
-    assert (b.member.serving, caplog.messages) == (True, ["b has joined the cluster, and serves clients"])
+    said = [line for line in caplog.messages if line.startswith("b ")]
+    assert (b.member.serving, said) == (True, ["b has joined the cluster, and serves clients"])
 
 
 def test_at_the_end_of_its_lease_a_node_takes_back_its_replies_and_closes_its_clients(cluster, caplog):
@@ -425,3 +428,26 @@ def test_a_question_of_the_management_api_is_answered_by_the_node_that_was_asked
     answers = [cluster.b.member.ask(node, b"who") for node in (1, 3)]
     cluster.settle()
     assert [answer.value for answer in answers] == [b"who", b"WHO"]
+
+
+def test_a_lost_link_and_its_return_are_logged_once_however_many_attempts_fail(cluster, caplog):
+    caplog.set_level("INFO")
+    for _ in range(3):
+        cluster.b.drop(3)
+        cluster.wait(LEASE_MS)
+        cluster.link(cluster.b, cluster.c)
+    cluster.settle()
+    assert [line for line in caplog.messages if line.startswith("b has") and "link" in line] == [
+        "b has no link with c, and cannot reach its classic queues",
+        "b has a link with c again",
+    ]
+
+
+def test_a_node_that_is_too_slow_for_its_lease_says_so_and_the_others_show_it_as_paused(cluster, caplog):
+    cluster.b.lags = True
+    cluster.wait(LEASE_MS)
+    cluster.link(cluster.a, cluster.b)
+    cluster.settle()
+    assert "b closes its clients and pauses: it hears a majority, but has not renewed its lease" in caplog.text
+    shown = table_of_nodes(cluster_view(cluster.a.member))
+    assert [line.split(maxsplit=1)[1] for line in shown.splitlines()[1:]] == ["online, leader", "paused", "online"]
