@@ -20,6 +20,8 @@ NAME_LENGTH = 255
 """The longest name for which `_cost` holds.  AMQP allows no longer one."""
 QUICK_WORK_MAX = 1_000_000
 """A pattern whose `_cost` is at most this is left to `re`.  That allows two stars in a row, as in `.*mail.*`."""
+WIDE_RANGE = re.compile(r"-(?:\\[uUN]|\\?[^\x00-\u07ff])")
+WIDE_RANGES_MAX = 100
 REFERENCE = re.compile(r"\\[1-9]|\(\?P=|\(\?\(")
 
 Tree = Any
@@ -43,6 +45,13 @@ class StepCounter:
         self.steps += steps
         if self.steps > STEPS_MAX:
             raise TooManySteps
+
+
+def check_ranges(pattern: str) -> None:
+    """Raise re.error if a pattern could take seconds to compile, because `re` visits every character of every range."""
+    _, _, from_first_class = pattern.partition("[")
+    if len(WIDE_RANGE.findall(from_first_class)) > WIDE_RANGES_MAX:
+        raise re.error(f"more than {WIDE_RANGES_MAX} ranges end beyond U+07FF")
 
 
 @lru_cache(maxsize=1_000)

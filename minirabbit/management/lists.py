@@ -22,7 +22,7 @@ from aiohttp import web
 from mini_former import keep_former_names
 from minirabbit.management.call import Refused, bad_request
 from minirabbit.management.views import View, as_json
-from serving._bounded_search import TooManySteps, searcher
+from serving._bounded_search import TooManySteps, check_ranges, searcher
 from serving.patterns import checked_compile
 
 SLICE_SECONDS = 0.002
@@ -122,6 +122,7 @@ def is_named(view: View, wanted: str, is_pattern: bool) -> bool:
     if not is_pattern:
         return wanted.lower() in name.lower()
     try:
+        check_ranges(wanted)
         is_found = searcher(checked_compile(wanted, re.IGNORECASE))
         return is_found(name)
     except (TooManySteps, RecursionError):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from minirabbit.management.call import Call, Refused
 from minirabbit.management.node import Unhealthy, health, quorum_queues
 from minirabbit.management.views import View, online_of
+from serving._bounded_search import check_ranges
 from serving.patterns import finder
 
 if TYPE_CHECKING:
@@ -74,8 +75,10 @@ def has_data(call: Call) -> View:
 def has_leaders(call: Call) -> View:
     """503 during an election, if the path selects a quorum queue.  All quorum queues have the same leader."""
     path = call.request.match_info
+    pattern = path.get("pattern", "")
     try:
-        matches = finder(path.get("pattern", ""))
+        check_ranges(pattern)
+        matches = finder(pattern)
     except re.error as error:
         raise Refused(400, "bad_request", f"the pattern is no regular expression: {error.msg}") from None
     member = call.broker.cluster

@@ -18,4 +18,8 @@ MATCHERS = {
     ),
     "an expiration": Matcher(parse_expiration, filled(255, "", "1", "x"), PreconditionFailed),
 }
-PLANTED_BUGS = {"a policy or a permission": Change(patterns.finder.__wrapped__, "part.weight <= CHOICES_MAX", "True")}
+PLANTED_BUGS = {
+    "a policy or a permission": Change(
+        patterns.finder.__wrapped__, "_giving_up(by_position_sets, pattern)", "by_re.search"
+    )
+}

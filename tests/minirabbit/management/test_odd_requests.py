@@ -199,3 +199,13 @@ async def test_a_search_that_takes_too_many_steps_gets_400(monkeypatch):
     async with site() as (_, ask, _):
         status, answer = await ask("GET", f"/exchanges?page=1&use_regex=true&name={quote('(.+)+!')}")
     assert (status, answer["reason"]) == (400, "name is a regular expression that takes too many steps")
+
+
+async def test_a_pattern_that_is_slow_to_compile_gets_400():
+    pattern = quote("[a-\uffff]" * 101)
+    paths = [
+        "/exchanges?page=1&use_regex=true&name=",
+        "/health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/",
+    ]
+    async with site() as (_, ask, _):
+        assert [(await ask("GET", path + pattern))[0] for path in paths] == [400, 400]
