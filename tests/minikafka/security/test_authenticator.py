@@ -100,7 +100,7 @@ def test_a_refusal_is_logged_at_once_and_sent_after_the_delay(caplog):
         reader, writer = await dial(b"".join(frames))
         await asyncio.sleep(1)
         assert caplog.messages == [
-            f"Failed login from {writer.get_extra_info('sockname')[0]}: Invalid username or password"
+            f"Failed login from {writer.get_extra_info('sockname')[0]}: Invalid username or password (user 'a')"
         ]
         return await reader.read(), now()
 
