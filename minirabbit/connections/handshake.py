@@ -19,6 +19,7 @@ Source: AMQP 0-9-1, section 2.2.4, and the grammar of class `connection`; https:
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -41,6 +42,8 @@ from minirabbit.wire.types import decode_entries
 
 if TYPE_CHECKING:
     from minirabbit.connections.session import Session
+
+_logger = logging.getLogger("minirabbit")
 
 NEW = "new"
 STARTING = "starting"
@@ -120,6 +123,8 @@ def log_in(session: Session, given: ConnectionStartOk) -> ConnectionTune:
     name, password = read(given.response)
     session.user = session.broker.users.log_in(name, password, session.is_local)
     if session.user is None:
+        reason = session.broker.users._refusal_reason(name, session.is_local)
+        _logger.warning("%s: %s login refused for user %.100r: %s", session.name, given.mechanism, name, reason)
         raise LoginRefused(
             f"Login was refused using authentication mechanism {given.mechanism}. For details see the broker logfile."
         )

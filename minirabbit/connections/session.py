@@ -443,6 +443,9 @@ class Session:
         if channel is None or isinstance(error, ConnectionError_):
             self._close_with_error(error, class_id, method_id)
         else:
+            if isinstance(error, AccessRefused) and self.user is not None:
+                text = "%s: channel %d of user %.100r closed: %s"
+                logger.warning(text, self.name, number, self.user.name, error.text)
             self.end_channels(channel)
             self.closed_channels[number] = False
             self.reader.drop(number)
@@ -495,7 +498,8 @@ class Session:
         if self.closing:
             self._end()  # a second error while closing: do not wait any longer
             return
-        logger.warning("%s: closed: %s", self.name, error.text)
+        if not isinstance(error, LoginRefused):  # the handshake has logged that, with the user
+            logger.warning("%s: closed: %s", self.name, error.text)
         self._release()
         if self.handshake.tells(self, error):
             self.send(ConnectionClose(error.code, error.text, class_id, method_id).frame(0))

@@ -311,6 +311,12 @@ class Users:
             return None
         return user
 
+    def _refusal_reason(self, name: str, from_loopback: bool) -> str:
+        """Return why `log_in` has refused a name.  This is for the log, and the client must not learn it."""
+        if name in self.loopback_only and not from_loopback:
+            return "it may connect only from loopback"
+        return "invalid credentials"
+
 
 def check_limits(limits: Mapping[str, object], known: tuple[str, ...] = LIMITS, what: str = "user-limits") -> None:
     """Raise BadUser, with RabbitMQ's text, unless all limits are integers and have `known` names."""

@@ -120,6 +120,9 @@ def handler(
             response = _refusal_for(error, answer)
             if response is None:
                 raise
+            reason = str(error.reason if isinstance(error, Refused) else error)
+            if response.status == 401 or reason.startswith("403 ACCESS_REFUSED"):  # a refused publish gets a 400
+                _log_refusal(request, reason)
             _without_traceback(error)  # a session or an answer of the cluster may have kept it
             return response
 
@@ -225,7 +228,17 @@ def authorised_user(server: Server, request: web.Request, needs: Needs) -> User 
 
     if user is not None:
         check_access(user, needs)
+    elif login is not None:
+        name, _ = login
+        _log_refusal(request, server.broker.users._refusal_reason(name, is_local(request)))
     return user
+
+
+def _log_refusal(request: web.Request, reason: object) -> None:
+    """Log who was refused, and why.  The path is left out, because it may hold a password."""
+    name, _ = login_of(request) or ("", "")
+    # Each caller has its own limit of lines, so a flood of logins does not hide a refused permission.
+    logger.warning("%s: HTTP access refused for user %.100r: %.300s", request.remote, name, reason, stacklevel=2)
 
 
 def _paused_error(member: Member, user: User | None, request: web.Request) -> node.Unhealthy:
