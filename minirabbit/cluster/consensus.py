@@ -108,7 +108,8 @@ class Consensus:
         self._peak_bytes = member.replica.backlog.size_bytes  # the largest backlog since the last snapshot
         self._applying_us = 0  # the CPU time that the entries since then took
         self._lease_ticks: int = member.settings.cluster_pause_after // _TICK_MS
-        self._leaderless_since: int | None = None  # the term in which the last leader was lost
+        self._last_term = self.term
+        self._leaderless_terms = 0  # how many terms this node has entered since it last knew a leader
 
     @property
     def term(self) -> int:
@@ -315,19 +316,20 @@ class Consensus:
         self._member.on_leader(leader)
 
     def _adapt_election_timeout(self, term: int, leader: int | None) -> None:
-        """Give each further election more time while they fail, up to the lease.  A leader brings the usual timeout back.
+        """Double the timeout while elections fail, up to the lease.  A leader brings the usual timeout back.
 
         A vote takes a round trip and two fsyncs.  If that is longer than the timeout, no candidate would ever win.
         """
         assert self.driver is not None
         node = self.driver.node
         if leader is not None:
-            self._leaderless_since = None
-        elif self._leaderless_since is None:
-            self._leaderless_since = term
+            self._leaderless_terms = 0
+        elif term != self._last_term:
+            self._leaderless_terms += 1
+        self._last_term = term
 
-        failed_terms = 0 if self._leaderless_since is None else term - self._leaderless_since
-        longer_ticks = SETTINGS.election_ticks * (1 + failed_terms - _QUICK_TERMS)
+        doublings = max(0, self._leaderless_terms - _QUICK_TERMS)
+        longer_ticks = SETTINGS.election_ticks * 2**doublings
         ticks = max(SETTINGS.election_ticks, min(longer_ticks, self._lease_ticks))
         if ticks != node.settings.election_ticks:
             node.settings = replace(SETTINGS, election_ticks=ticks)

@@ -164,7 +164,6 @@ class Member:
         self._log_events: deque[Event] = deque()  # the replica's answers and deliveries for this node's clients
         self._lease_ends_ms = 0
         self._ticked_ms = self.now_ms
-        self._serves_since_ms = 0
         self._margin_ms = 0  # how much of a new lease must be left for this node to begin to serve
         self._leads_since_ms = 0  # when the present leader became known
         self._last_change = 0  # the index of the replica's last change
@@ -299,7 +298,6 @@ class Member:
             waits_to_serve = self.has_joined and not self.serving and not self.is_stopping
             if waits_to_serve and self.now_ms + self._margin_ms < self._lease_ends_ms:
                 self.serving = True
-                self._serves_since_ms = self.now_ms
                 self._margin_ms = 0
                 self.send_status()
                 logger.info("%s has joined the cluster, and serves clients", self.name, extra={"event": "joined"})
@@ -325,9 +323,7 @@ class Member:
                 return
 
             # Reads that take nearly a whole lease would let this node serve for a moment, and pause again, without end.
-            has_served_briefly = self.now_ms - self._serves_since_ms < 2 * lease_ms
-            if has_served_briefly:
-                self._margin_ms = lease_ms // 2
+            self._margin_ms = lease_ms // 2
             self.pause(f"it hears a majority, but has not renewed its lease within {lease_ms} ms")
 
     def _hears_majority(self) -> bool:
@@ -488,6 +484,9 @@ class Member:
         """Renew the lease, repeat lost proposals, and look for silent peers.  This runs twice a second."""
         now_ms = self.running_ms
         self._ticked_ms = self.now_ms
+        if self._margin_ms and self.has_joined:
+            # An idle disk delays no read, however slow it is.  This empty entry stands in for the writes of clients.
+            self.log.propose(SENDER.pack(LEADER, 0, DOWN) + pack(()))
         self._renew_lease()
         self._proposals.tick(self.now_ms)
         self.record_clock()

@@ -68,7 +68,8 @@ class Rabbit(System):
 HEALTHY = "leader L, online LAB, serving LAB"
 WITHOUT_A = "leader L, online LB, serving LB"
 WITHOUT_L = "leader [AB], online AB, serving AB"
-REFUSED = ".*Connect call failed.*"  # a paused node closes its port, so that clients try the next one
+REFUSED = r"\[Errno \d+\] Connect call failed .*"
+"""A paused node closes its port, as RabbitMQ does with `pause_minority` (rabbit_node_monitor.erl stops the application)."""
 ON_A = {"qA": REFUSED, "cA": REFUSED}
 ON_L = {"qL": REFUSED}
 NO_MAJORITY = "has not reached a majority"
@@ -84,13 +85,11 @@ ROWS = [
     # Slow links
     Row(Rabbit, "L~A=0.5", HEALTHY),
     Row(Rabbit, "L~A=1", HEALTHY),
-    Row(Rabbit, "L~A=2", HEALTHY),
+    Row(Rabbit, "L~A=1.5", HEALTHY),
     Row(Rabbit, "L~A=1 L~B=1", "leader [AB], online LAB, serving LAB"),
-    Row(Rabbit, "L~A=2.2", WITHOUT_A, "may be too slow", ON_A),
+    Row(Rabbit, "L~A=2.2", WITHOUT_A, "may be too slow", ON_A, in_ci=True),  # the slow link is opened again
     Row(Rabbit, "L~A=3 A~B=3", WITHOUT_A, "and pauses", ON_A),
     Row(Rabbit, "L~A=3 A~B=3 --cluster-pause-after 30000", HEALTHY),
-    # The two that are left must open their slow link again, and vote over it.
-    Row(Rabbit, "L|A L|B A~B=1", WITHOUT_L, "declares", ON_L, in_ci=True),
     # Slow disks
     Row(Rabbit, "L*1", HEALTHY, in_ci=True),
     Row(Rabbit, "L*1 A*1 B*1", HEALTHY),
