@@ -19,6 +19,7 @@ def servers_of(example: Example, elsewhere: Mapping[str, str], among: Sequence[S
     elsewhere   the addresses of servers that run outside the lab, by the names of those that they replace
     among       the project's servers, whose logins the services use
     """
+    # The addresses in NEEDS have the default logins already.
     logins = {server.name: server.login for server in among if server.login.password and server.login != GUEST}
 
     def address_of(server: str, ports: Sequence[int]) -> str:

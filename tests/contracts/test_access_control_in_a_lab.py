@@ -180,7 +180,7 @@ def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini)
 
 @pytest.mark.slow
 def test_mini_run_keeps_the_secrets(mini, tmp_path, monkeypatch):
-    """Its supervisor is that of a lab, so two servers stand for all."""
+    """A run has the supervisor of a lab, so two servers stand for all."""
     write_project({"redis": tables_with_secrets()["redis"], "cache": WITH_USERS})
     command = our_program("cli.main", "run", "--", "sh", "-c", 'echo "$MINI_DATA"; cat')
     variables = environment() | {"TMPDIR": str(tmp_path)}
