@@ -70,7 +70,7 @@ class ResponseTimes:
             self._peak = seconds + (self._peak - seconds) * exp(-age / PEAK_SECONDS)
 
     def _add_abandoned(self, seconds: float, now: float) -> None:
-        """Note that an attempt has waited for `seconds` in vain.  As a lower bound, that can only raise the peak."""
+        """Note that an attempt got no response in `seconds`.  As a lower bound, that can only raise the peak."""
         if seconds > self.peak(now):
             self._abandoned_wait = seconds
             self._abandoned_at = now
