@@ -1,7 +1,7 @@
 """Searches with any pattern of Python's `re`, and gives up after a number of steps.
 
 `re` has no such limit, and position_sets.py does not know references to groups, atomic groups or most flags.  This file
-takes the syntax tree from the parser of `re`, and follows all paths through it.  A path is a position in the name, with
+takes the syntax tree from the parser of `re`, and follows the paths through it.  A path is a position in the name, with
 the groups that it has captured.  Equal paths are merged, and the others keep the order in which `re` would try them.
 
 That is far slower than `re`.  So a pattern that has few ways to match is left to `re`.
@@ -9,13 +9,15 @@ That is far slower than `re`.  So a pattern that has few ways to match is left t
 
 import math
 import re
-from collections.abc import Callable
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
+from itertools import islice
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
 
 STEPS_MAX = 500_000
-"""The steps that one name may take.  They last about half a second."""
+"""The steps that one name may take.  They last about a second."""
 NAME_LENGTH = 255
 """The longest name for which `_cost` holds.  AMQP allows no longer one."""
 QUICK_WORK_MAX = 1_000_000
@@ -28,6 +30,8 @@ Tree = Any
 """A sequence of nodes from the parser of `re`, which has no type hints.  A node is an operator and its arguments."""
 Path = tuple[int, tuple[str | None, ...]]
 """A position in the name, and the text of each group."""
+Rounds = set[tuple[Path, float]]
+"""The paths that a repetition has tried, each with the rounds that it had left."""
 
 
 class TooManySteps(Exception):
@@ -70,7 +74,7 @@ def searcher(pattern: re.Pattern[str]) -> Callable[[str], bool]:
         if is_left_to_re and len(name) <= NAME_LENGTH:
             return pattern.search(name) is not None
         starts: list[Path] = [(position, groups) for position in range(len(name) + 1)]
-        return bool(Search(name, atoms).follow(tree, starts, pattern.flags))
+        return any(Search(name, atoms).follow(tree, starts, pattern.flags))
 
     return is_found
 
@@ -120,50 +124,55 @@ class Search(StepCounter):
         self.name = name
         self.atoms = atoms
 
-    def follow(self, tree: Tree, paths: list[Path], flags: int) -> list[Path]:
-        """Follow a sequence of nodes.  Raises TooManySteps."""
-        self.count(1)
-        for node in tree:
-            if not paths:
-                break
-            operator, arguments = node
-            reached = []
-            if operator.name in ("MAX_REPEAT", "MIN_REPEAT"):
-                reached = self._repeat(arguments, paths, flags, is_greedy=operator.name == "MAX_REPEAT")
+    def follow(self, tree: Tree, paths: list[Path], flags: int) -> Iterator[Path]:
+        """Follow a sequence of nodes, depth first, so that the first match ends the work.  Raises TooManySteps."""
+        nodes = tree.data if tree else []
+        stack = [iter(paths)]  # for each node, the paths that have yet to enter it
+        entered = set()
+        repeated: defaultdict[int, Rounds] = defaultdict(set)
+        while stack:
+            index = len(stack) - 1
+            path = next(stack[index], None)
+            if path is None:
+                stack.pop()
+                continue
+            self.count(1)
+            if (index, path) in entered:
+                continue
+            entered.add((index, path))
+            if index == len(nodes):
+                yield path
             else:
-                for path in paths:
-                    _, groups = path
-                    ends = self._step(node, path, flags)
-                    self.count(1 + len(ends) + len(groups))
-                    reached += ends
-            paths = list(dict.fromkeys(reached))
-        return paths
+                stack.append(iter(self._step(nodes[index], path, flags, repeated[index])))
 
-    def _step(self, node: Tree, path: Path, flags: int) -> list[Path]:
+    def _step(self, node: Tree, path: Path, flags: int, seen: Rounds) -> Iterable[Path]:
         position, groups = path
         operator, arguments = node
         match operator.name, arguments:
             case "BRANCH", (_, branches):  # a|b
-                return [end for branch in branches for end in self.follow(branch, [path], flags)]
+                return (end for branch in branches for end in self.follow(branch, [path], flags))
             case "SUBPATTERN", (number, flags_on, flags_off, body):  # (a) or (?i:a)
                 ends = self.follow(body, [path], _compiler._combine_flags(flags, flags_on, flags_off))
                 if number and groups:
-                    return [self._capture(number, position, end) for end in ends]
+                    return (self._capture(number, position, end) for end in ends)
                 return ends
+            case "MAX_REPEAT" | "MIN_REPEAT", _:  # a+ or a+?
+                return self._repeat(arguments, path, flags, seen, is_greedy=operator.name == "MAX_REPEAT")
             case "ATOMIC_GROUP", body:  # (?>a) keeps only its first match
-                return self.follow(body, [path], flags)[:1]
+                return islice(self.follow(body, [path], flags), 1)
             case "POSSESSIVE_REPEAT", _:  # so does a++
-                return self._repeat(arguments, [path], flags, is_greedy=True)[:1]
+                return islice(self._repeat(arguments, path, flags, set(), is_greedy=True), 1)
             case "ASSERT" | "ASSERT_NOT", (direction, body):  # (?=a), (?!a), (?<=a) or (?<!a)
                 width, _ = body.getwidth()
                 start = position if direction > 0 else position - width
-                ends = self.follow(body, [(start, groups)], flags) if start >= 0 else []
+                starts = [(start, groups)] if start >= 0 else []
+                first = list(islice(self.follow(body, starts, flags), 1))
                 if operator.name == "ASSERT_NOT":
-                    return [] if ends else [path]
-                return [(position, captured) for _, captured in ends[:1]]
+                    return [] if first else [path]
+                return [(position, captured) for _, captured in first]
             case "GROUPREF_EXISTS", (number, if_set, if_unset):  # (?(1)a|b)
                 chosen = if_unset if groups[number] is None else if_set
-                return self.follow(chosen or [], [path], flags)
+                return self.follow(chosen, [path], flags)
             case "GROUPREF", number:  # \1
                 return self._same_text(groups[number], path, flags)
         return self._atom(node, path, flags)
@@ -179,6 +188,7 @@ class Search(StepCounter):
 
     def _capture(self, number: int, start: int, path: Path) -> Path:
         end, groups = path
+        self.count(len(groups) // 10)  # copying many groups takes time and memory
         captured = list(groups)
         captured[number] = self.name[start:end]
         return end, tuple(captured)
@@ -191,35 +201,33 @@ class Search(StepCounter):
         is_same = _folded(self.name[position:end], flags) == _folded(text, flags)
         return [(end, groups)] if is_same else []
 
-    def _repeat(self, arguments: Tree, paths: list[Path], flags: int, is_greedy: bool) -> list[Path]:
+    def _repeat(self, arguments: Tree, path: Path, flags: int, seen: Rounds, is_greedy: bool) -> Iterator[Path]:
+        paths = [path]
         least, most, body = arguments
         for _ in range(least):
             before = paths
-            paths = self.follow(body, paths, flags)
+            paths = list(self.follow(body, paths, flags))
             if paths == before:
                 break
 
         # The further rounds are a depth-first search.  An entry of the stack is a path, and the rounds that it has left.
         optional_rounds = math.inf if most - least > len(self.name) else most - least
         stack = [(path, optional_rounds) for path in reversed(paths)]
-        seen = set()
-        reached = []
         while stack:
             self.count(1)
             path, rounds = stack.pop()
             if rounds == 0:
-                reached.append(path)
+                yield path
             elif (path, rounds) not in seen:
                 seen.add((path, rounds))
                 if is_greedy:
                     stack.append((path, 0))  # stopping here comes after all longer matches
                 else:
-                    reached.append(path)
+                    yield path
                 start, _ = path
-                for end, groups in reversed(self.follow(body, [path], flags)):
+                for end, groups in reversed(list(self.follow(body, [path], flags))):
                     rounds_left = rounds - 1 if end > start else 0  # an empty round is the last one
                     stack.append(((end, groups), rounds_left))
-        return reached
 
 
 def _folded(text: str, flags: int) -> str | bytes:

@@ -104,7 +104,10 @@ def finder(pattern: str) -> Callable[[str], object]:
 
     def by_position_sets(name: str) -> bool:
         counter.steps = 0
-        return part.is_found(name)
+        try:
+            return part.is_found(name)
+        except TooManySteps:  # following one path at a time may still find an early match
+            return searcher(by_re)(name)
 
     return _giving_up(by_position_sets, pattern)
 

@@ -40,3 +40,7 @@ def test_a_name_that_takes_too_many_steps_does_not_match_and_the_next_one_does(t
     monkeypatch.setattr(_bounded_search, "STEPS_MAX", 100)
     assert (is_found(text, "a" * 90), is_found(text, "a")) == (False, True)
     assert caplog.text.count("takes too many steps") == 1
+
+
+def test_the_first_match_ends_the_search():
+    assert is_found(r"(.*)(.*)(.*)\3", "a" * 255)
