@@ -23,7 +23,7 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-conventions test-all test-slow test-tools test-thorough \
         test-java test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
-        build-mutants real-redis-8 \
+        test-heavy build-mutants real-redis-8 \
         real-redis real-kafka record-kafka bench-kafka real-rabbit real-rabbit-4 record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list the targets
@@ -89,24 +89,27 @@ bytecode: setup
 PYTEST = PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q --dist loadfile --no-loadscope-reorder --junitxml build/$@.xml \
          $(if $(ONLY),--only=$(ONLY)) $(PYTEST_OPTIONS)
 
-test: setup     ## the quick tier, in about seven minutes with nothing but Python; ONLY=redis runs one subject
-	$(PYTEST) -n $(or $(WORKERS),2) --tier quick
-	@echo '`make test-all` adds the real servers and clients, chaos tests, planted bugs, examples and pages; it needs apt-get.'
+test: setup     ## the quick tier, with nothing but Python; ONLY=redis runs one subject, with its heavy tests
+	$(PYTEST) -n $(or $(WORKERS),2) --tier quick $(if $(ONLY),--tier heavy)
+	@echo '`make test-all` adds the heavy tests, real servers and clients, chaos tests, planted bugs, examples and pages; it needs apt-get.'
 
 test-quick: test
+
+test-heavy: setup  ## the tests that need only Python too, but compute for longer
+	$(PYTEST) -n $(or $(WORKERS),2) --tier heavy
 
 test-conventions: setup
 	$(PYTEST) -n $(or $(WORKERS),2) --tier check
 
 # Four workers keep two cores busy, because many slow tests wait for real processes.
-test-all: test-tools  ## the quick tier, the conventions and the slow tier; ONLY=kafka runs one subject
-	$(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier check --tier slow
+test-all: test-tools  ## the quick, heavy and slow tiers, and the conventions; ONLY=kafka runs one subject
+	$(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier heavy --tier check --tier slow
 
 test-slow: test-tools  ## the slow tier alone
 	$(PYTEST) -n $(or $(WORKERS),4) --tier slow
 
 test-thorough: test-tools  ## the tests that draw seeds or random input, with many more of them
-	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier check --tier slow
+	THOROUGH=1 $(PYTEST) -n $(or $(WORKERS),4) --tier quick --tier heavy --tier check --tier slow
 
 build-mutants: setup  ## break the one-file servers, and see whether `mini build` notices; ONLY=kv takes one; about an hour
 	$(BIN)/python -m tests.learn.builds.mutants $(or $(ONLY),redis kv kafka)

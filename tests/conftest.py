@@ -11,6 +11,7 @@ import pytest
 
 try:
     from hypothesis import HealthCheck, settings
+    from hypothesis.internal.conjecture import providers
 except ModuleNotFoundError:
     raise pytest.UsageError("The tests' libraries are missing. Type `make setup`, and use .venv/bin/pytest.") from None
 
@@ -29,6 +30,11 @@ settings.register_profile(
     derandomize=not THOROUGH,
 )
 settings.load_profile("untimed")
+
+# Hypothesis parses every imported file of ours for constants to try, and has no setting for that.  It takes many seconds,
+# and makes a test's examples depend on the files that were imported before.  So only a thorough run does it.
+if not THOROUGH:
+    providers.is_local_module_file = lambda _: False
 
 # A shell starts a background job with SIGINT ignored.  Our children would inherit that, and never see a test's Ctrl-C.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

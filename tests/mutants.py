@@ -30,7 +30,7 @@ NEAREST_TESTS = {
     "minirabbit/cluster/*.py": ["tests/minirabbit/cluster", *RABBIT_SEEDS],
     "lb/forward_proxy/*.py": ["tests/lb/forward_proxy"],
     "minikafka/security/*.py": ["tests/minikafka/security", "tests/contracts/test_trust.py"],
-    "lab/up/traffic/ledger.py lab/up/traffic/flow.py": ["tests/lab/up/traffic", "--tier", "quick"],
+    "lab/up/traffic/ledger.py lab/up/traffic/flow.py": ["tests/lab/up/traffic", "-m", "not slow"],
 }
 NEIGHBOURS = [(ast.Lt, ast.LtE), (ast.Gt, ast.GtE), (ast.Eq, ast.NotEq), (ast.Is, ast.IsNot), (ast.In, ast.NotIn)]
 WRONG_OPERATOR = dict(NEIGHBOURS) | {other: one for one, other in NEIGHBOURS} | {ast.Add: ast.Sub, ast.Sub: ast.Add}

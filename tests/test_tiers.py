@@ -19,6 +19,8 @@ PROJECT = {
         def test_plain(): pass
         @pytest.mark.smoke
         def test_smoke(): pass
+        @pytest.mark.heavy
+        def test_heavy(): pass
         @pytest.mark.parametrize("server", ["ours", pytest.param("real", marks=pytest.mark.slow)])
         def test_both(server): pass
     """,
@@ -33,7 +35,7 @@ QUICK = {"test_plain", "test_smoke", "test_both[ours]", "test_rule"}
 
 def run(pytester, *options):
     """Run pytest with our tiers and no other plugin, and return the reports of its tests."""
-    pytester.makeini("[pytest]\nmarkers =\n smoke\n slow\n page\n java\naddopts = --import-mode=importlib")
+    pytester.makeini("[pytest]\nmarkers =\n smoke\n heavy\n slow\n page\n java\naddopts = --import-mode=importlib")
     return pytester.inline_run("--disable-plugin-autoload", "-p", "tests.tiers", *options).getreports(
         "pytest_runtest_logreport"
     )
@@ -42,7 +44,7 @@ def run(pytester, *options):
 @pytest.mark.parametrize(
     ("options", "chosen"),
     [
-        ("", QUICK | {"test_prose", "test_both[real]", "test_worker"}),
+        ("", QUICK | {"test_heavy", "test_prose", "test_both[real]", "test_worker"}),
         ("--tier quick", QUICK),
         ("--tier check", {"test_prose"}),
         ("--tier quick --tier check --without-text", QUICK),
@@ -50,6 +52,7 @@ def run(pytester, *options):
         ("--tier java", {"test_java"}),
         ("--tier quick --tier slow --only lb", {"test_page"}),
         ("-m java", {"test_java"}),
+        ("--tier heavy", {"test_heavy"}),
     ],
 )
 def test_a_mark_or_a_folder_gives_a_test_its_tier(pytester, monkeypatch, options, chosen):
@@ -125,6 +128,7 @@ def test_the_choice_of_files_misses_no_test(tier, pytestconfig):
         ("@pytest.mark.smoke", "subprocess.run([sys.executable, '-V'])", None),
         ("@pytest.mark.smoke", "subprocess.run(['true'])", "true"),
         ("@pytest.mark.slow", "subprocess.run(['true'])", None),
+        ("@pytest.mark.heavy", "subprocess.run(['true'])", "true"),
     ],
 )
 @pytest.mark.parametrize("place", ["fixture", "test"])

@@ -2,12 +2,13 @@
 
     tier     marks          run by
     quick    none, smoke    `make test`, which needs nothing but Python
+    heavy    heavy          `make test-heavy` and `make test ONLY=...`; these tests only compute for longer
     check    none, smoke    `make check`; these tests are in the files of CONVENTIONS
-    slow     slow, page     `make test-all`, together with the two above
+    slow     slow, page     `make test-all`, together with the three above
     java     java           `make test-java`
 
 A test without a mark must stay within its process, and a `smoke` test may start only Python.  This plugin fails a test
-that breaks these rules, so the quick tier stays quick and needs no other program.
+that breaks these rules, so the quick tier stays quick and needs no other program.  The heavy tier has the same rules.
 
 To import all test files takes half a minute, so a run first chooses files by their paths and their text.  test_tiers.py
 checks that this misses no test.
@@ -110,7 +111,7 @@ def pytest_addoption(parser):
     parser.addoption(
         "--tier",
         action="append",
-        choices=["quick", "check", "slow", "java"],
+        choices=["quick", "heavy", "check", "slow", "java"],
         help="Run this tier; may be repeated.  By default, run all tests but those that need Java or Chromium.",
     )
     parser.addoption("--only", metavar="SUBJECT", help=f"Run the tests of one subject: {', '.join(SUBJECTS)}, raft ...")
@@ -123,8 +124,13 @@ def tier_of(marks):
 
 
 def tier_of_test(item):
-    tier = tier_of(marks_of(item))
-    return "check" if tier == "quick" and item.nodeid.startswith(CONVENTIONS) else tier
+    marks = marks_of(item)
+    tier = tier_of(marks)
+    if tier != "quick":
+        return tier
+    if item.nodeid.startswith(CONVENTIONS):
+        return "check"
+    return "heavy" if "heavy" in marks else "quick"
 
 
 def is_about(subject, test_id):
@@ -156,6 +162,8 @@ def may_have_tier(tier, path, text):
         return "slow" in text or path.startswith(FROM_TABLES)
     if "\npytestmark = pytest.mark.slow\n" in text:
         return False
+    if tier == "heavy":
+        return "mark.heavy" in text
     return tier == ("check" if path in CONVENTIONS else "quick")
 
 
@@ -215,7 +223,8 @@ HINT = (
 def pytest_collection(session):
     """Let the quick tier import its files as on a machine without programs, so that CI notices a file that needs one."""
     with pytest.MonkeyPatch.context() as patch:
-        if session.config.getoption("tier") in (["quick"], ["check"]):
+        tiers = session.config.getoption("tier")
+        if tiers and not {"slow", "java"} & set(tiers):
             patch.setattr(shutil, "which", lambda *_, **__: None)
         return (yield)
 

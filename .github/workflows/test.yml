@@ -35,6 +35,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: make test
+      - run: make test-heavy
       - run: make test-conventions
         if: ${{ !cancelled() }}
       - name: The fixtures and the lab on a real Mac

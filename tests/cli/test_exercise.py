@@ -72,6 +72,7 @@ def test_a_failure_tells_what_a_client_saw_and_then_the_call_but_not_the_solutio
     ]
 
 
+@pytest.mark.heavy
 def test_the_cases_catch_what_no_scene_shows():
     answer("return min((follower_ends[each] for each in in_sync), default=leader_end)")
     first, second, third, *_ = typed("check", exit_code=1).splitlines()
@@ -79,6 +80,7 @@ def test_the_cases_catch_what_no_scene_shows():
     assert third == "Your answer is wrong in this case: the leader's disk is slower than its followers."
 
 
+@pytest.mark.heavy
 def test_an_exception_inside_a_broker_is_told_with_its_line():
     answer("return min(follower_ends[each] for each in in_sync)")
     printed = typed("check", exit_code=1)
@@ -86,6 +88,7 @@ def test_an_exception_inside_a_broker_is_told_with_its_line():
     assert printed.endswith("in_sync=[])\n") and "Traceback" not in printed
 
 
+@pytest.mark.heavy
 def test_a_print_does_not_fail_a_right_answer_and_does_not_flood_the_terminal():
     answer(f"print('here')\n    {RIGHT}")
     printed = typed("check")

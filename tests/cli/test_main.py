@@ -72,6 +72,7 @@ def test_the_help_of_chaos_has_each_command_in_a_section():
     }
 
 
+@pytest.mark.heavy
 def test_a_page_is_printed_as_text_and_a_wrong_name_gets_a_suggestion():
     assert said("book", "docs/worker-chaos.md#any", "--text").output.startswith("# Chaos")
     for typed in ("worker-chaos", "docs/worker-chaso.md"):
@@ -102,6 +103,7 @@ def commands(command=main, words=()):
             yield from commands(command.get_command(None, name), (*words, name))
 
 
+@pytest.mark.heavy
 def test_every_help_fits_80_columns_and_has_no_comment_behind_a_command():
     helps = {words: said(*words, "--help") for words, _ in commands()}
     assert [words for words, result in helps.items() if result.exit_code] == []
@@ -125,6 +127,7 @@ def test_a_command_takes_the_flag_that_its_neighbours_have(words, flag, paramete
     assert str(command.make_context(words, [flag, "7"]).params[parameter]) == "7"
 
 
+@pytest.mark.heavy
 def test_a_typing_mistake_gets_a_suggestion_at_every_level():
     for words in [*(words for words, _ in commands() if words), ("up", "redis"), ("chaos", "server", "redis-kill9")]:
         assert f"Did you mean {words[-1]!r}?" in said(*words[:-1], words[-1] + "x").output

@@ -20,6 +20,7 @@ PROGRAMS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.smoke
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_a_command_with_its_own_process_hides_its_modules_from_the_garbage_collector(program):

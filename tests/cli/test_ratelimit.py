@@ -188,6 +188,7 @@ def test_a_plot_fits_80_columns(trace):
     assert max(map(len, said("plot", trace).output.splitlines())) <= 80
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("trace", TRACES)
 @pytest.mark.parametrize("text", ["10 per minute", "1/s", "1000 per hour burst 50"])
 def test_every_trace_is_sorted_starts_at_the_epoch_and_is_drawn_for_any_limit(trace, text):

@@ -109,11 +109,13 @@ def test_a_server_lists_its_loops_and_has_odd_values_and_a_planted_bug(row):
     assert all(declared(row, table, "bystander") for table in ("LOOPS", "ODD_VALUES", "PLANTED_BUGS"))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", LOOPS)
 def test_a_loop_outlives_an_item_that_raises_and_logs_it_once(name):
     check(LOOPS[name])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ODD_VALUES)
 def test_odd_values_harm_no_other_client(name):
     check(ODD_VALUES[name])

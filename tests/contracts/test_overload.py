@@ -37,6 +37,7 @@ def test_a_server_has_cases_or_a_reason_why_not(row):
     assert isinstance(cases, Exempt) or (cases and declared(row, "PLANTED_BUGS", "overload"))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "name",
     [name if isinstance(CASES[name], Scenario) else pytest.param(name, marks=pytest.mark.slow) for name in CASES],

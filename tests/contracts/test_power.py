@@ -109,6 +109,7 @@ def functions_that_move_data(package):
     return found
 
 
+@pytest.mark.heavy
 @each_server
 def test_every_function_that_moves_data_is_part_of_a_procedure(row):
     reached = set().union(*(record(case)[1] for case in cases_of(row, "POWER").values()))

@@ -11,6 +11,8 @@ That is the meaning of `ready-file-strict`.  Without it, a script may also start
 import asyncio
 from functools import partial
 
+import pytest
+
 from lab.faults.frame import LOST
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import RECOVERY_S, Traffic, failed_scenarios, started_with_items, within
@@ -111,6 +113,7 @@ def scenarios_of(case):
 violations = partial(failed_scenarios, scenarios_of=scenarios_of)
 
 
+@pytest.mark.heavy
 @each_case("READY")
 def test_ready_means_serving(case):
     assert list(violations(case)) == []

@@ -15,6 +15,8 @@ import asyncio
 import errno
 from contextlib import suppress
 
+import pytest
+
 from tests.contracts.cases import Scenario
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import failed_scenarios
@@ -134,12 +136,14 @@ def violations(case, endings=("no restart", "stop", "kill")):
             yield f"{variant}: {wrong}"
 
 
+@pytest.mark.heavy
 @each_case("FULL_DISK", is_slow=lambda case: isinstance(case, Scenario) or case.is_shared)
 def test_a_server_recovers_from_a_full_disk(case):
     assert isinstance(case, Scenario) or case.disk_bytes
     assert list(violations(case)) == []
 
 
+@pytest.mark.heavy
 @each_case("FULL_DISK")
 def test_an_fsync_that_fails_with_enospc_is_not_taken_for_a_full_disk(case):
     """The node ends.  Redis, which alone has `needs_room`, goes on as the real one does unless `appendfsync` is `always`."""
@@ -157,6 +161,7 @@ def test_an_fsync_that_fails_with_enospc_is_not_taken_for_a_full_disk(case):
     assert play(case.subject, scenario) == bool(getattr(case, "needs_room", ""))
 
 
+@pytest.mark.heavy
 @each_case("MEMORY_LIMIT")
 def test_a_server_recovers_from_its_memory_limit(case):
     assert list(violations(case)) == []

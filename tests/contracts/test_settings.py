@@ -65,6 +65,7 @@ def options_that_nobody_reads(row, changed=None):
     return names - excused(names, code.not_read)
 
 
+@pytest.mark.heavy
 @each_server
 def test_each_setting_that_is_said_to_work_is_read(row):
     assert options_that_nobody_reads(row) == set()

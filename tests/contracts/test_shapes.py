@@ -26,6 +26,7 @@ def simulation(name):
     return import_module(f"lab.faults.{name}.simulated")
 
 
+@pytest.mark.heavy
 @each_simulation
 def test_300_seeds_meet_every_shape_and_often_the_defaults(name):
     summary = Summary()

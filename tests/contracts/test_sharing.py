@@ -32,6 +32,7 @@ def test_a_server_lists_what_is_shared_and_has_a_planted_bug(row):
     assert declared(row, "PLANTED_BUGS", "sharing")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "name",
     [name if isinstance(CASES[name], Scenario) else pytest.param(name, marks=pytest.mark.slow) for name in CASES],

@@ -205,6 +205,7 @@ def test_a_server_has_contexts_here_or_a_reason_why_not(row):
     assert CONTEXTS.get(row.name)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("build", WITH_THE_SETTING.values(), ids=WITH_THE_SETTING)
 def test_an_authority_that_a_setting_names_replaces_those_of_the_machine(files, build):
     assert trusted_by(build(files), files) == ["friend"]
@@ -215,6 +216,7 @@ def test_without_such_a_setting_only_the_authorities_of_the_machine_count(files,
     assert trusted_by(build(files), files) == ["stranger"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("beside_the_key", "trusted"),
     [
@@ -321,6 +323,7 @@ DEFINITIONS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", [rabbit.Rabbit, ThreeNodes], ids=["one node", "a cluster"])
 @pytest.mark.parametrize(
     ("setting", "login"),

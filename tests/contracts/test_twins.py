@@ -107,6 +107,7 @@ def test_a_server_has_twins_with_a_planted_bug_each_or_a_reason_why_not(row):
         assert {case for case, _, _ in declared(row, "PLANTED_BUGS", "twins").values()} == set(twins.values())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("case", TWINS.values(), ids=TWINS)
 def test_twins_answer_alike(case):
     check(case, range(case.quick))

@@ -183,6 +183,7 @@ def test_a_tail_of_sectors_that_were_never_written_is_torn(disk, sectors):
     assert opened(disk)[1] == [b"first"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("place", range(len(MAGIC), len(CONTENT), 7))
 def test_a_flipped_bit_is_an_error_that_says_where(disk, place):
     """Even in the last record this is not a torn tail, because all of its bytes are there."""

@@ -24,6 +24,7 @@ def events(caplog):
     return new
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES)
 async def test_each_step_of_a_network_partition_is_logged(rig, events):
     assert sorted(text[:2] for kind, text in events() if kind == "joined") == ["n2", "n3", "n4", "n5"]
@@ -52,6 +53,7 @@ async def test_each_step_of_a_network_partition_is_logged(rig, events):
     assert (tellers["siblings"], tellers["hint delivered"]) == ({a, b, c}, {d, e})
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES, NO_HINTS, nodes=3)
 async def test_a_flood_of_repairs_is_a_few_lines_whose_counts_add_up(rig, events):
     await rig.do("kill", "n3", then=10)
@@ -68,6 +70,7 @@ async def test_a_flood_of_repairs_is_a_few_lines_whose_counts_add_up(rig, events
     assert (sums, len(told)) == ({"read repair": 100, "repaired": 200}, 4)
 
 
+@pytest.mark.heavy
 @simulated(nodes=4)
 async def test_a_leave_and_a_removal_are_logged_once(rig, events):
     await rig.do("leave", "n4", then=10)

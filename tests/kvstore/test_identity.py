@@ -57,6 +57,7 @@ def hosts_seen_by(rig, host):
 # Copies
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("folder", ["in a new place", "of a cloned machine", "of the first release"])
 @pytest.mark.parametrize("original", ["runs", "starts later"])
 @simulated(nodes=3)
@@ -79,6 +80,7 @@ async def test_a_copy_of_all_folders_is_a_cluster_of_its_own(rig, folder, origin
     assert [hosts_seen_by(rig, host) for host in ORIGINALS + COPIES] == 3 * [ORIGINALS] + 3 * [COPIES]
 
 
+@pytest.mark.heavy
 @simulated(nodes=3)
 async def test_a_part_of_a_copy_stays_apart_from_an_original_that_starts_later_without_one_node(rig):
     await rig.call("n1", "KV.PUT", "k", "production", "W", 3)
@@ -104,6 +106,7 @@ async def test_a_copy_that_is_told_to_join_its_running_original_stops(rig):
 # Moves
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("change", ["addresses", "places", "both"])
 @pytest.mark.parametrize("moved", [("n1",), ("n2", "n3"), ORIGINALS])
 @simulated(nodes=3)
@@ -121,6 +124,7 @@ async def test_nodes_go_on_at_other_addresses_and_on_moved_folders(rig, change, 
     assert [hosts_seen_by(rig, host) for host in hosts] == 3 * [hosts]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("old_node", ["was stopped", "was cut off", "was moved aside"])
 @simulated("--request-timeout 1", nodes=3)
 async def test_a_replaced_folder_is_refused_and_revives_nothing(rig, old_node):
@@ -147,6 +151,7 @@ async def test_a_replaced_folder_is_refused_and_revives_nothing(rig, old_node):
     assert (await rig.call("n1", "KV.GET", "k", "PR", 3))[1] == [b"deleted later"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("change", ["upgrade", "move"])
 @simulated(nodes=3)
 async def test_a_folder_gets_its_identity_although_the_power_fails_at_any_step(rig, change):
@@ -170,6 +175,7 @@ async def test_a_folder_gets_its_identity_although_the_power_fails_at_any_step(r
 # Strangers
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("has_data", ["at its start", "since its start"])
 @simulated(nodes=3)
 async def test_a_store_with_data_enters_another_cluster_only_when_it_is_told_to(rig, has_data):
@@ -269,6 +275,7 @@ BUGS = {
 # fmt: on
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_caught(name):
     fails_with_bug(*BUGS[name])

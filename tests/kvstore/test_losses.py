@@ -120,6 +120,7 @@ async def lose_the_deletes(rig, *names):
         rig.put_files(name, files | {path: files[path][:begin].ljust(len(files[path]), b"\0")})
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("restarts", [False, True])
 @simulated("--request-timeout 1", nodes=3)
 async def test_a_node_with_a_hole_revives_nothing_and_keeps_what_others_confirm(rig, restarts):
@@ -224,6 +225,7 @@ def write(rig, name, key, value):
     return rig.world.spawn(name, result_of(begin))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("bucket", [b"plain", b"redis"])
 @simulated("--request-timeout 1", nodes=3)
 async def test_a_key_whose_delete_wins_over_a_concurrent_write_is_not_listed(rig, bucket):
@@ -272,6 +274,7 @@ BUGS = {
 # fmt: on
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", BUGS)
 def test_a_planted_bug_is_caught(name):
     fails_with_bug(*BUGS[name])

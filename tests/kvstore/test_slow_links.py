@@ -48,6 +48,7 @@ def has_large(rig, name):
 # A large copy
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES, nodes=1)
 async def test_a_join_gets_the_other_keys_and_waits_for_a_large_copy(rig, bandwidth, caplog):
     await rig.fill(SMALL_KEYS)
@@ -68,6 +69,7 @@ async def test_a_join_gets_the_other_keys_and_waits_for_a_large_copy(rig, bandwi
     assert has_large(rig, "n2")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("repairer", ["n1", "n3"], ids=["push", "pull"])
 @simulated(NO_TREES, nodes=3)
 async def test_anti_entropy_repairs_the_other_keys_and_a_smaller_large_copy(rig, bandwidth, repairer):
@@ -84,6 +86,7 @@ async def test_anti_entropy_repairs_the_other_keys_and_a_smaller_large_copy(rig,
     assert rig.nodes[repairer].counts["keys_repaired"] == SMALL_KEYS + 1
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES, NO_HINTS, nodes=4)
 async def test_a_fallback_hands_over_the_other_hints_and_keeps_a_large_one(rig, bandwidth):
     owner, _, _, fallback = rig.order(b"large")
@@ -136,6 +139,7 @@ async def latencies_of_writes(rig, count, per_second):
     return latencies
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("count", "per_second"), [(600, 600), (100, 27)], ids=["busy", "with pauses"])
 @simulated(NO_TREES, NO_HINTS)
 async def test_no_write_waits_for_one_slow_node(rig, count, per_second):
@@ -145,6 +149,7 @@ async def test_no_write_waits_for_one_slow_node(rig, count, per_second):
     assert max(latencies) < SLOW_S
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES, NO_HINTS)
 async def test_if_no_owner_is_prompt_a_write_goes_to_one_that_was_heard_without_a_nudge(rig):
     key = next(key for key in (b"%d" % number for number in range(100)) if "n1" not in rig.order(key)[:3])

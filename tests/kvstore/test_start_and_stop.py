@@ -28,6 +28,7 @@ async def until_ready_file(subject, name):
     await eventually(lambda: subject.is_ready(name) or name in subject.ready_early, 15, 0.01)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", [OneSeed, AllSeeds])
 @pytest.mark.parametrize("one_at_a_time", [False, True])
 def test_a_new_cluster_survives_a_kill_as_soon_as_all_nodes_are_ready(kind, one_at_a_time):
@@ -62,6 +63,7 @@ def test_a_node_that_cannot_join_is_unhealthy_and_writes_its_ready_file_early():
     play(OneSeed, scenario)
 
 
+@pytest.mark.heavy
 @simulated("--sync always")
 async def test_a_rolling_restart_fails_no_write_through_another_node(rig):
     async def write_while_running(name, key):

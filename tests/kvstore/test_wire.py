@@ -30,6 +30,7 @@ def test_the_same_requests_come_out_wherever_the_stream_is_cut():
             assert requests_in(STREAM[:first], STREAM[first:second], STREAM[second:]) == REQUESTS
 
 
+@pytest.mark.heavy
 def test_the_fast_and_the_plain_parser_agree_on_corrupt_requests():
     random = Random(1)
     for _ in range(3000):

@@ -72,6 +72,7 @@ async def test_a_listener_takes_neither_a_socket_in_use_nor_another_file(rig):
     assert await rig.who() == "a" and (rig.folder / "notes").read_text() == "mine"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("mode", ["http", "tcp"])
 @on_sockets
 async def test_large_bodies_pass_through_tls_to_a_backend_on_one_connection(rig, mode):
@@ -86,6 +87,7 @@ async def test_large_bodies_pass_through_tls_to_a_backend_on_one_connection(rig,
     assert await checked(rig) is None and origin.requests[-1]["host"] == "a.test"
 
 
+@pytest.mark.heavy
 @on_sockets
 async def test_a_backend_that_is_not_verified_gets_no_request_and_fails_its_check(rig):
     origin = await rig.origin(ssl=serving(rig))

@@ -53,6 +53,7 @@ def test_the_same_messages_come_out_wherever_the_stream_is_cut():
         assert [(head.target, body, trailers) for head, body, trailers in messages(pieces)] == MESSAGES
 
 
+@pytest.mark.heavy
 def test_whatever_is_accepted_is_written_so_that_h11_reads_the_same_request():
     random, compared = Random(1), 0
     for _ in range(5000):

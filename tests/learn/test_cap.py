@@ -3,6 +3,8 @@
 import re
 from functools import partial
 
+import pytest
+
 from kvstore.network import peers
 from mini_infra.learn.lessons.cap import split
 from mini_infra.learn.lessons.cap.stores import Dynamo
@@ -20,6 +22,7 @@ CLAIMS = {
 }
 
 
+@pytest.mark.heavy
 def test_in_a_split_each_store_gives_up_the_minoritys_writes_or_fresh_reads():
     writes, reads = pictures_of("cap")
     assert len(writes.rows) == 2 * len(CLAIMS)
@@ -32,6 +35,7 @@ def test_in_a_split_each_store_gives_up_the_minoritys_writes_or_fresh_reads():
     assert with_siblings == ["Dynamo, sloppy quorum: minority", "Dynamo, sloppy quorum: majority"]
 
 
+@pytest.mark.heavy
 def test_a_sloppy_quorum_fails_only_writes_whose_client_gives_up_before_a_fallback_is_asked(monkeypatch):
     monkeypatch.setattr(split, "PATIENCE_S", 4 * peers.PATIENCE_S)
     history = split.History()

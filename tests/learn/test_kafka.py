@@ -8,6 +8,7 @@ from mini_infra.learn.lessons.kafka.failover import perform
 from tests.learn.played import parts_of, pictures_of
 
 
+@pytest.mark.heavy
 def test_larger_batches_need_fewer_requests_and_bytes_and_are_faster():
     costs, rates = pictures_of("batching")
     assert list(costs.column("requests").values()) == [1000, 100, 10, 1]
@@ -45,6 +46,7 @@ def test_each_partition_has_one_reader_in_a_group_so_a_fifth_consumer_is_idle():
     assert groups[5].count("") == 1
 
 
+@pytest.mark.heavy
 def test_only_acks_all_with_two_replicas_in_sync_loses_nothing_and_it_waits_longest():
     strips, waits = pictures_of("acks")
     first_leader, *producers = strips.rows.values()
@@ -55,6 +57,7 @@ def test_only_acks_all_with_two_replicas_in_sync_loses_nothing_and_it_waits_long
     assert none < leader < all_of_one == all_of_two
 
 
+@pytest.mark.heavy
 def test_the_record_that_only_the_old_leader_had_is_replaced():
     (table,) = pictures_of("kafka")
     cut_off, _, back = ([cell.value for cell in row[2:]] for row in table.cells())
@@ -62,6 +65,7 @@ def test_the_record_that_only_the_old_leader_had_is_replaced():
     assert back == ["[a][b][c]"] * 3
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(2, 6))
 def test_whatever_the_seed_a_failover_ends_with_three_equal_logs_of_what_was_committed(seed):
     lines = list(perform(seed))

@@ -7,6 +7,7 @@ import pytest
 from tests.learn.played import parts_of, pictures_of
 
 
+@pytest.mark.heavy
 def test_in_the_drawn_ring_a_key_belongs_to_the_next_point_and_only_one_key_moves():
     rings, _, _ = pictures_of("hashing")
     for label, points in rings.points.items():
@@ -35,6 +36,7 @@ def test_slots_move_only_when_told_and_moving_busy_ones_evens_the_load_unless_on
     assert moved < 0.26 < min(ring, equal) and tagged > 0.4
 
 
+@pytest.mark.heavy
 def test_reads_are_stale_only_if_the_quorums_need_not_meet():
     stale, split = pictures_of("quorums")
     assert {label for label, count in stale.values.items() if count} == {
@@ -46,6 +48,7 @@ def test_reads_are_stale_only_if_the_quorums_need_not_meet():
     assert write_failed[0] == 0 < write_failed[1]
 
 
+@pytest.mark.heavy
 def test_concurrent_writes_stay_as_siblings_until_a_write_has_seen_both():
     (table,) = pictures_of("siblings")
     assert [(step, vector, str(siblings)) for step, _, vector, siblings in table.rows] == [
@@ -58,6 +61,7 @@ def test_concurrent_writes_stay_as_siblings_until_a_write_has_seen_both():
     assert [step for step, nodes, _, _ in table.rows if "(" in nodes] == ["split", "split"]
 
 
+@pytest.mark.heavy
 def test_news_needs_about_one_more_round_in_a_cluster_of_four_times_the_size():
     curves, _ = pictures_of("gossip")
     small, middle, large = (shares.index(1) for shares in curves.curves.values())
@@ -74,6 +78,7 @@ def test_gossip_suspects_the_frozen_node_and_takes_only_the_dead_one_for_dead():
     assert any("s" in row[frozen:killed] for row in beliefs)
 
 
+@pytest.mark.heavy
 def test_merkle_trees_find_one_key_of_10000_with_under_100_hashes():
     (tree,) = pictures_of("merkle")
     assert [row.count("X") for row in tree.rows.values()] == [1] * 6

@@ -4,6 +4,7 @@ import asyncio
 import re
 from contextlib import closing
 
+import pytest
 from click.testing import CliRunner
 
 from cli.main import main
@@ -18,6 +19,7 @@ from tests.lb.rig import now, simulated
 from tests.learn.played import pictures_of
 
 
+@pytest.mark.heavy
 def test_only_algorithms_that_look_at_the_load_avoid_a_slow_backend():
     shares, p99 = pictures_of("balancing")
     assert p99.values.keys() == ALGORITHMS.keys()
@@ -49,6 +51,7 @@ def test_a_breaker_limits_the_errors_and_retries_hide_the_rest():
     assert "X" not in rows["+ retries"]
 
 
+@pytest.mark.heavy
 def test_a_small_cache_and_a_short_lifetime_bring_many_hits_under_a_skewed_load():
     sizes, lifetimes = pictures_of("cache")
     assert all(abs(rate - share) < 0.03 for rate, share in zip(sizes.curves["even"], cache.SHARES, strict=True))

@@ -2,9 +2,12 @@
 
 from statistics import mean
 
+import pytest
+
 from tests.learn.played import pictures_of
 
 
+@pytest.mark.heavy
 def test_only_a_power_failure_loses_writes_and_only_without_an_fsync_for_each():
     (table,) = pictures_of("fsync")
     acknowledged = table.column("acknowledged")
@@ -14,6 +17,7 @@ def test_only_a_power_failure_loses_writes_and_only_without_an_fsync_for_each():
     assert acknowledged["always"] * 5 < acknowledged["everysec"]
 
 
+@pytest.mark.heavy
 def test_a_scan_harms_lru_much_more_than_lfu_and_new_favourites_harm_lfu_more():
     (picture,) = pictures_of("eviction")
     lru, lfu, random = picture.curves.values()
@@ -24,6 +28,7 @@ def test_a_scan_harms_lru_much_more_than_lfu_and_new_favourites_harm_lfu_more():
     assert lfu[change] < lru[change] - 0.05
 
 
+@pytest.mark.heavy
 def test_a_replica_shows_every_value_but_later():
     rows = pictures_of("replication")[0].rows
     assert rows["replica"] == ("000" + rows["master"])[:-3]

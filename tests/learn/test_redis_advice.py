@@ -99,6 +99,7 @@ def test_a_command_that_fails_in_a_transaction_does_not_undo_the_others():
     assert play(scene) == ([b"OK", ReplyError("ERR value is not an integer or out of range"), 1], [b"anna", b"1"])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("sentinels", "promoted"), [(2, False), (3, True)])
 def test_it_takes_three_sentinels_to_survive_the_loss_of_one_however_low_the_quorum(sentinels, promoted):
     async def scene(world):

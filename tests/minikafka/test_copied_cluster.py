@@ -23,6 +23,7 @@ class Copy(ThreeNodes):
         return node
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("dials_itself", [True, False])
 def test_a_copy_reaches_the_original_unless_it_dials_its_own_brokers(dials_itself):
     async def scenario(original):

@@ -95,6 +95,7 @@ CORRUPTIONS = {
 """What is done to the files, and the records that are left."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", CORRUPTIONS)
 def test_the_only_replica_waits_until_its_files_are_back_or_its_loss_is_accepted(name, caplog):
     corrupt, left = CORRUPTIONS[name]
@@ -261,6 +262,7 @@ async def last_to_stop_is_damaged(nodes: Nodes, min_isr: int) -> tuple[int, int]
     return leader, follower
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("min_isr", [1, 2])
 def test_a_corrupt_replica_is_copied_again_from_another_one(min_isr):
     async def story(nodes: Nodes) -> None:
@@ -277,6 +279,7 @@ def test_a_corrupt_replica_is_copied_again_from_another_one(min_isr):
     in_world(story, nodes=3)
 
 
+@pytest.mark.heavy
 def test_a_corrupt_replica_that_is_elected_by_an_older_controller_serves_nothing(monkeypatch):
     async def unheard(reports: DirectoryReports) -> None:
         pass

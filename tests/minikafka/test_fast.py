@@ -188,6 +188,7 @@ def responses_and_logs(replicas, **settings):
     return in_world(story, nodes=replicas, **settings)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("replicas", [1, 2])
 def test_a_broker_without_fast_paths_sends_and_stores_the_same_bytes(replicas, monkeypatch):
     answered = Counter()

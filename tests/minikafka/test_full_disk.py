@@ -17,6 +17,7 @@ class Reserving(ThreeNodes):
     reserve_bytes = 10_000
 
 
+@pytest.mark.heavy
 def test_a_full_leader_gives_way_and_catches_up_when_there_is_room(monkeypatch):
     async def scenario(subject):
         await subject.start()
@@ -76,6 +77,7 @@ def test_a_disk_counts_as_full_until_it_has_room_however_long_nothing_is_written
     assert not play(OneReserving, scenario)
 
 
+@pytest.mark.heavy
 def test_full_followers_delete_old_records_although_they_cannot_take_the_new_ones():
     async def scenario(subject):
         await subject.start()
@@ -93,6 +95,7 @@ def test_full_followers_delete_old_records_although_they_cannot_take_the_new_one
     assert play(Replicated, scenario) == ""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("room", [45_600, 71_600])
 def test_all_acknowledged_records_can_be_read_after_a_burst_has_filled_a_shared_disk(room):
     """A new leader below min.insync.replicas cannot raise its high watermark, so the old leader must stay."""

@@ -23,6 +23,7 @@ def steps(theme: str) -> list[Step]:
     return [step for scene in RECORDED[theme] for step in scene.steps]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("theme", THEMES)
 def test_a_golden_file_says_in_words_what_its_bytes_say(theme):
     path = files.FOLDER / f"{theme}.txt"

@@ -44,6 +44,7 @@ def active_controller(nodes):
     return next(node for node in nodes.node.values() if node.quorum.is_active())
 
 
+@pytest.mark.heavy
 def test_an_idle_cluster_writes_nothing_until_the_next_record():
     async def story(nodes):
         client = await with_a_record(nodes)

@@ -69,6 +69,7 @@ def counted():
     return blocking, elections, max(sizes), max(appends.values())
 
 
+@pytest.mark.heavy
 def test_no_fsync_of_a_partition_blocks_the_loop(counted):
     assert [path for path in counted[0] if "orders-" in path] == []
     assert 0 < len(counted[0]) < 2 * 3 * PARTITIONS

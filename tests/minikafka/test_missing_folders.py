@@ -86,6 +86,7 @@ async def with_two_replicas(nodes: Nodes) -> tuple[int, int]:
     return leader, follower
 
 
+@pytest.mark.heavy
 def test_a_broker_that_comes_back_first_without_a_folder_makes_nobody_cut_a_log():
     async def story(nodes: Nodes) -> None:
         leader, follower = await with_two_replicas(nodes)

@@ -145,6 +145,7 @@ def test_what_was_flushed_is_there_after_a_power_failure():
     in_world(story, log_flush_interval_messages=1)
 
 
+@pytest.mark.heavy
 def test_the_files_of_a_deleted_topic_go_when_their_delay_is_over():
     async def story(nodes: Nodes) -> None:
         client = await nodes.connect()
@@ -164,6 +165,7 @@ def test_the_files_of_a_deleted_topic_go_when_their_delay_is_over():
     in_world(story)
 
 
+@pytest.mark.heavy
 def test_a_topic_of_hundreds_of_partitions_is_made_and_stopped_while_others_are_answered():
     async def story(nodes: Nodes) -> None:
         client = await nodes.connect()
@@ -229,6 +231,7 @@ def cannot_be_read(disk: SimulatedDisk, folder: str) -> None:
     disk.listdir = failing
 
 
+@pytest.mark.heavy
 def test_a_replica_in_a_folder_that_cannot_be_read_is_offline_and_not_made_anew_in_another():
     """An empty log would pass for the one that the controller knows (KIP-858)."""
 
@@ -421,6 +424,7 @@ async def outage_s(nodes: Nodes, victims: set[int]) -> float:
     return asyncio.get_running_loop().time() - began
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_leader_that_is_killed_with_the_controller_is_missed_no_longer_than_alone(seed):
     """The leader's last heartbeat came at most one interval earlier, and every controller received it."""
@@ -437,6 +441,7 @@ def test_a_leader_that_is_killed_with_the_controller_is_missed_no_longer_than_al
     assert 1.9 < took < 2.6
 
 
+@pytest.mark.heavy
 def test_nobody_is_fenced_where_everyone_stands_still_for_a_second():
     """On a busy machine, all processes are equally late."""
 

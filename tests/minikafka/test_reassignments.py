@@ -41,6 +41,7 @@ async def filled(nodes: Nodes, partitions: int, batches: int, size: int, **confi
     return client
 
 
+@pytest.mark.heavy
 def test_the_only_replica_moves_with_its_records_and_comes_back_before_its_old_log_is_removed():
     async def story(nodes):
         client = await filled(nodes, 1, 1, 10)
@@ -52,6 +53,7 @@ def test_the_only_replica_moves_with_its_records_and_comes_back_before_its_old_l
     in_world(story, 3)
 
 
+@pytest.mark.heavy
 def test_a_broker_that_was_down_while_its_replica_moved_away_deletes_the_log():
     async def story(nodes):
         client = await filled(nodes, 1, 1, 10)
@@ -66,6 +68,7 @@ def test_a_broker_that_was_down_while_its_replica_moved_away_deletes_the_log():
     assert in_world(story, 3) == {"delete"}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("rates", [[LEADER_RATE], [FOLLOWER_RATE], [LEADER_RATE, FOLLOWER_RATE]])
 @pytest.mark.parametrize(("partitions", "batches", "size"), [(1, 100, 6000), (20, 10, 3000), (5, 4, 30_000)])
 def test_a_throttle_is_kept_within_a_fifth(rates, partitions, batches, size):
@@ -78,6 +81,7 @@ def test_a_throttle_is_kept_within_a_fifth(rates, partitions, batches, size):
     assert partitions * batches * size / in_world(story, 2) == pytest.approx(150_000, rel=0.2)
 
 
+@pytest.mark.heavy
 def test_the_rate_of_a_leader_is_shared_by_its_followers_and_spares_replicas_that_are_not_listed():
     async def story(nodes):
         client = await filled(nodes, 2, 30, 10_000, leader_replication_throttled_replicas="0:1,1:2")
@@ -87,6 +91,7 @@ def test_the_rate_of_a_leader_is_shared_by_its_followers_and_spares_replicas_tha
     assert 2 * 300_000 / in_world(story, 3) == pytest.approx(150_000, rel=0.2)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("rate", [LEADER_RATE, FOLLOWER_RATE])
 def test_a_replica_in_sync_is_never_throttled_and_a_higher_rate_takes_effect_at_once(rate):
     async def story(nodes):

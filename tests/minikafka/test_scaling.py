@@ -10,6 +10,7 @@ from minikafka.wire.messages.topics import DeleteTopicsRequest
 from tests.minikafka.simulated_nodes import in_world
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("least", "most"), [(1000, 2**20), (2**20, 1000)], ids=["by the image", "by the setting"])
 def test_restarts_do_not_lengthen_the_metadata_log_that_a_start_replays(monkeypatch, least, most):
     async def story(nodes):

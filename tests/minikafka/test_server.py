@@ -203,6 +203,7 @@ async def waited_for(nodes: Nodes, broker):
     return next(each for each in broker.partitions.values() if each.watchers)
 
 
+@pytest.mark.heavy
 def test_a_thousand_connections_are_served():
     async def story(nodes: Nodes) -> None:
         clients = [await nodes.connect() for _ in range(1000)]

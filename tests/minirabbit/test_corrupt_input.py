@@ -73,6 +73,7 @@ def corrupt_streams(draw):
     return bytes(data), draw(st.integers(1, max(1, len(data))))
 
 
+@pytest.mark.heavy
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(corrupt_streams())
 def test_corrupt_input_is_answered_and_never_a_fault_of_ours(caplog, stream):

@@ -20,6 +20,7 @@ TOLD = [(path.stem, story) for path in sorted(STORIES.glob("*.txt")) for story i
 SURVIVING = [story for theme, story in TOLD if theme in NEED_A_PROCESS]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in TOLD if theme not in NEED_A_PROCESS]
 )
@@ -44,6 +45,7 @@ def cluster() -> Iterator[ClusterWorld]:
         yield world
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("far_home", [False, True], ids=["home here", "home elsewhere"])
 @pytest.mark.parametrize("story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in TOLD])
 def test_a_follower_answers_as_rabbitmq_did(cluster: ClusterWorld, story: Story, far_home: bool) -> None:

@@ -6,6 +6,8 @@ Where a lower layer must call a higher one, it declares a small Protocol, as que
 import ast
 from pathlib import Path
 
+import pytest
+
 import minirabbit
 
 ROOT = Path(minirabbit.__file__).parent
@@ -59,6 +61,7 @@ def upward(module: str, source: str) -> list[str]:
     return [f"{module} imports {name}" for name in sorted(imported_by(source)) if height_of(name) > height_of(module)]
 
 
+@pytest.mark.heavy
 def test_no_import_points_up():
     files = {".".join(path.relative_to(ROOT).with_suffix("").parts): path for path in sorted(ROOT.rglob("*.py"))}
     assert [line for module, path in files.items() for line in upward(module, path.read_text())] == []

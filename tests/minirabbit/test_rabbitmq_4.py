@@ -45,11 +45,13 @@ def cluster():
         yield world
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("story", STORIES)
 def test_a_follower_answers_as_rabbitmq_4_did(cluster, story):
     assert differences(story, cluster) == []
 
 
+@pytest.mark.heavy
 async def test_the_management_api_answers_as_that_of_rabbitmq_4_did():
     def short(answers):
         for _, _, value in answers:
@@ -114,6 +116,7 @@ async def checked(nodes, name, *checks):
     return statuses
 
 
+@pytest.mark.heavy
 def test_the_checks_follow_a_cluster_that_loses_its_nodes():
     checks = "reached-target-cluster-size", "is-in-service", "ready-to-serve-clients", "metadata-store/initialized"
     leaderless = [f"{four.LEADERLESS}/{which}" for which in ("all-vhosts", "vhost/other", "all-vhosts/pattern/^x")]

@@ -34,6 +34,7 @@ def check(story, world):
     assert list(map(str, found)) == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("theme", "story"), [each for each in STORIES if each.values[0] not in NEED_A_PROCESS])
 def test_a_single_node_answers_as_rabbitmq_4_did(theme, story):
     check(story, OurWorld(FOUR))
@@ -88,6 +89,7 @@ async def restart(nodes, version, *names):
         await nodes.start(name)
 
 
+@pytest.mark.heavy
 def test_a_cluster_changes_when_every_member_has_joined_and_replays_each_entry_under_the_rules_of_its_time():
     async def versions(nodes):
         await asyncio.sleep(1)

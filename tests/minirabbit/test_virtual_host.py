@@ -162,6 +162,7 @@ def test_a_dead_letter_is_there_when_somebody_looks(host):
     assert take(host, "dead").body == b"poison"
 
 
+@pytest.mark.heavy
 def test_a_long_row_of_dead_letters_needs_no_deep_stack(host):
     """Each queue hands its message to the next, and the last one to the first, where it has died before."""
     count = 40

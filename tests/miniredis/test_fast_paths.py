@@ -50,6 +50,7 @@ def assert_same_both_ways(pieces, **settings):
     return fast
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("subject", SUBJECTS)
 def test_random_requests_in_random_pieces_have_the_same_outcome(subject):
     random = Random(subject)
@@ -78,6 +79,7 @@ def cache_request(random):
     return random.choice(choices)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random", "volatile-ttl"])
 def test_pipelines_around_a_memory_limit_are_refused_and_evicted_for_alike(policy):
     random = Random(policy)
@@ -109,6 +111,7 @@ def test_a_limit_that_is_not_reached_does_not_hide_another_guard():
     assert b'"GET" "k"' in redis.said(monitor)
 
 
+@pytest.mark.heavy
 def test_the_outcome_is_the_same_wherever_the_stream_is_cut():
     for cut in range(len(SHORT)):
         assert_same_both_ways([SHORT[:cut], SHORT[cut:] + ENDINGS[cut % len(ENDINGS)]])

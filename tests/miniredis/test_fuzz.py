@@ -1,5 +1,6 @@
 """Any input leads to an answer or a closed connection, and never to an internal error or unbounded memory."""
 
+import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ WORDS = st.one_of(
 REQUESTS = st.lists(st.tuples(st.sampled_from(NAMES), st.lists(WORDS, max_size=6)), min_size=1, max_size=25)
 
 
+@pytest.mark.heavy
 @settings(max_examples=400, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(REQUESTS)
 def test_any_words_get_an_answer_and_no_fault(requests):
@@ -38,6 +40,7 @@ def test_any_words_get_an_answer_and_no_fault(requests):
     assert redis("ECHO", "alive", client=other).endswith(b"$5\r\nalive\r\n") or redis.engine.pause.what is not None
 
 
+@pytest.mark.heavy
 @settings(max_examples=500, deadline=None)
 @given(st.lists(st.binary(max_size=200), max_size=8))
 def test_any_bytes_are_requests_or_a_protocol_error(pieces):
@@ -49,6 +52,7 @@ def test_any_bytes_are_requests_or_a_protocol_error(pieces):
     assert reader.buffered <= sum(map(len, pieces))
 
 
+@pytest.mark.heavy
 @settings(max_examples=300, deadline=None)
 @given(
     st.lists(st.sampled_from([b"*", b"$", b"\r\n", b"1", b"-1", b"3", b"GET", b"99999999999", b"k", b" ", b'"', b"\0"]))

@@ -41,6 +41,7 @@ async def test_a_pipeline_is_answered_in_order():
         assert await client.receive(expected) == expected
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("fast_paths", "maxmemory"), [(True, "0"), (True, "1gb"), (False, "0")], ids=["fast path", "a guard", "plain path"]
 )
@@ -108,6 +109,7 @@ async def test_what_stands_behind_a_waiting_command_waits_too():
         assert await client.receive(expected) == expected
 
 
+@pytest.mark.heavy
 async def test_whatever_a_waiting_client_sends_is_carried_out_afterwards():
     async with live_server() as live:
         client, other = await live.dial(), await live.dial()
@@ -304,6 +306,7 @@ async def test_client_kill_ends_another_connection():
         assert await victim.rest() == b""
 
 
+@pytest.mark.heavy
 async def test_a_reply_larger_than_the_socket_takes_is_whole():
     async with live_server() as live:
         client = await live.dial()

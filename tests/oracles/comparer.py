@@ -8,7 +8,7 @@ request: events, the log, and the counters of INFO.
     python -m tests.oracles.comparer strings --seed 1 --count 20000      shows the first difference and what led to it
 
 Streams, functions, ACL and tracking have changed too much since 7.0 for such a list.  Their generators set NEEDS_7_2,
-and need a redis-server 7.2.11 first on the PATH.  `make test` replays its recorded answers instead: recordings.py.  A
+and need a redis-server 7.2.11 first on the PATH.  A test replays its recorded answers instead: recordings.py.  A
 generator's `masked` removes the parts of a reply that depend on the clock or on the process.
 
 A generator that sets NEEDS_7_4 is compared with the server of `make real-redis`, and ours then has `redis-version 7.4`.

@@ -1,4 +1,4 @@
-"""What Redis 7.2 or later answered to random requests, recorded so that `make test` can compare without that server.
+"""What Redis 7.2 or later answered to random requests, recorded so that a test can compare without that server.
 
 A recording is compressed JSON with a line for each request: its words, the reply, the events that it published, and what it
 wrote to the log.  The requests are in the file, so a recording stays valid when its generator changes.

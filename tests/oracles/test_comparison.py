@@ -39,6 +39,7 @@ def test_ours_answers_as_the_real_server_does(chapter, real, protocol):
         compare(chapter, seed, REQUESTS, real, protocol)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("name", RECORDED)
 def test_ours_answers_as_the_recorded_server_did(name, protocol):

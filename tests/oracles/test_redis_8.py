@@ -60,6 +60,7 @@ def test_the_payloads_of_every_type_are_restored(real):
     assert {redis.ask(f"TYPE {key}") for key in real["payloads"]} == {"string", "list", "set", "zset", "hash", "stream"}
 
 
+@pytest.mark.heavy
 @each_recording
 def test_a_replica_has_the_masters_data_after_each_write(real):
     harness = Harness(**DEBUG)

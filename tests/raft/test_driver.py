@@ -186,6 +186,7 @@ def test_a_leader_sends_while_it_writes_itself():
     run(scenario, seed=2)
 
 
+@pytest.mark.heavy
 def test_groups_of_one_process_share_journal_connections_and_fsyncs():
     async def scenario(world):
         cluster = Cluster(world, groups=20)
@@ -245,6 +246,7 @@ def test_leadership_can_be_handed_over():
     run(scenario)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("table", [Table, LateTable])
 def test_after_a_power_failure_of_all_everything_acknowledged_is_there(table):
     async def scenario(world):
@@ -265,6 +267,7 @@ def test_after_a_power_failure_of_all_everything_acknowledged_is_there(table):
     run(scenario)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("table", [Table, LateTable])
 def test_a_node_far_behind_gets_a_snapshot_and_keeps_it(table):
     async def scenario(world):
@@ -306,6 +309,7 @@ def test_a_snapshot_that_comes_late_is_of_where_it_was_asked_for():
     run(scenario)
 
 
+@pytest.mark.heavy
 def test_a_snapshot_that_is_being_made_while_another_arrives_is_dropped(monkeypatch):
     """The leader's snapshot also travels in slices: its checksum takes several steps, and it is never copied."""
     monkeypatch.setattr("raft.snapshots.SLICE_BYTES", 8)
@@ -463,6 +467,7 @@ def test_a_leader_with_a_full_disk_steps_down_and_goes_on_when_there_is_room(ini
     run(scenario)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("operation", ["append", "fsync", "fsync_dir"])
 @pytest.mark.parametrize("is_from_leader", [False, True])
 def test_a_snapshot_without_room_is_saved_later_but_a_failed_fsync_is_fatal(operation, is_from_leader):
@@ -509,6 +514,7 @@ def test_a_single_node_is_a_cluster_too():
     run(scenario)
 
 
+@pytest.mark.heavy
 def test_a_restarted_node_cannot_mistake_the_answer_to_an_earlier_read_for_its_own():
     async def scenario(world):
         cluster, contexts = Cluster(world), []

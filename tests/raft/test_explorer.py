@@ -9,12 +9,14 @@ SEEDS = 1000 if THOROUGH else 60
 IN_EACH = 10
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("first", range(30, SEEDS, IN_EACH))
 def test_more_worlds_keep_every_guarantee(first):
     for seed in range(first, min(first + IN_EACH, SEEDS)):
         explore(seed)
 
 
+@pytest.mark.heavy
 def test_the_first_worlds_keep_every_guarantee_and_go_where_the_mistakes_are():
     """Worlds in which nothing happens would keep every guarantee."""
     worlds = [explore(seed) for seed in range(30)]

@@ -10,6 +10,7 @@ OTHER_SEEDS = range(300)
 """A change of the node or of the explorer may spoil the recorded seed of a bug.  Then these are tried."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
 def test_a_mistake_is_caught_with_its_verdict_by_a_seed_that_passes_without_it(bug):
     other_errors = []

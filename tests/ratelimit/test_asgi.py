@@ -169,6 +169,7 @@ async def test_an_application_may_answer_denials_itself():
     assert (answers[2].headers["retry-after"], answers[2].headers["ratelimit"]) == ("30", '"per-address";r=0;t=30')
 
 
+@pytest.mark.heavy
 async def test_fastapi_takes_it_by_add_middleware():
     app = fastapi.FastAPI()
     app.add_middleware(RateLimitMiddleware, rules=read_rules(TWO), store=store())

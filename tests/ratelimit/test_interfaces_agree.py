@@ -7,6 +7,7 @@ from random import Random
 
 import aiohttp
 import httpx
+import pytest
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
 from starlette.responses import PlainTextResponse
@@ -198,6 +199,7 @@ async def answers(face, store, clock, seed):
     return said
 
 
+@pytest.mark.heavy
 async def test_every_interface_and_store_admits_the_same():
     clock = Turned()
     expected = await answers(by_python, MemoryStore(now_ms=clock), clock, 7)

@@ -89,6 +89,7 @@ def test_threads_with_loops_of_their_own_share_the_limit(link):
     assert sum(map(sum, decided)) == 20
 
 
+@pytest.mark.heavy
 @on_each_kind_of_loop
 @pytest.mark.parametrize(
     ("loops", "runs"), [(30, 1), (1, 30)], ids=["a loop for each request", "a loop for each thread"]
@@ -112,6 +113,7 @@ def test_threads_whose_loops_start_and_stop_get_every_decision(link, new_loop, l
     assert sorted(chain(*in_threads(serve))) == list(range(100))
 
 
+@pytest.mark.heavy
 def test_loops_that_begin_at_the_same_time_never_get_the_same_link():
     links = [RedisLink("redis://127.0.0.1:1") for _ in range(2000)]
     together = threading.Barrier(THREADS)
@@ -234,6 +236,7 @@ def test_threads_learn_and_forget_the_slots_of_a_cluster_at_the_same_time():
     assert len(set().union(*in_threads(learn))) == SLOTS // 100 + 1
 
 
+@pytest.mark.heavy
 def test_of_threads_with_the_same_idempotency_key_one_executes():
     store = MemoryStore(lambda: 1000)
     together = threading.Barrier(THREADS)

@@ -44,6 +44,7 @@ def decided_by(limit, trace):
     return decisions
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 async def test_lua_decides_as_python_does(name, redis_port):
     async with redis_store(redis_port) as store:

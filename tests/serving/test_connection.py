@@ -75,6 +75,7 @@ async def test_a_held_client_that_hangs_up_is_noticed():
         assert await within(served.over) is None
 
 
+@pytest.mark.heavy
 async def test_a_held_client_cannot_fill_the_memory():
     async with Service(OpenConnections()) as service:
         _, writer, served = await service.dial()
@@ -87,6 +88,7 @@ async def test_a_held_client_cannot_fill_the_memory():
         await eventually(lambda: not served.kept)
 
 
+@pytest.mark.heavy
 async def test_a_client_that_does_not_read_is_read_no_further_until_it_does():
     limits = Limits(slow_reader_bytes=1024 * 1024)
     async with Service(OpenConnections(limits=limits)) as service:
@@ -225,6 +227,7 @@ async def test_a_reset_is_told_as_the_error_it_is():
         assert isinstance(await within(served.over), ConnectionResetError)
 
 
+@pytest.mark.heavy
 async def test_nothing_is_written_after_the_end():
     async with Service(OpenConnections()) as service:
         reader, _, served = await service.dial()

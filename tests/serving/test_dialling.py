@@ -25,6 +25,7 @@ def accepts(client, server, host):
     return ends[0].version() is not None
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("checks", "accepted"),
     [("host name", [True, False, False]), ("authority", [True, True, False]), ("nothing", [True, True, True])],

@@ -81,6 +81,7 @@ def requests(*numbers):
 both_kinds = pytest.mark.parametrize("kind", [Stream, Frames])
 
 
+@pytest.mark.heavy
 @both_kinds
 async def test_a_turn_of_the_loop_serves_only_a_part_of_a_flood(kind):
     async with Service(OpenConnections(), kind) as service:
@@ -106,6 +107,7 @@ async def test_what_a_client_sent_before_it_closed_is_carried_out_although_the_r
     assert served.numbers == list(range(12_000))
 
 
+@pytest.mark.heavy
 async def test_what_a_client_sent_over_tls_before_it_closed_is_carried_out(tmp_path):
     certificate, key = make_certificate(tmp_path, host="here")
     trusting = ssl.create_default_context(cafile=certificate)

@@ -122,6 +122,7 @@ async def test_held_frames_wait_and_go_on(hold_at):
         assert served.frames == STREAM
 
 
+@pytest.mark.heavy
 async def test_while_held_no_more_is_read_than_there_is_room_for():
     async with Service(OpenConnections(), Frames) as service:
         _, writer, served = await service.dial()
@@ -133,6 +134,7 @@ async def test_while_held_no_more_is_read_than_there_is_room_for():
         await eventually(lambda: len(served.frames) == 100_000)
 
 
+@pytest.mark.heavy
 async def test_an_announced_size_gets_memory_only_as_bytes_arrive():
     async with Service(OpenConnections(), Frames) as service:
         _, writer, served = await service.dial()

@@ -40,6 +40,7 @@ async def test_a_peer_that_never_reads_is_given_up():
         writer.close()
 
 
+@pytest.mark.heavy
 async def test_a_lagging_tls_peer_gets_all_output(tmp_path):
     cert, key = make_certificate(tmp_path)
     service = Service(OpenConnections())

@@ -22,6 +22,7 @@ def larger(patterns: st.SearchStrategy[str]) -> st.SearchStrategy[str]:
     return groups | st.lists(patterns, max_size=3).map("".join)
 
 
+@pytest.mark.heavy
 @settings(max_examples=200, deadline=None)
 @given(st.recursive(ATOMS, larger, max_leaves=6), st.text("ab.\n", max_size=6))
 @example("^([a-z]+[-.]?)+$", "a.b-")

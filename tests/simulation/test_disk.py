@@ -388,6 +388,7 @@ COMMANDS = st.lists(
 )
 
 
+@pytest.mark.heavy
 @settings(max_examples=200, deadline=None)
 @given(COMMANDS, st.integers(0, 2**32))
 def test_after_power_loss_a_file_is_as_it_was_at_some_moment_since_its_last_fsync(commands, seed):

@@ -167,6 +167,7 @@ OPERATIONS = st.sampled_from([("write", 1), ("write", 2), ("read",), ("compare_a
 RESULTS = {"write": [None], "read": [None, 1, 2], "compare_and_set": [True, False]}
 
 
+@pytest.mark.heavy
 @settings(max_examples=300, deadline=None)
 @given(st.lists(OPERATIONS, min_size=1, max_size=5), st.randoms(use_true_random=False))
 def test_the_search_agrees_with_trying_every_order(operations, dice):

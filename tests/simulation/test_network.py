@@ -80,6 +80,7 @@ def run_pair(scenario, options=CALM, seed=1, accepting=Recorder, connecting=Reco
     return world.run(whole)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(30))
 def test_bytes_come_in_order_and_once_whatever_happens(seed):
     """Splits, loss, cuts, pauses, slow links: everything arrives.  With resets and kills: a prefix of it does."""

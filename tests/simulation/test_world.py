@@ -54,6 +54,7 @@ async def ask(host, question, server="server"):
 # Determinism
 
 
+@pytest.mark.heavy
 def test_the_same_seed_gives_the_same_trace():
     traces = []
     for _ in range(2):
@@ -65,6 +66,7 @@ def test_the_same_seed_gives_the_same_trace():
     assert len(traces[0][0]) > 1000
 
 
+@pytest.mark.heavy
 def test_other_seeds_give_other_traces():
     hashes = set()
     for seed in range(5):

@@ -103,6 +103,7 @@ def test_a_batch_of_a_limiter_has_64_different_keys(monkeypatch):
     assert sizes == [64, 64]
 
 
+@pytest.mark.heavy
 def test_an_attack_has_as_many_new_keys_as_it_reports():
     keys = []
 

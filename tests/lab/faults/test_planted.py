@@ -97,6 +97,7 @@ def test_no_verdict_is_so_wide_that_an_unrelated_error_fits_it(table):
     assert fits == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("table", TABLES)
 def test_every_bug_fits_the_source(table):
     for bug in TABLES[table]:

@@ -61,6 +61,7 @@ def test_a_seed_violates_no_guarantee(words, seed):
     assert run(words, seed, twice=seed == SEEDS[words][1]).failure is None
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", simulate.commands)
 def test_a_run_reports_its_faults_and_what_its_operator_did(name):
     result = run(name, 1, twice=False)

@@ -3,6 +3,8 @@
 import asyncio
 import logging
 
+import pytest
+
 from lab.faults.lb.simulated import UNTIL_S, judge_lb
 from lab.faults.story import tell
 from simulation.runner import run_seed
@@ -48,5 +50,6 @@ def test_faults_and_events_are_told_in_order_of_time(capsys):
     ]
 
 
+@pytest.mark.heavy
 def test_listening_to_the_logs_does_not_change_a_seed():
     assert tell(judge_lb, 2, UNTIL_S) == run_seed(judge_lb, 2, until=UNTIL_S)

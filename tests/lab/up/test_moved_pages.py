@@ -21,12 +21,14 @@ WORDS_OF = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", WORDS_OF)
 def test_the_command_prints_the_content_of_a_page_that_has_moved(name):
     printed = CliRunner().invoke(book, [f"{name}#an-old-anchor", "--text"]).output
     assert WORDS_OF[name] in printed
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("typed", "opened"),
     [
@@ -41,6 +43,7 @@ def test_the_command_keeps_the_anchor_of_a_page_that_was_only_renamed(typed, ope
     assert f"/read/{opened}\n" in printed
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", MOVED)
 @pytest.mark.parametrize("query", ["", "?raw"])
 async def test_a_bookmark_of_such_a_page_leads_to_its_heading_also_behind_the_token_of_a_dashboard(name, query):

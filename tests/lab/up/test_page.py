@@ -64,6 +64,7 @@ KILL = {"method": "POST", "json": {"do": "kill", "name": "redis"}}
 REQUESTS = [("", {}), ("page.js", {}), ("feed", {}), ("source/raft/driver.py", {}), ("act", KILL)]
 
 
+@pytest.mark.heavy
 async def test_nothing_is_served_without_the_token(page):
     origin, token = page.address.rstrip("/").rsplit("/", 1)
     for wrong in ("", f"{token[:-1]}/", f"{token}0/", f"{'0' * len(token)}/", "%ff%00%C3%A9/"):
@@ -73,6 +74,7 @@ async def test_nothing_is_served_without_the_token(page):
     assert (await fetch(page, base=f"{origin}/{token}")).url == URL(page.address)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "headers",
     [

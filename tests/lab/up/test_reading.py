@@ -30,6 +30,7 @@ def anchors(name):
     return set(re.findall(r' id="([^"]+)"', rendered(name)))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", CHAPTERS)
 def test_each_link_and_picture_of_a_chapter_leads_somewhere(name):
     body = rendered(name).partition("<main>")[2]
@@ -65,6 +66,7 @@ def test_a_link_follows_each_edit_of_the_source_and_keeps_its_stored_line_if_its
     assert [line_in(each) for each in (b"", b"def g(): return", b"def f(): pass", b"def f(", b"\xff")] == [7] * 5
 
 
+@pytest.mark.heavy
 async def test_only_the_listed_files_are_served(page):  # noqa: F811
     paths = ["learn/README.md", "learn/pictures/acks.svg", "raft/log.py", "pyproject.toml", "learn/../Makefile", ""]
     responses = [await fetch(page, f"read/{path}") for path in paths]
@@ -73,6 +75,7 @@ async def test_only_the_listed_files_are_served(page):  # noqa: F811
     assert "style-src 'self' 'unsafe-inline'" in responses[1].headers["Content-Security-Policy"]
 
 
+@pytest.mark.heavy
 def test_each_mermaid_block_has_its_diagram():
     assert [block for file, block in mermaid.blocks().items() if not file.exists()] == [], "run `make learn`"
 
@@ -112,6 +115,7 @@ def test_a_folder_lists_its_files():
 PAGE = re.compile(r"(book )?([\w./-]*\w\.md)\b(?:#([\w-]+))?")
 
 
+@pytest.mark.heavy
 def test_a_message_names_a_page_that_exists_and_the_command_that_opens_it():
     """All strings count, apart from docstrings.  One without a space is a name that other code completes."""
     named = []

@@ -194,6 +194,7 @@ async def test_the_least_recently_used_response_is_evicted_and_variants_are_limi
     assert sum(rig.server.shared.caches.purge(b"/")) == 32
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("answer", "fields", "target"),
     [

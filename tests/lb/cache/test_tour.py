@@ -55,6 +55,7 @@ async def test_a_purge_takes_a_url_a_path_or_a_beginning(rig, pattern, purged):
     assert (result.output.split()[:2], totals(rig)["objects"]) == (["purged", str(purged)], 5 - purged)
 
 
+@pytest.mark.heavy
 @on_sockets
 async def test_the_admin_port_guards_the_purge_and_shows_the_figures(rig):
     await start(rig)

@@ -58,6 +58,7 @@ async def listening(host=HOST, ours=True):
     assert not ours or len(set(os.listdir("/proc/self/fd")) - files) <= 1  # uvloop keeps a spare one
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("ours", [True, False], ids=["ours", "uvloop"])
 @pytest.mark.parametrize("end", ["close", "write_eof"])
 def test_all_output_comes_before_the_end_as_with_uvloop(ours, end):

@@ -50,6 +50,7 @@ def test_the_fast_path_is_on_with_the_pinned_version_of_h2():
     assert pinned.startswith(H2_SERIES)
 
 
+@pytest.mark.heavy
 @pytest.mark.skipif(not FITS_H2, reason="the fast path is off with this version of h2")
 @pytest.mark.parametrize(("plain", "fast"), [(Codec, FastCodec), (BackendCodec, FastBackendCodec)])
 def test_both_paths_agree(plain, fast):

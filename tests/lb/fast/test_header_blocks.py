@@ -4,6 +4,7 @@ from collections import Counter
 from random import Random
 
 import hpack
+import pytest
 
 from lb.fast.header_blocks import decode_block
 from tests.effort import THOROUGH
@@ -43,6 +44,7 @@ def by_the_library(decoder, block):
     return decoder.decode(block, raw=True)
 
 
+@pytest.mark.heavy
 def test_valid_and_corrupt_blocks_decode_as_in_hpack():
     seen = Counter()
     for seed in range(2000 if THOROUGH else 200):
@@ -66,6 +68,7 @@ def test_an_entry_far_back_in_the_table_is_found():
     assert decode_block(decoder, block) == fields
 
 
+@pytest.mark.heavy
 def test_each_string_of_two_bytes_is_decoded_or_refused_as_by_the_library():
     decoder = hpack.Decoder()
     for code in range(2**16):

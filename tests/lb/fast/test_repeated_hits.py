@@ -3,6 +3,8 @@
 import asyncio
 from random import Random
 
+import pytest
+
 from lb.fast.repeated_hits import repeat_hit
 from tests.lb.cache.cached import get, response, start, totals
 from tests.lb.rig import simulated
@@ -24,6 +26,7 @@ async def play(rig, seen, fast_paths):
     seen.append(totals(rig))
 
 
+@pytest.mark.heavy
 def test_a_repeated_hit_changes_nothing(monkeypatch):
     fast, plain, taken = [], [], []
     monkeypatch.setattr("lb.cache.entrance.repeat_hit", lambda *both: taken.append(repeat_hit(*both)) or taken[-1])

@@ -71,6 +71,7 @@ async def play(rig, pool, seen, fast_paths):
     seen += [rig.log(), frontend.shared.statuses, rig.pool.requests, rig.pool.retries, backends]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("pool", POOLS)
 def test_the_shortcut_changes_nothing(pool, monkeypatch):
     plain, short, taken = [], [], []

@@ -110,6 +110,7 @@ def calls_into_fast(traffic, **arguments):
     return calls
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("listener", LISTENERS, ids=["simple", "http2", "routes", "limit", "cache"])
 def test_both_sides_get_the_same_bytes_without_the_fast_paths(listener):
     quick, plain = [], []
@@ -134,6 +135,7 @@ async def play_http2(rig, fast_paths, seen):
     seen += [[(each.head, each.body) for each in origin.requests], rig.log()]
 
 
+@pytest.mark.heavy
 def test_a_client_of_http2_gets_the_same_responses_without_the_fast_paths():
     quick, plain = [], []
     assert calls_into_fast(play_http2, fast_paths=True, seen=quick).keys() >= {"usual_heads", "responses", "exchange"}
@@ -141,6 +143,7 @@ def test_a_client_of_http2_gets_the_same_responses_without_the_fast_paths():
     assert quick == plain
 
 
+@pytest.mark.heavy
 def test_the_switch_is_a_key_of_the_server(tmp_path):
     text = '[server]\nfast_paths = false\n[[listeners]]\nlisten = 0\npool = "web"\n[pools.web]\nbackends = [1]'
     read_configuration(text, files_in(tmp_path))

@@ -33,6 +33,7 @@ def meaning(head):
     return {each.name: getattr(head, each.name) for each in fields(head) if each.init}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("starts", "usual", "parse"), [(REQUESTS, usual_request, parse_request), (ANSWERS, usual_response, parse_response)]
 )

@@ -13,6 +13,7 @@ from tests.lb.test_dialling import serving
 TCP, H2 = 'mode = "tcp"\n', 'tls.alpn = "h2"\n'
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("key", "chosen"), [(H2, "h2"), ("", None)])
 @on_sockets
 async def test_both_handshakes_choose_the_protocol_that_alpn_names(rig, key, chosen):

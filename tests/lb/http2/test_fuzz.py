@@ -58,6 +58,7 @@ def corrupted(random, sent):
     return sent[:at] + random.randbytes(1) + sent[at + 1 :]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(40 if THOROUGH else 2))
 @simulated
 async def test_whatever_a_client_sends_no_request_is_smuggled_and_nothing_is_left_behind(rig, seed):

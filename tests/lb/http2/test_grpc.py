@@ -74,6 +74,7 @@ def responds(head, body=None, trailers=None):
 # Calls
 
 
+@pytest.mark.heavy
 @simulated
 async def test_the_calls_of_one_channel_are_balanced_and_share_connections(rig):
     channel, *servers = await start(rig, echo, echo, echo)
@@ -95,6 +96,7 @@ async def test_a_full_connection_gets_a_second_one_and_unused_ones_are_closed(ri
     assert len(rig.server.shared.upstreams) == 0
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_message_passes_at_once_also_after_hours_of_pings_and_settings(rig):
     channel, server = await start(rig, echo)
@@ -144,6 +146,7 @@ async def test_a_slow_reader_stalls_both_directions_of_only_its_own_call(rig):
     await sending
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("seconds", "goaway"), [(0.05, None), (0, ErrorCodes.ENHANCE_YOUR_CALM)])
 @simulated
 async def test_deadlines_do_not_end_a_channel_but_immediate_resets_do(rig, seconds, goaway):
@@ -422,6 +425,7 @@ async def test_a_backend_of_http1_is_named_as_such_and_a_reload_fixes_the_pool(r
     assert await rig.who() == "a"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("fast_paths", [True, False])
 @simulated
 async def test_corrupt_frames_of_a_backend_never_end_the_channel(rig, fast_paths):

@@ -56,6 +56,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_bad_request_reaches_no_backend_and_ends_only_its_own_stream(rig):
     origin = await rig.origin()

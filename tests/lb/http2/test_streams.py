@@ -38,6 +38,7 @@ async def test_a_stream_without_a_window_holds_its_backend_back_and_no_other_str
     assert (await client.response(stalled)).body == LARGE
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_backend_that_does_not_read_holds_its_upload_back_and_no_other(rig):
     stuck, origin = await rig.origin(script=lambda peer: asyncio.Event().wait()), await rig.origin()
@@ -108,6 +109,7 @@ async def test_after_an_early_response_the_rest_of_an_upload_is_dropped_for_a_wh
     assert session_of(rig).streams == {}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("connections", "served", "refusal"), [(1000, 100, ErrorCodes.REFUSED_STREAM), (10, 10, 503)])
 @simulated
 async def test_a_stream_beyond_a_limit_is_refused_until_others_have_ended(rig, connections, served, refusal):
@@ -149,6 +151,7 @@ FLOODS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", FLOODS)
 @simulated
 async def test_a_flood_ends_its_connection_and_is_counted(rig, name):
@@ -205,6 +208,7 @@ async def test_a_reset_is_free_once_the_final_response_has_begun(rig, monkeypatc
     assert (client.goaway is None) == is_free
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_busy_client_may_cancel_every_second_request(rig):
     await rig.origin()
@@ -215,6 +219,7 @@ async def test_a_busy_client_may_cancel_every_second_request(rig):
         assert (await client.ask(fields("GET", "/own"))).outcome == 200
 
 
+@pytest.mark.heavy
 @on_sockets
 async def test_a_client_that_asks_and_never_reads_is_no_longer_read(rig):
     await rig.origin()

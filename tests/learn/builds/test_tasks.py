@@ -31,6 +31,7 @@ FIRST_ANSWERS = {
 }
 
 
+@pytest.mark.heavy
 @each_subject_on_sockets
 def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter(subject):
     assert list(checker.stages_of(subject)) == [label for stage in "12345678" for label in tasks.labels(subject, stage)]
@@ -41,6 +42,7 @@ def test_each_stage_has_a_task_with_a_real_client_and_a_paragraph_of_the_chapter
     assert all(words in build(subject).output for words in ("--peers", "Stage 1: ", *tasks.titles(subject).values()))
 
 
+@pytest.mark.heavy
 @each_subject_on_sockets
 def test_each_stage_has_a_bug_that_can_be_planted(subject):
     planted = {str(bug.stage): compile(bug.planted(), bug.name, "exec") for bug in BUGS if bug.subject == subject}

@@ -31,6 +31,7 @@ def message_of(answer_in, text):
     return str(raised.value)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("body", "what", "line"),
     [
@@ -53,12 +54,14 @@ def test_an_accident_in_a_call_names_the_line_and_the_call(answer_in, capsys, bo
     assert (sys.gettrace(), sys.stdout, sys.stdin) == before and capsys.readouterr() == ("", "")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("caught", ["Exception", ""])
 def test_an_endless_loop_ends_although_it_catches_exceptions(answer_in, caught):
     loop = f"    while True:\n        try:\n            leader_end += 1\n        except {caught}:\n            pass\n"
     assert "Does this loop end?" in message_of(answer_in, HEAD + loop)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("text", "beginning", "end"),
     [
@@ -102,6 +105,7 @@ def test_the_file_is_a_module_in_which_dataclasses_and_decorators_work(tmp_path)
     assert judge_of(load("eviction"), answer)(answer(12, 2), 12, 2) is None
 
 
+@pytest.mark.heavy
 def test_a_file_beside_the_answer_is_imported_anew_for_each_check_and_its_loops_end(answer_in):
     text, path = f"from my_tools import end\n{HEAD}    return end(5)\n", list(sys.path)
     Path("my_tools.py").write_text("def end(at):\n    return at\n")

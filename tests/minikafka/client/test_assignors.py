@@ -28,6 +28,7 @@ def test_the_example_of_the_docstring():
     }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("ours", "theirs"),
     [(assign_range, RangePartitionAssignor), (assign_round_robin, RoundRobinPartitionAssignor)],

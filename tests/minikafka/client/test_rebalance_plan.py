@@ -38,6 +38,7 @@ def uses_all_racks(replicas, racks):
     return len({racks[each] for each in replicas}) == min(len(replicas), len(set(racks.values())))
 
 
+@pytest.mark.heavy
 def test_no_other_plan_is_more_even_or_as_even_with_fewer_copies():
     for seed in SEEDS:
         before, racks, factor = drawn(seed, brokers_max=5, partitions_max=4)
@@ -52,6 +53,7 @@ def test_no_other_plan_is_more_even_or_as_even_with_fewer_copies():
         assert score(after, before, 1) == min(score(dict(zip(after, each, strict=True)), before, 1) for each in leaders)
 
 
+@pytest.mark.heavy
 def test_a_plan_respects_racks_and_factors_and_leaves_nothing_to_do():
     for seed in SEEDS:
         before, racks, factor = drawn(seed, brokers_max=7, partitions_max=30)
@@ -62,6 +64,7 @@ def test_a_plan_respects_racks_and_factors_and_leaves_nothing_to_do():
         assert plan(after, racks) == after, seed
 
 
+@pytest.mark.heavy
 def test_without_racks_no_broker_has_two_replicas_or_leaders_more_than_another():
     for seed in SEEDS:
         before, racks, _ = drawn(seed, brokers_max=7, partitions_max=30, rack_names=[""])

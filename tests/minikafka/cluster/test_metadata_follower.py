@@ -347,6 +347,7 @@ def delete(cluster: Cluster, name: str) -> None:
     assert answer.responses[0].error_code == 0, answer
 
 
+@pytest.mark.heavy
 def test_a_broker_lives_through_a_snapshot_in_which_its_topic_was_made_again():
     """The folder of the old topic makes way for the new one's, once."""
 

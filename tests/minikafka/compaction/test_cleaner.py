@@ -89,6 +89,7 @@ def test_the_log_of_the_offsets_stays_small_and_is_not_cleaned_again_after_a_res
 TOMBSTONE = records_of(Record(b"a", None))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("checkpoint", ["kept", "missing"])
 def test_a_tombstone_of_an_idle_topic_expires_after_a_restart(checkpoint):
     async def story(nodes):
@@ -145,6 +146,7 @@ async def away_for_longer_than_the_horizon(nodes):
 BOTH = ["ABORT", "a="]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("planted", "outcome"),
     [("nothing", ([BOTH, BOTH], 0)), ("old metadata", ([BOTH, []], 0)), ("the clock alone", ([[], []], 1))],

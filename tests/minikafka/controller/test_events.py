@@ -21,6 +21,7 @@ def test_many_partitions_share_a_line_and_internal_ones_are_only_counted(partiti
     assert some_of(partitions) == text
 
 
+@pytest.mark.heavy
 def test_a_leader_that_is_isolated_is_replaced_and_then_drops_its_extra_record(caplog):
     caplog.set_level("INFO")
     assert run_seed(judge_course, 2, until=UNTIL_S).failure is None

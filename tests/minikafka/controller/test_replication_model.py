@@ -26,6 +26,7 @@ def run(seeds, **faults):
     return models
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("faults", [ONE_AT_A_TIME, KILLS, BOTH], ids=["power", "kills", "both"])
 def test_nothing_acknowledged_is_lost_but_where_the_election_says_so(faults):
     models = run(range(SEEDS), **faults)

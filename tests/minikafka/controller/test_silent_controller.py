@@ -3,9 +3,12 @@
 import asyncio
 import logging
 
+import pytest
+
 from tests.minikafka.simulated_nodes import Nodes, in_world
 
 
+@pytest.mark.heavy
 def test_the_next_controller_fences_only_the_broker_that_was_isolated_with_the_old_one(caplog):
     """The session here is shorter than a broker's wait for a silent controller.
 

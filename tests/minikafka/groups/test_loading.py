@@ -122,6 +122,7 @@ def test_one_that_resigned_while_it_read_does_not_begin():
     assert coordinator.next_deadline_ms is None
 
 
+@pytest.mark.heavy
 def test_a_hundred_thousand_commits_are_read_in_a_second():
     """A million took some 3 s on two shared cores; a tenth of that, with room for a busy machine."""
     batches = []

@@ -15,6 +15,7 @@ SEEDS = range(10)
 SEEDS_TO_FIND_IT = 40
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_simulated_group_keeps_its_invariants(seed):
     World(seed).play()

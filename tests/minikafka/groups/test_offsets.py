@@ -395,6 +395,7 @@ def test_an_empty_group_without_offsets_is_forgotten_at_the_next_look():
     assert harness.coordinator.groups == {}
 
 
+@pytest.mark.heavy
 def test_many_offsets_expire_a_slice_at_a_time():
     harness = Harness()
     for number in range(30):

@@ -51,6 +51,7 @@ def live(seed: int) -> None:
         verify_derived(log, f"seed {seed}")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("walked_below", [1, segment.WALKED_BELOW], ids=["large segments", "small segments"])
 def test_the_derived_state_agrees_with_the_batches(walked_below, monkeypatch):
     monkeypatch.setattr(segment, "WALKED_BELOW", walked_below)

@@ -67,6 +67,7 @@ def test_random_batches_are_judged_alike(seed):
         assert_alike(data)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_batch_with_any_byte_changed_is_judged_alike(seed):
     random = Random(seed)

@@ -26,6 +26,7 @@ def time_index(*entries: tuple[int, int], base_offset: int = 1000) -> TimeIndex:
     return index
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("finished", [False, True])
 @settings(max_examples=40, deadline=None)
 @given(steps=RISING)

@@ -288,6 +288,7 @@ class Life:
         self.written = found
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(100))
 def test_power_loss_takes_only_what_was_not_flushed(seed):
     """Appends, flushes and truncations overlap, and then any tail of any file may be lost: a thousand times in all."""

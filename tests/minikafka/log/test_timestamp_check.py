@@ -163,6 +163,7 @@ def test_the_size_limit_still_deletes_a_fresh_stored_batch():
     assert log.delete_old_segments(NOW + 1001) == 1
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "topic", [{"retention_ms": "5000"}, {"cleanup_policy": "compact", "min_compaction_lag_ms": "5000"}], ids=str
 )

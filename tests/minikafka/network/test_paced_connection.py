@@ -64,6 +64,7 @@ def send_file(connection, path):
     connection.flush()
 
 
+@pytest.mark.heavy
 def test_the_peer_gets_the_same_bytes_whenever_it_reads_and_files_are_deleted(run, tmp_path):
     async def scenario(random, path):
         path.write_bytes(CONTENT)

@@ -37,6 +37,7 @@ def plain(record: object) -> Record:
     return Record(record.key, record.value, tuple(record.headers), record.timestamp, record.offset)  # type: ignore[attr-defined]
 
 
+@pytest.mark.heavy
 @CODECS
 @settings(max_examples=20, deadline=None)
 @given(records=RECORDS)
@@ -48,6 +49,7 @@ def test_other_readers_read_what_we_build(codec, records):
     assert [plain(record) for record in AioBatch(bytearray(data))] == read_back(records)
 
 
+@pytest.mark.heavy
 @CODECS
 @pytest.mark.parametrize("builder", [DefaultRecordBatchBuilder, AioBuilder])
 @settings(max_examples=20, deadline=None)

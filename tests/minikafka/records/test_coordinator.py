@@ -123,6 +123,7 @@ def test_a_member_is_written_as_kafkas_own_classes_write_it(classic):
 PAIRS = [(ConsumerProtocolSubscription, TheirSubscription), (ConsumerProtocolAssignment, TheirAssignment)]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("ours", "theirs"), PAIRS)
 @settings(max_examples=30, deadline=None, derandomize=True)
 @given(data=st.data())

@@ -1,5 +1,7 @@
 """Replication over links that are slow or dead."""
 
+import pytest
+
 from tests.minikafka.simulated_nodes import Nodes, in_world
 from tests.waiting import eventually
 
@@ -19,6 +21,7 @@ def in_sync(nodes: Nodes, id: int) -> bool:
     return topic is not None and id in topic.partitions[0].isr
 
 
+@pytest.mark.heavy
 def test_a_follower_does_not_time_out_while_a_slow_response_keeps_arriving():
     """The missed records come in one answer that takes 20 s.  A follower that gave up and asked again would never get it."""
 

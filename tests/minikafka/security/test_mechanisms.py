@@ -168,6 +168,7 @@ def damaged(random, data):
     return data[:start] + piece + data[end:]
 
 
+@pytest.mark.heavy
 def test_corrupt_frames_are_refused_and_never_let_a_wrong_password_in():
     refused = 0
     for seed in SEEDS:

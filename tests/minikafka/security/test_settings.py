@@ -95,6 +95,7 @@ def on_one_line(name):
     return " ".join(Path(name).read_text().split())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "stores",
     [
@@ -151,6 +152,7 @@ def test_whether_a_client_without_a_certificate_is_refused(protocol, changes, is
         assert not is_demanded
 
 
+@pytest.mark.heavy
 def test_a_certificate_must_be_trusted_and_name_the_host():
     with pytest.raises(ssl.SSLCertVerificationError):
         handshake(accepting({}), client({"ssl.truststore.location": ""}))
@@ -247,6 +249,7 @@ REFUSED = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("changes", "reason"), REFUSED, ids=[reason[:40] for _, reason in REFUSED])
 def test_a_refusal_says_why_and_shows_no_secret(changes, reason):
     with pytest.raises(SettingError, match=re.escape(reason)) as refusal:

@@ -35,6 +35,7 @@ def block(set_variables, tmp_path):
         {more.strip()}""")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("protocol", "more", "demanding"),
     [

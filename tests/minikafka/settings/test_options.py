@@ -53,6 +53,7 @@ def test_what_protects_and_is_lacking_refuses_the_start_and_says_what_to_do():
     assert all("leave the setting out" in sentence for sentence in lacking.values())
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", sorted(set(OURS) & set(KAFKAS)))
 def test_type_and_default_are_kafkas(name):
     type, default, _ = KAFKAS[name]

@@ -102,6 +102,7 @@ def test_a_committed_reader_waits_for_the_marker():
     assert in_world(story, **SMALL).responses[0].partitions[0].last_stable_offset == 2
 
 
+@pytest.mark.heavy
 def test_an_abort_survives_a_power_failure_after_a_clean_stop():
     async def story(nodes):
         client, producer = await begun(nodes)

@@ -32,6 +32,7 @@ def test_an_empty_message_of_each_version_can_be_written_and_read(cls):
         assert (encode(value, version), end) == (data, len(data))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("cls", ALL, ids=name_of)
 def test_every_cut_is_refused(cls):
     for version in cls.__versions__:
@@ -41,6 +42,7 @@ def test_every_cut_is_refused(cls):
                 decode(cls, version, data[:cut])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("cls", ALL, ids=name_of)
 def test_corrupt_bytes_decode_to_something_or_are_refused(cls):
     dice = random.Random(cls.__name__)

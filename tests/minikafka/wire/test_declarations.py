@@ -16,6 +16,7 @@ KAFKAS_RECORDS = [cls for cls in RECORDS if cls.__name__ not in ("ClusterIdRecor
 """The records that Kafka has too.  ClusterIdRecord is ours, and ZkMigrationStateRecord is from older Kafkas."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("cls", KAFKAS_MESSAGES, ids=name_of)
 def test_a_message_has_the_fields_of_kafkas_in_each_version(cls):
     theirs = {version: block for (name, version), (_, block) in SCHEMAS.items() if name == cls.__name__}

@@ -44,6 +44,7 @@ CASES = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("cls", "load", "kind"), CASES, ids=[name_of(cls) for cls, _, _ in CASES])
 @settings(max_examples=4, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
 @given(data=st.data())
@@ -52,6 +53,7 @@ def test_kio_writes_the_bytes_that_we_wrote_and_we_read_them(cls, load, kind, da
     compare(data.draw(structs(cls, version)), load, version)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("cls", "load", "kind"), CASES, ids=[name_of(cls) for cls, _, _ in CASES])
 def test_kio_agrees_on_a_full_message_of_each_version(cls, load, kind):
     for version in known_versions(cls, kind):

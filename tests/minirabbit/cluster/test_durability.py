@@ -45,6 +45,7 @@ def fill_up(disk, folder):
 # -- promises -------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("place", PLACES)
 def test_a_confirmed_and_then_a_committed_message_each_survive_a_blackout(place):
     async def scenario(nodes):
@@ -57,6 +58,7 @@ def test_a_confirmed_and_then_a_committed_message_each_survive_a_blackout(place)
     assert on_three_nodes(scenario) == [b"confirmed", b"committed"]
 
 
+@pytest.mark.heavy
 def test_a_message_for_several_servers_is_confirmed_only_when_the_slowest_disk_has_it():
     async def scenario(nodes):
         for place in PLACES:
@@ -99,6 +101,7 @@ def test_a_change_of_the_management_api_survives_a_blackout_once_it_is_answered(
 # -- one store fails ------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("publish_safely", REFUSALS)
 @pytest.mark.parametrize("place", CLASSIC_PLACES)
 def test_a_full_message_log_refuses_its_message_and_all_that_was_confirmed_survives(place, publish_safely):
@@ -124,6 +127,7 @@ def test_a_full_message_log_refuses_its_message_and_all_that_was_confirmed_survi
     assert on_three_nodes(scenario) == [[b"before", b"after"]] * 2
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("place", CLASSIC_PLACES)
 def test_a_purge_is_refused_until_the_message_log_takes_it(place):
     async def scenario(nodes):
@@ -163,6 +167,7 @@ def test_declarations_and_deletions_hold_although_the_message_log_of_the_home_is
     assert on_three_nodes(scenario) == ([], [])
 
 
+@pytest.mark.heavy
 def test_a_held_dead_letter_stays_in_its_quorum_queue_while_the_disk_of_its_target_is_full():
     async def scenario(nodes):
         await nodes.declare("target", "classic elsewhere")
@@ -180,6 +185,7 @@ def test_a_held_dead_letter_stays_in_its_quorum_queue_while_the_disk_of_its_targ
     assert on_three_nodes(scenario) == {b"x"}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("publish_safely", REFUSALS)
 def test_a_home_whose_fsync_fails_refuses_and_stops_while_quorum_queues_go_on(publish_safely):
     async def scenario(nodes):
@@ -198,6 +204,7 @@ def test_a_home_whose_fsync_fails_refuses_and_stops_while_quorum_queues_go_on(pu
     assert on_three_nodes(scenario) == ([b"before"], [b"meanwhile"])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("operation", ["append", "fsync"])
 def test_nodes_that_cannot_write_their_raft_log_stop_and_count_for_no_majority(operation):
     async def scenario(nodes):

@@ -36,6 +36,7 @@ def dead_letters_to(queue):
     return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("options", ["", "--cluster-snapshot-after 1000"], ids=["a log", "snapshots"])
 def test_all_definitions_and_messages_are_there_but_those_of_another_home(options, monkeypatch):
     monkeypatch.setattr("minirabbit.cluster.rescue.BATCH_BYTES", 50)
@@ -78,6 +79,7 @@ def test_a_confirmed_message_and_its_dead_letter_are_there_although_the_survivor
     assert on_three_nodes(scenario) == ([b"1"], [b"2"])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("place", "more"),
     [("classic here", {}), ("quorum", {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"})],

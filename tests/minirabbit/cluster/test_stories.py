@@ -9,6 +9,7 @@ from tests.golden.rabbit.play import read_stories
 from tests.golden.rabbit.replay import unlike
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "story", read_stories(Path(__file__).with_name("stories.txt"))[1:], ids=lambda each: each.title
 )

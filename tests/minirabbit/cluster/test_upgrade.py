@@ -153,6 +153,7 @@ def guards_of(nodes):
     return {(saved[name]["format"], nodes.servers[name]._links.version) for name in nodes.hosts}
 
 
+@pytest.mark.heavy
 def test_folders_and_links_refuse_earlier_releases_only_after_the_last_member_is_upgraded():
     async def scenario(nodes):
         with as_0_8_0():

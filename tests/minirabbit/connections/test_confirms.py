@@ -1,5 +1,6 @@
 """Publisher confirms: https://www.rabbitmq.com/docs/confirms."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -62,6 +63,7 @@ def test_an_ack_does_not_cover_what_a_queue_refused():
     assert confirms.take() == [nack(3), ack(2, multiple=True), ack(4)]
 
 
+@pytest.mark.heavy
 @settings(max_examples=200)
 @given(st.lists(st.sampled_from(["accept", "refuse", "wait", "next batch", "durable", "take"]), max_size=40))
 def test_each_publish_gets_exactly_the_answer_that_is_true_for_it(steps):

@@ -77,6 +77,7 @@ def check_order(received):
                 assert method.consumer_tag in consumers[channel], f"{method} came for no running consumer"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("share", [fair_share.SHARE, fair_share.METHOD_WORK], ids=["at once", "in pieces"])
 @pytest.mark.parametrize("place", CLIENTS)
 def test_no_frame_follows_the_end_of_its_consumer_channel_or_connection(place, share, monkeypatch):

@@ -170,6 +170,7 @@ async def test_tags_decide_what_a_user_may_ask():
         assert await statuses("boss:wrong") == [401, 401, 401, 401]
 
 
+@pytest.mark.heavy
 async def test_each_route_admits_the_tags_that_the_real_broker_admits():
     async with site() as (_, _, base):
         assert await levels.levels(base) == levels.RECORDED.read_text().splitlines()

@@ -68,6 +68,7 @@ def test_transient_dead_letters_do_not_fill_the_memory():
     assert (dead.ready, broker.memory_bytes() < TURN_WORK) == (COUNT, True)
 
 
+@pytest.mark.heavy
 async def test_a_start_after_the_time_to_live_is_bounded_and_may_be_interrupted():
     disk = SimulatedDisk(Random(1), DiskOptions())
     backlog(broker_on(disk), expiration="5", delivery_mode=2)

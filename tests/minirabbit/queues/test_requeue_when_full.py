@@ -92,6 +92,7 @@ def test_a_requeue_in_a_transaction_loses_nothing(place):
     assert bench.drain(bench.worker, m.TxCommit()) == bench.bodies
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("limit", LIMITS)
 def test_a_requeue_in_pieces_loses_nothing(place, limit):
     bench = Bench(place, "3.13", QUORUM | LIMITS[limit], held=MANY)

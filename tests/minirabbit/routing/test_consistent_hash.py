@@ -86,6 +86,7 @@ def owner_in(buckets: list[str | None], key: str) -> str:
     return owner
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(weights=st.dictionaries(st.sampled_from("abcdefgh"), st.integers(1, 9), min_size=1), data=st.data())
 def test_the_row_finds_what_a_list_of_all_buckets_finds(weights, data):

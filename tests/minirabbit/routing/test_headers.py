@@ -47,6 +47,7 @@ MODES = st.sampled_from([{}, *({"x-match": mode} for mode in ("all", "any", "all
 ARGUMENTS = st.tuples(MODES, st.dictionaries(NAMES, VALUES, max_size=3)).map(lambda both: both[0] | both[1])
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(
     bindings=st.lists(ARGUMENTS, max_size=8),

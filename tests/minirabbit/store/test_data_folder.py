@@ -42,6 +42,7 @@ def corruptions(older, files):
             yield path, {path: content[:place] + bytes([content[place] ^ 4]) + content[place + 1 :]}
 
 
+@pytest.mark.heavy
 def test_a_corrupt_folder_is_whole_or_refused_and_the_flag_starts_with_what_is_left():
     async def scenario(machine):
         older = await two_runs(machine)
@@ -322,6 +323,7 @@ def crash_at_each_step(prepare, ends, seed=0):
             return
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("ends", [["power_loss"], ["kill", "power_loss"]], ids=" and ".join)
 @pytest.mark.parametrize("prepare", [new_folder, folder_without_stamps, stopped_folder])
 def test_no_crash_makes_the_next_start_refuse(prepare, ends):
@@ -346,6 +348,7 @@ def stamp_before_the_identities_are_durable(monkeypatch):
     monkeypatch.setattr(Stamps, "pair", pair)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("plant", [stamp_what_is_only_written, stamp_before_the_identities_are_durable])
 def test_a_stamp_that_comes_too_early_is_caught(plant, monkeypatch):
     plant(monkeypatch)
@@ -354,6 +357,7 @@ def test_a_stamp_that_comes_too_early_is_caught(plant, monkeypatch):
             crash_at_each_step(folder_without_stamps, ["power_loss"], seed)
 
 
+@pytest.mark.heavy
 def test_a_power_failure_at_each_step_of_a_salvage_loses_nothing_more():
     async def damage(machine):
         older = await two_runs(machine)

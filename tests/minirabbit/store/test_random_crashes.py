@@ -76,6 +76,7 @@ def run_and_crash(seed: int, options: DiskOptions | None = None, turns: int = 80
     return model
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("disk", [None, SLOW, BAD], ids=["any disk", "slow disk", "bad disk"])
 def test_a_log_keeps_its_guarantees(disk):
     for seed in range(12):

@@ -79,6 +79,7 @@ async def test_corruption_in_a_finished_segment_is_found_at_the_start(folder):
     assert len(folder.found[1]) == 60
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("place", [0, 1, -1], ids=["first", "middle", "last"])
 async def test_a_deleted_segment_refuses_the_start_until_it_is_put_back(folder, place):
     log = await filled(folder, 100, segment_bytes=4096)

@@ -51,6 +51,7 @@ def test_both_readers_agree_wherever_the_stream_is_cut(taken):
     assert set(+taken) == PATHS
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("change", [1, 2, 0x10, 0x80])
 def test_both_readers_agree_whichever_byte_is_corrupt(change):
     for at in range(len(RUNS)):
@@ -110,6 +111,7 @@ def replies(seed, fast_paths):
     return sent
 
 
+@pytest.mark.heavy
 def test_a_broker_sends_the_same_bytes_with_and_without_its_fast_paths(taken):
     plain = [replies(seed, fast_paths=False) for seed in range(100)]
     assert not taken

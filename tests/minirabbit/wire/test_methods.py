@@ -56,6 +56,7 @@ def test_each_type_of_the_declarations_is_tried_here():
     assert VALUES.keys() == KINDS
 
 
+@pytest.mark.heavy
 @pytest.mark.filterwarnings("ignore:This command is deprecated")
 @pytest.mark.parametrize("cls", [cls for index, cls in METHODS.items() if index in THEIRS], ids=name_of)
 def test_pamqp_writes_and_reads_the_same_octets(cls):

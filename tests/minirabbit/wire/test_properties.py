@@ -41,6 +41,7 @@ FULL = make_header(
 )
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(st.integers(0, 2**64 - 1), SOME)
 def test_pamqp_reads_the_same_properties(body_size, some):
@@ -108,6 +109,7 @@ def test_corrupt_headers_are_refused_when_somebody_asks_for_them():
         _ = found.headers
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(SOME, st.fixed_dictionaries({}, optional={name: st.none() | values for name, values in BY_NAME.items()}))
 def test_changing_a_header_is_changing_its_properties(some, changes):

@@ -71,6 +71,7 @@ def test_a_stream_may_come_octet_by_octet(new_reader):
 BODIES = st.binary(max_size=12) | st.sampled_from([b"same", message(1, b"same"), b"\xce" + message(1, b"same")])
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(
     st.lists(st.tuples(st.integers(1, 2), st.sampled_from([PUBLISH, OTHER]), BODIES, st.integers(1, 200)), max_size=12),
@@ -98,6 +99,7 @@ def test_acknowledgements_in_a_row_are_read_like_single_ones(new_reader):
     assert type(corrupt.error) is FrameError
 
 
+@pytest.mark.heavy
 def test_a_body_of_sixteen_mebibytes_comes_whole(new_reader):
     body = random.Random(16).randbytes(16 * 1024 * 1024)
     stream = message(1, body, piece=131064)

@@ -48,6 +48,7 @@ def table(*entries: bytes) -> bytes:
     return struct.pack(">I", len(octets)) + octets
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(TABLES)
 def test_every_table_comes_back(entries):
@@ -87,6 +88,7 @@ def test_each_tag_of_rabbitmq_is_read(tagged, value):
     assert (decoded, type(decoded["key"])) == ({"key": value, "after": True}, type(value))
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(st.dictionaries(st.text(max_size=30), st.booleans() | st.integers(-(2**63), 2**63 - 1) | KEYS, max_size=5))
 def test_pamqp_reads_what_we_write(entries):
@@ -98,6 +100,7 @@ def test_the_first_of_two_equal_keys_counts():
     assert decode_table(table(entry(b"a", b"b\x01"), entry(b"a", b"b\x02"))) == {"a": 1}
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(TABLES)
 def test_an_entry_cut_short_is_a_syntax_error(entries):
@@ -186,6 +189,7 @@ def test_none_removes_an_entry_and_its_repetitions():
     )
 
 
+@pytest.mark.heavy
 @settings(max_examples=50, deadline=None)
 @given(TABLES, TABLES)
 def test_changing_octets_is_changing_the_table(entries, changes):

@@ -112,6 +112,7 @@ def test_a_repeated_keyword_hides_no_key(redis, line):
     assert redis.ask(line, client=alice(redis, "+@all ~a ~STREAMS")) == NO_KEY
 
 
+@pytest.mark.heavy
 def test_no_command_looks_at_a_key_that_access_control_does_not_see(redis):
     """SORT is left out, because it checks its patterns itself."""
     looked_at = set()

@@ -3,6 +3,8 @@
 import asyncio
 from unittest.mock import patch
 
+import pytest
+
 from durable.replace_file import replace_file
 from miniredis.cluster import routing
 from tests.miniredis.cluster.bench import Bench
@@ -34,6 +36,7 @@ async def test_a_manual_failover_holds_writes_and_then_redirects_them(cluster):
     assert (await a("INCR bar"), await replica("GET bar")) == (f"MOVED 5061 {replica.ip}:6379", b"1")
 
 
+@pytest.mark.heavy
 @simulated
 async def test_takeover_needs_no_majority(cluster):
     a, b, replica = await formed(cluster, 2, 1)
@@ -68,6 +71,7 @@ async def test_a_node_without_its_file_is_a_stranger_whose_keys_stay_in_sight(cl
     assert (await a("CLUSTER SLOTS"))[0][:2] == [5061, 5061]
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_forgotten_node_is_forgotten_by_all_and_stays_out_after_its_reset(cluster):
     a, b, replica = await formed(cluster, 2, 1)
@@ -108,6 +112,7 @@ async def test_config_set_cannot_switch_on_the_tls_that_the_start_refuses(cluste
     assert await a("CONFIG GET tls-cluster") == [b"tls-cluster", b"no"]
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_dead_master_stays_in_the_shard_of_its_successor(cluster):
     a, b, _, replica = await formed(cluster, 3, 1)
@@ -131,6 +136,7 @@ async def test_a_new_announced_address_shows_at_once(cluster):
     assert b":7@8,a.test myself" in await a(change, "CLUSTER NODES")
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_failover_ends_the_shard_subscriptions_on_each_node_of_that_shard(cluster):
     a, b, winner, other = await formed(cluster, 2, 2)

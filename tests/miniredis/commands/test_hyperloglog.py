@@ -97,6 +97,7 @@ def test_corrupt_runs_are_refused():
     assert [redis("PFADD", "h", "a"), redis("PFCOUNT", "h"), redis("PFMERGE", "d", "h")] == [error] * 3
 
 
+@pytest.mark.heavy
 def test_the_self_test_passes():
     assert Redis()("PFSELFTEST") == b"+OK\r\n"
 

@@ -47,6 +47,7 @@ def test_a_whole_scan_returns_every_member_once_when_nothing_changes():
     assert sorted(scanned(filled(3000))) == sorted(b"m%d" % number for number in range(3000))
 
 
+@pytest.mark.heavy
 def test_what_is_there_all_the_time_is_returned_though_the_set_grows_and_shrinks():
     redis = filled(1000)
     numbers = iter(range(1000, 10**6))

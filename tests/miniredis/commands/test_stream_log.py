@@ -60,6 +60,7 @@ def test_a_consumer_that_got_nothing_is_kept(line):
     assert [consumer[1] for consumer in replayed(redis).ask("XINFO CONSUMERS s g")] == ["c"]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", [1, 2, 7])
 def test_random_requests_leave_the_same_groups_in_the_log_and_are_weighed_exactly(seed):
     redis = Redis(maxmemory=2**30)

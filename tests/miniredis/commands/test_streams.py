@@ -124,6 +124,7 @@ def test_the_keys_are_found_although_a_consumer_is_called_streams(redis):
     assert redis.ask("COMMAND GETKEYS XREADGROUP COUNT 1 GROUP g streams STREAMS a b > >") == ["a", "b"]
 
 
+@pytest.mark.heavy
 def test_entries_and_deliveries_take_little_memory_and_maxmemory_counts_it(redis):
     """The limits are twice what redis-server takes: 26 bytes for such an entry, 148 for a pending one."""
     count = 20_000

@@ -16,6 +16,7 @@ def key(number: int) -> bytes:
     return b"key:%d" % number
 
 
+@pytest.mark.heavy
 @settings(max_examples=60, deadline=None)
 @given(st.integers(0, 2**32), st.integers(0, 3000), st.integers(0, 3000), st.integers(0, 2000))
 def test_a_scan_returns_every_key_that_is_there_from_its_beginning_to_its_end(seed, stay, come, go):
@@ -54,6 +55,7 @@ def test_no_bucket_grows_long():
     assert len(buckets._buckets) < 30
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("most", "left"), [(5, 5), (50, 50), (600, 600), (760, 760), (5000, 300)])
 def test_every_key_is_picked_as_often_as_chance_allows(most, left):
     """With 100 picks for each key, a fair choice has a standard deviation of 10."""
@@ -94,6 +96,7 @@ def test_a_scan_of_deferred_buckets_has_the_cursors_and_keys_of_plain_ones():
         assert (following, sorted(keys)) == (expected, sorted(expected_keys))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("seed", "removed_share"), [(1, 0.2), (2, 0.5), (3, 0.8), (4, 1.0)])
 def test_deferred_buckets_hold_exactly_the_present_keys_while_they_come_and_go(seed, removed_share):
     random, index = Random(seed), deferred(8000, seed)

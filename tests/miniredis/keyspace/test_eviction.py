@@ -37,6 +37,7 @@ def test_without_a_policy_writes_are_refused_and_reads_and_deletions_are_not():
     assert redis("SET", "k0", VALUE) == b"+OK\r\n"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
 def test_memory_stays_bounded_under_every_policy_for_all_keys(policy):
     redis = filled(policy)
@@ -46,6 +47,7 @@ def test_memory_stays_bounded_under_every_policy_for_all_keys(policy):
     assert redis.engine.stats.evicted_keys == 3000 - len(redis.engine.databases[0])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
 def test_a_volatile_policy_spares_keys_that_do_not_expire(policy):
     redis = filled(policy)
@@ -61,6 +63,7 @@ def test_a_volatile_policy_without_such_keys_refuses():
     assert b"-OOM command not allowed when used memory > 'maxmemory'.\r\n" in replies
 
 
+@pytest.mark.heavy
 def test_lru_keeps_what_is_used():
     redis = filled("allkeys-lru", maxmemory_samples=10)
     for number in range(100):

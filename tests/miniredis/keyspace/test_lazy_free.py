@@ -89,6 +89,7 @@ SETTINGS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("name", "lines"), [(name, lines) for name in SETTINGS for lines in SETTINGS[name]])
 @pytest.mark.parametrize("chosen", ["alone", "all others"])
 def test_each_setting_makes_its_own_removals_lazy(redis, name, lines, chosen):

@@ -43,6 +43,7 @@ def history(seed: int) -> tuple[Redis, list[object]]:
     return redis, replies
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(3))
 def test_replies_and_log_are_the_same_with_and_without_shards(seed, request):
     whole, expected = history(seed)
@@ -65,6 +66,7 @@ def test_a_snapshot_of_shards_loads_into_shards(split_early):
     assert len(contents(again)) == 500
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-ttl", "volatile-random"])
 def test_keys_are_evicted_from_shards(split_early, policy):
     redis = Redis(maxmemory=50_000, maxmemory_policy=policy)
@@ -98,6 +100,7 @@ def test_an_asynchronous_flush_frees_the_keys_over_many_turns(split_early):
     assert (any(shard.values for shard in shards), buckets, redis.ask("GET 0")) == (False, [], "new")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("meanwhile", ["SWAPDB 0 1", "FLUSHALL", "DEL 0 3998", "SET new 1", "CONFIG SET maxmemory 0"])
 def test_the_keys_are_weighed_rightly_whatever_happens_between_two_turns(split_early, meanwhile):
     at_once, in_turns = Redis(maxmemory=1 << 30), Redis()

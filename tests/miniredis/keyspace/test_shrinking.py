@@ -95,6 +95,7 @@ OTHER_TABLES = {
 # fmt: on
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("fill", "remove", "tables_of"), OTHER_TABLES.values(), ids=OTHER_TABLES)
 def test_any_other_table_has_shrunk_after_a_round_of_ticks(fill, remove, tables_of):
     redis = Redis(maxmemory=1 << 30)

@@ -66,6 +66,7 @@ def used_memory(redis):
     return int(re.search(r"used_memory:(\d+)", redis.ask("INFO memory"))[1])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(20 if THOROUGH else 1))
 @pytest.mark.parametrize("limited", ["from the start", "by CONFIG SET", "before a load"])
 @pytest.mark.parametrize("kind", WRITES)

@@ -215,6 +215,7 @@ STORIES = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("story", STORIES)
 @pytest.mark.parametrize("seed", range(30))
 def test_wherever_the_power_fails_the_log_is_the_old_one_or_the_new_one(story, seed):

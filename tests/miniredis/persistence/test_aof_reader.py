@@ -68,6 +68,7 @@ def test_a_snapshot_may_stand_before_the_commands(tmp_path):
     assert (redis("GET", "a"), redis.loaded.keys_loaded, redis.loaded.commands) == (b"$1\r\n2\r\n", 1, 1)
 
 
+@pytest.mark.heavy
 def test_a_long_log_is_read_in_steps(tmp_path):
     content = b"".join(encode((b"SET", b"key:%d" % number, b"x" * 100)) for number in range(20_000))
     redis = Redis()
@@ -119,6 +120,7 @@ WHOLE = log_of("SELECT 0", "SET a 1")
 UNIT = log_of("MULTI", "SET a 2", "SET b 2", "EXEC")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("length", range(1, len(UNIT)))
 def test_of_a_unit_cut_anywhere_nothing_remains(tmp_path, length):
     redis = replay(tmp_path, WHOLE + UNIT[:length])
@@ -202,6 +204,7 @@ def test_a_multi_within_a_multi_is_refused(tmp_path):
     assert raised.value.reason == "Bad file format: Unexpected MULTI"
 
 
+@pytest.mark.heavy
 @hypothesis_settings(max_examples=300, deadline=None)
 @given(st.data())
 def test_whatever_the_bytes_reading_ends_and_stays_within_them(data):
@@ -219,6 +222,7 @@ def test_whatever_the_bytes_reading_ends_and_stays_within_them(data):
         assert sum(len(encode(request)) for request, _ in requests) <= used
 
 
+@pytest.mark.heavy
 @hypothesis_settings(max_examples=200, deadline=None)
 @given(st.lists(st.lists(st.binary(max_size=6) | st.just(b"\r\n$1\r\n"), min_size=1, max_size=4), max_size=8))
 def test_what_was_written_is_read(commands):

@@ -118,6 +118,7 @@ def test_an_intact_payload_without_a_value_we_keep_is_corruption(body):
         load(sealed(body), LIMITS)
 
 
+@pytest.mark.heavy
 @settings(max_examples=300, deadline=None)
 @given(st.data())
 def test_a_corrupt_but_sealed_payload_is_a_value_or_corruption(data):

@@ -594,6 +594,7 @@ async def test_a_disk_that_fails_at_the_start_says_why():
 # -- many power failures ---------------------------------------------------------------------------------------------
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 async def test_whenever_the_power_fails_what_was_called_durable_is_there(policy):
     for seed in range(150):

@@ -78,6 +78,7 @@ def test_any_bytes_are_a_string_or_corruption(packed, size):
         assert len(decompress(packed, size)) == size
 
 
+@pytest.mark.heavy
 def test_compressing_a_large_string_takes_little_more_memory_than_the_string():
     data = b"".join(b"%d," % number for number in range(25_000))
     tracemalloc.start()

@@ -45,6 +45,7 @@ def test_the_largest_member_sets_the_width_of_all(largest, width):
     assert (packed[:4], len(packed)) == (width.to_bytes(4, "little"), 8 + 2 * width)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("decode", [ziplist.decode, zipmap.decode, intset.decode, listpack.decode])
 @given(data=st.data())
 def test_corrupt_bytes_raise_damaged_and_nothing_else(decode, data):

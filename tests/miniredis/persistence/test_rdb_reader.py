@@ -113,6 +113,7 @@ def test_a_set_as_a_listpack_is_read():
     assert shape(found.value) == ("Set", "listpack", {b"b": None, b"5": None, b"a": None})
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("encoding", [Encoding(), Encoding(compress=False), Encoding(version=11)])
 @pytest.mark.parametrize("piece", [1 << 20, 1000])
 def test_what_was_saved_is_loaded(encoding, piece):
@@ -140,6 +141,7 @@ def test_huge_values_go_both_ways(tmp_path):
     assert {(e.database, e.key): (plain(e.value), -1) for e in entries_of(events(data, size=len(data)))} == expected
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("piece", range(1, 12))
 def test_the_same_events_come_wherever_the_file_is_cut(piece):
     small = {0: everything()[0][:12], 15: everything()[15][:1]}
@@ -391,6 +393,7 @@ SAMPLE = old.file(
 )
 
 
+@pytest.mark.heavy
 @settings(max_examples=400, deadline=None)
 @given(
     st.lists(st.tuples(st.integers(0, len(SAMPLE) - 1), st.integers(0, 255)), max_size=4), st.integers(0, len(SAMPLE))
@@ -407,6 +410,7 @@ def test_a_corrupt_file_is_read_or_ends_in_an_error_with_its_place(changes, size
         assert 0 <= error.position <= len(data)
 
 
+@pytest.mark.heavy
 @settings(max_examples=300, deadline=None)
 @given(st.binary(max_size=80))
 def test_any_bytes_end_in_an_error_with_its_place(tail):

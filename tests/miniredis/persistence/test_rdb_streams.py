@@ -111,6 +111,7 @@ def test_version_11_keeps_everything_that_xinfo_shows():
     assert redis.ask("XINFO STREAM copy FULL") == redis.ask("XINFO STREAM s FULL")
 
 
+@pytest.mark.heavy
 def test_a_corrupt_payload_is_refused_or_gives_a_stream_that_works_and_can_be_saved():
     redis, random, outcomes = Redis(), Random(1), set()
     for _ in range(3000):

@@ -22,6 +22,7 @@ async def begun(server, **settings):
     return again, loading
 
 
+@pytest.mark.heavy
 async def test_a_start_with_less_memory_evicts_only_when_all_is_read(monkeypatch):
     """Redis 7.2 evict.c, isSafeToPerformEvictions.  Otherwise the replay would restart evicted counters at 0."""
     monkeypatch.setattr(files, "SLICE_STEPS", 1)
@@ -56,6 +57,7 @@ async def test_after_a_failed_start_nobody_is_told_ok(path, settings):
     assert (again("PING"), again("SET", "order", 17)) == (LOADING, LOADING)
 
 
+@pytest.mark.heavy
 async def test_a_stop_in_the_middle_of_the_start_leaves_the_snapshot_as_it_is():
     server = await started(new_disk(), save=((3600, 1),))
     for number in range(30_000):

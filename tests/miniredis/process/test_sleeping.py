@@ -8,6 +8,7 @@ from tests.miniredis.cluster.stories import begun, formed, part, said
 from tests.miniredis.replication.cluster import simulated
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("lines", [["DEBUG SLEEP 6"], ["MULTI", "DEBUG SLEEP 3", "DEBUG SLEEP 3", "EXEC"]])
 @simulated
 async def test_a_sleeping_master_is_replaced_and_wakes_as_a_replica(cluster, lines):

@@ -32,6 +32,7 @@ def outcome(requests, fast_paths):
     return (replies, log, counts, engine.stats.errors, len(engine.slowlog.entries)), engine.scripts._check.call_count
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("subject", ["strings", "lists", "hashes", "sets", "sorted_sets", "streams", "keys", "expiry"])
 def test_random_calls_have_the_same_outcome(subject):
     random = Random(subject)

@@ -40,6 +40,7 @@ def test_the_scores_of_a_cell_are_those_of_the_places_in_it():
     assert not low <= geohash.encode(east + 0.001, (south + north) / 2) < high
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(6))
 def test_no_place_in_a_shape_is_missed_by_the_cells_around_it(seed):
     """Away from the date line and the poles, where the bounds of a shape are no rectangle on the map."""

@@ -58,6 +58,7 @@ def test_equal_neighbours_are_joined_up_to_four():
     assert hyperloglog.described(data) == "z:10 v:2,4 v:2,1 Z:16369"
 
 
+@pytest.mark.heavy
 def test_sparse_and_dense_hold_the_same():
     random = Random(2)
     sparse, dense = bytearray(hyperloglog.NEW), bytearray(hyperloglog.NEW)
@@ -124,6 +125,7 @@ def test_the_count_is_kept_until_it_is_stale():
     assert hyperloglog.cached_count(data) is None
 
 
+@pytest.mark.heavy
 def test_a_walk_that_jumps_ahead_changes_the_same_bytes_as_one_from_the_start():
     jumping = bytearray(hyperloglog.NEW)
     walking = bytearray(hyperloglog.NEW)

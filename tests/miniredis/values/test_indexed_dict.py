@@ -25,6 +25,7 @@ def indexed_keys(stored: Set | Hash) -> list[bytes]:
     return sorted(found)
 
 
+@pytest.mark.heavy
 @settings(max_examples=60, deadline=None)
 @given(CHANGES)
 def test_a_set_and_its_index_agree(changes):

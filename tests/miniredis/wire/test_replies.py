@@ -59,6 +59,7 @@ def test_a_value_has_its_form_in_each_protocol(value, resp2, resp3):
 VALUES = st.recursive(st.none() | st.integers(-(2**63), 2**63 - 1) | st.binary(), lambda inner: st.lists(inner))
 
 
+@pytest.mark.heavy
 @settings(deadline=None)  # other programs may keep the machine busy
 @given(VALUES)
 def test_hiredis_reads_what_we_write(value):

@@ -62,6 +62,7 @@ def next_claim(random, claims):
     return Claim(b"%x" % random.getrandbits(32), fingerprint, random.choice((1000, 10_000)))
 
 
+@pytest.mark.heavy
 async def test_lua_decides_as_python_on_random_traces(redis_port):
     async with linked(redis_port) as link:
         now_ms = 0

@@ -19,6 +19,7 @@ def counting_matches():
     return patch.object(Where, "matches", autospec=True, side_effect=Where.matches)
 
 
+@pytest.mark.heavy
 def test_the_index_finds_every_pattern_that_matches():
     parts = ["", "/", "a", "*", "**", "{id}", "%61", "%2A", "%2F", "e\u0301", "?", "."]
     wheres = [Where(), Where(["/b", "/a"]), *(Where(["".join(each)]) for each in product(["/", "**"], parts, parts))]
@@ -37,6 +38,7 @@ def test_neither_reading_nor_a_request_tries_all_rules_and_routes():
         assert matches.call_count < 5
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("path", ["/api/{version}/page#", "/**/*.kind#", "/#/**"])
 def test_reading_compares_a_route_with_few_others_and_reads_the_paths_of_its_rule_once(path):
     paths, warnings = [path.replace("#", str(number)) for number in [*range(100), 50]], []

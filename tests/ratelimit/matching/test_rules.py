@@ -234,6 +234,7 @@ def test_a_queue_tells_how_long_to_wait_for_one_s_turn():
     assert Verdict(True).delay_ms == 0
 
 
+@pytest.mark.heavy
 def test_what_is_remembered_of_paths_is_bounded():
     rules = rules_of('limit = "1/s"')
     for number in range(20_000):

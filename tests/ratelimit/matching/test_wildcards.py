@@ -37,6 +37,7 @@ def texts_near(pattern, random):
     return [some(), *(re.sub(r"/?\*+|\{id\}|/$", some, pattern) for _ in range(20))]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("steps_max", [0, paths.STEPS_MAX], ids=["by positions", "by re"])
 def test_a_pattern_matches_the_same_paths_as_in_the_release(steps_max, monkeypatch):
     monkeypatch.setattr(paths, "STEPS_MAX", steps_max)

@@ -47,6 +47,7 @@ def test_a_policy_is_read_back_by_another_parser(name, limit):
     assert (read, parameters) == (name, expected)
 
 
+@pytest.mark.heavy
 @given(
     st.lists(st.tuples(names, limits.filter(lambda limit: limit.rate), admissions | denials), min_size=1, max_size=4)
 )

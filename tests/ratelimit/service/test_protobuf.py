@@ -47,6 +47,7 @@ def values_of(table):
     return st.fixed_dictionaries({name: value(kind) for name, kind in table.fields.values()})
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", NAMES)
 @given(st.data())
 def test_what_we_write_the_library_reads_and_the_other_way_round(name, data):

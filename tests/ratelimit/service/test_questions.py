@@ -113,6 +113,7 @@ names = st.sampled_from([*questions.REQUEST, "rule", "key"])
 plain = st.none() | st.booleans() | st.integers() | st.floats() | st.text()
 
 
+@pytest.mark.heavy
 @given(st.recursive(plain, lambda inner: st.lists(inner) | st.dictionaries(names, inner)))
 def test_whatever_json_is_asked_it_is_a_question_or_a_bad_one(value):
     try:

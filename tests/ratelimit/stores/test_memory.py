@@ -26,6 +26,7 @@ def time():
     return Time()
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_expired_keys_are_dropped(name, time):
     table = MemoryStore(now_ms=time).table(Limit(10, 1000, algorithm=name))
@@ -57,6 +58,7 @@ def test_a_key_that_is_still_in_use_is_filed_again_and_kept(time):
     assert not [table.hit("steady").allowed for _ in range(3)][2]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_a_flood_of_keys_evicts_only_keys_that_have_spent_little(name, time):
     table = MemoryStore(max_keys=4096, now_ms=time).table(Limit(5, 60_000, algorithm=name))
@@ -72,6 +74,7 @@ def test_a_flood_of_keys_evicts_only_keys_that_have_spent_little(name, time):
     assert not any(table.peek(debtor).allowed for debtor in debtors)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 @pytest.mark.parametrize(("cost", "flood_cost"), [(1, 1), (3, 1), (1, 4)])
 @pytest.mark.parametrize("later_ms", [0, 5000, 59_000, 61_000])
@@ -166,6 +169,7 @@ def test_a_cost_that_can_never_pass_takes_nothing_from_the_others(time):
     assert store.peek([Ask(large, "u")])[0].remaining == 10
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_threads_never_admit_more_than_the_limit(name, time):
     store = MemoryStore(now_ms=time)
@@ -188,6 +192,7 @@ BYTES_A_KEY = {
 """Upper bounds for a key's text, its state, and its places in the dict and the wheel.  The log has one entry."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_memory_per_key_is_what_the_documentation_says(name, time):
     store = MemoryStore(now_ms=time)

@@ -81,6 +81,7 @@ def test_a_call_waits_while_the_process_is_out_of_files(redis_port):
         assert store.hit(FIVE)[0].remaining == 4
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("clients", "url"),
     [

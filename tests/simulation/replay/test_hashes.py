@@ -53,6 +53,7 @@ assert Point(1) in {Point(1)}
 """
 
 
+@pytest.mark.heavy
 @pytest.mark.smoke
 def test_the_rules_of_hashes_hold():
     ended = subprocess.run([sys.executable, "-c", PROGRAM, HASHES], capture_output=True, text=True)

@@ -227,6 +227,7 @@ def test_a_malformed_frame_is_no_crash(name, data):
         list(parser_of(name)({}).requests.receive(data))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", STEPS)
 def test_a_changed_byte_gives_other_events_or_an_unreadable_connection(name):
     unreadable = 0

@@ -12,6 +12,7 @@ from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
 from simulation.runner import run_seed
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_leader_that_lost_a_record_takes_it_as_news(seed):
     assert run_seed(judge_course, seed, until=UNTIL_S).failure is None

@@ -10,6 +10,7 @@ FAILED = (10626,)
 """Seeds of `mini simulate raft` that once failed."""
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", FAILED)
 def test_a_seed_that_once_failed_passes(seed):
     assert run_seed(any_faults, seed, until=UNTIL_S).failure is None

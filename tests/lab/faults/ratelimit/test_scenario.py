@@ -28,6 +28,7 @@ def greedy(dice):
         yield from [now] * dice.choice((1, 3, 12))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 @pytest.mark.parametrize("burst", [1, 5, 12])
 def test_the_algorithms_keep_the_bounds(name, burst):

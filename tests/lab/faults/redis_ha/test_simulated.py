@@ -23,6 +23,7 @@ def test_the_seeds_draw_outages_in_a_row_abandoned_failovers_and_changes_of_sett
     assert {(plan.waitaof, plan.change_s) for plan in plans} == {(False, 0), (True, 0), (True, 1)}
 
 
+@pytest.mark.heavy
 def test_an_abandoned_failover_strikes_its_leader_and_a_later_epoch_chooses_the_master(caplog):
     caplog.set_level("INFO")
     plan = Plan((), think_s=0.25, storm=("abandoned_failover",), storm_faults=1, storm_s=10)
@@ -32,6 +33,7 @@ def test_an_abandoned_failover_strikes_its_leader_and_a_later_epoch_chooses_the_
     assert (events.count("elected"), events.count("promoted")) == (2, 2)  # both replica and leader say "promoted"
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("outage", "min_replicas", "goes_on", "wait_misleads"),
     [("split", 0, True, False), ("split", 1, False, False), ("split_with_replica", 1, True, True)],
@@ -42,6 +44,7 @@ def test_only_a_master_that_is_alone_is_stopped_by_min_replicas(outage, min_repl
     assert (outcome.went_on_s > 3, bool(outcome.confirmed_and_lost)) == (goes_on, wait_misleads)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("episode", [name for name in EPISODES if "failover" not in name and "dies" not in name])
 def test_graceful_shutdowns_lose_nothing_while_the_clocks_are_wrong(episode):
     shape = Shape(Plan((), think_s=0.25), clocks="offset", episode=episode)

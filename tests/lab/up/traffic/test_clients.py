@@ -138,6 +138,7 @@ def test_a_client_calls_an_acknowledged_order_lost_if_the_server_lacks_it_but_no
     assert run(story) == (1, 3)
 
 
+@pytest.mark.heavy
 def test_a_check_whose_connections_break_at_any_moment_calls_nothing_lost_and_deletes_nothing_that_is_kept(run):
     async def story(traffic, world):
         await traffic.send(5)

@@ -74,6 +74,7 @@ async def checked(flow):
     return flow.status()["check"]
 
 
+@pytest.mark.heavy
 def test_after_an_hour_of_faults_the_counts_are_exact_and_nothing_has_grown(play):
     async def story(store, flow):
         random, sizes = Random(1), []
@@ -117,6 +118,7 @@ def test_an_outage_is_measured_and_its_orders_are_not_called_lost(play):
     play(story)
 
 
+@pytest.mark.heavy
 def test_the_lanes_wait_instead_of_forgetting_orders_that_were_never_read_back(play):
     async def story(store, flow):
         store.is_readable = False

@@ -106,6 +106,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
     assert in_toy_lab(tmp_path, story, fault) == ("The round has no result: it broke.", RESTORING, "fast")
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("method", "why"),
     [

@@ -11,6 +11,7 @@ from tests.lab.up.traffic.scripted import play, sleep_until
 from tests.lab.up.traffic.toy_lab import in_toy_lab
 
 
+@pytest.mark.heavy
 def test_a_loss_is_shown_without_a_check_at_the_seconds_of_its_acknowledgements(tmp_path):
     async def story(lab):
         await lab.traffic.act("start")
@@ -136,6 +137,7 @@ def test_the_table_shows_zero_lost_only_after_all_orders_were_read_back(tmp_path
     assert in_toy_lab(tmp_path, story) == [["?", "?"], ["0", "0"], ["?", "?"]]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("fault_s", "loss"), [(0.5, "so it is unknown how many are lost"), (2.5, r"but at least \d+ are lost")]
 )

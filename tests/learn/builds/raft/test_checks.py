@@ -77,6 +77,7 @@ def test_a_seed_decides_a_random_run():
     assert first == again != other
 
 
+@pytest.mark.heavy
 def test_a_random_run_replays_exactly_and_shrinks():
     failed = failure_of(LATE_APPEND, 1, scenes={})
     assert lines_of(replay(failed, omitted=[])) == lines_of(failed)

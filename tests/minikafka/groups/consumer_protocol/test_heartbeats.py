@@ -42,6 +42,7 @@ def test_a_response_waits_for_the_commit_of_every_earlier_change():
     assert (first.error, repeated.error, a.indexes) == (ErrorCode.NONE, ErrorCode.NONE, [0, 1])
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(12))
 def test_memory_and_the_compacted_log_agree_whatever_the_log_refuses(seed, monkeypatch):
     random, harness = Random(seed), harness_with(5)
@@ -170,6 +171,7 @@ def test_a_member_that_joins_during_a_deletion_keeps_its_group():
     assert (list(harness.group().members), state_of(harness)) == (["b"], before)
 
 
+@pytest.mark.heavy
 def test_a_large_group_is_planned_in_slices_and_not_once_for_each_member():
     harness = harness_with(2 * planning.SLICE)
     members = [Member(harness, f"m{number}") for number in range(200)]

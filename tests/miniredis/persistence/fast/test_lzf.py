@@ -34,6 +34,7 @@ def test_the_library_is_in_use_wherever_it_is_a_dependency():
     assert fast.LIBRARY is not None or sys.version_info >= (3, 15)
 
 
+@pytest.mark.heavy
 def test_both_compress_to_the_same_bytes():
     for text in texts(20_000 if THOROUGH else 1000):
         assert fast.compress(text) == fast.compress(bytearray(text)) == plain.compress(text), text
@@ -45,6 +46,7 @@ def test_a_large_text_whose_samples_look_random_stays_uncompressed():
     assert (fast.compress(text), plain.compress(text)) == (None, None)
 
 
+@pytest.mark.heavy
 def test_corrupt_data_gives_the_same_text_or_the_same_error():
     random = Random(2)
     for text in texts(20_000 if THOROUGH else 1000):

@@ -107,6 +107,7 @@ def outcome(data, fast_paths, piece=1 << 20, keep_expired=False, **settings):
     return keys, loading.keys_loaded, loading.keys_expired, loading.notices
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", SEEDS)
 def test_both_paths_write_the_same_bytes_and_load_the_same_data(seed):
     random = Random(seed)
@@ -122,6 +123,7 @@ def test_both_paths_write_the_same_bytes_and_load_the_same_data(seed):
         assert expected[1] + expected[2] == 300 and bool(expected[2]) != keep_expired
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_corrupt_file_gives_the_same_data_or_the_same_error(seed):
     random = Random(seed)
