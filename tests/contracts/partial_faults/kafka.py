@@ -156,8 +156,9 @@ LATE_LEADER = "does not answer the fetches"
 LONG_SESSION = "--broker.session.timeout.ms 9000"
 SHORT_LAG = "--replica.lag.time.max.ms 10000"  # so that the writes from before the ISR shrinks end before the count
 BELOW_MINIMUM = f"A|B --min.insync.replicas 3 {SHORT_LAG}"
+"""Below the minimum, Apache Kafka 4.1.1 answers NOT_ENOUGH_REPLICAS too."""
 UNVERIFIED = {"tB": "NOT_ENOUGH_REPLICAS"}
-"""B cannot ask the coordinator, so it appends nothing.  A then lacks no record of it, and stays in sync."""
+"""B cannot ask the coordinator, and refuses as Kafka's `ReplicaManager` does.  So A stays in sync with B."""
 
 ROWS = [
     Row(Kafka, "", HEALTHY),
