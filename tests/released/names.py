@@ -98,7 +98,8 @@ def signature_of(thing) -> inspect.Signature | None:
 
 def has_pythons_signature(thing) -> bool:
     """Return whether Python decides the signature, which then differs between its versions."""
-    return isinstance(thing, EnumType) or (inspect.isclass(thing) and thing.__module__ in sys.stdlib_module_names)
+    is_class_or_builtin = inspect.isclass(thing) or inspect.isbuiltin(thing)
+    return isinstance(thing, EnumType) or (is_class_or_builtin and thing.__module__ in sys.stdlib_module_names)
 
 
 # Recording
@@ -249,7 +250,8 @@ def broken(records: dict[str, str], exceptions: dict[tuple[str, str], str]) -> l
     """
     releases_by_report, unused = {}, set(exceptions)
     for module_name, lines in releases_by_line(records).items():
-        module = import_module(module_name)
+        needs_prefix = module_name.startswith(("examples", "learn")) and not is_ours(module_name)  # in the wheel
+        module = import_module(f"mini_infra.{module_name}" if needs_prefix else module_name)
         for line, releases in lines.items():
             fact = FACT.fullmatch(line)
             if not difference(module, fact):
