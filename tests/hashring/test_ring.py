@@ -43,3 +43,12 @@ def test_the_hash_is_xxh64():
 def test_an_invalid_ring_is_refused(weights, points):
     with pytest.raises(ValueError, match="a ring needs"):
         Ring(weights, points)
+
+
+def test_a_node_has_as_many_virtual_nodes_as_its_weight_times_the_points():
+    assert [Counter(Ring({"a": 1, "b": 2}, points).nodes) for points in (1, 5)] == [{"a": 1, "b": 2}, {"a": 5, "b": 10}]
+
+
+def test_a_negative_count_of_owners_is_refused():
+    with pytest.raises(ValueError, match="cannot be negative"):
+        Ring({"a": 1}, 4).owners(b"key", -1)

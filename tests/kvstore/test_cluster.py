@@ -158,7 +158,7 @@ async def test_the_bytes_of_anti_entropy_grow_with_the_difference_and_not_with_t
 
 
 @simulated()
-async def test_no_tombstone_goes_while_any_member_is_away(rig):
+async def test_no_tombstone_is_removed_while_any_member_is_down(rig):
     a, b, c, d, _ = rig.order()
     await rig.do("kill", a)
     await rig.call(b, "KV.PUT", "k", "v", "W", 3)

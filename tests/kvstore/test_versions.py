@@ -5,7 +5,18 @@ from random import Random
 import pytest
 
 from kvstore.errors import BadRequest
-from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, join, merge, overwrite, write
+from kvstore.versions import (
+    ACTORS_MAX,
+    NOTHING,
+    decode,
+    encode,
+    join,
+    may_have_siblings,
+    merge,
+    merge_encoded,
+    overwrite,
+    write,
+)
 from kvstore.wire.context import decode_context, encode_context
 
 
@@ -91,3 +102,16 @@ def test_a_context_is_valid_only_unchanged_for_its_key_and_its_cluster():
     for arguments in (*wrong, (context, b"other", b"cluster"), (context, b"key", b"other")):
         with pytest.raises(BadRequest):
             decode_context(*arguments)
+
+
+def test_encoded_copies_merge_like_decoded_ones_and_a_missing_copy_adds_nothing():
+    one = encode(put(NOTHING, {}, 1, b"a"))
+    other = encode(put(NOTHING, {}, 2, b"b"))
+    assert values(decode(merge_encoded(one, other))) == [b"a", b"b"]
+    assert merge_encoded(one, b"") == merge_encoded(b"", one) == merge_encoded(one, one) == one
+
+
+def test_the_start_of_a_copy_rules_out_siblings_only_if_it_shows_a_single_value():
+    single = put(NOTHING, {}, 1, b"a")
+    starts = [encode(single)[:-1], encode(single)[:3], encode(put(single, {}, 2, b"b"))]
+    assert [may_have_siblings(start) for start in starts] == [False, True, True]

@@ -24,7 +24,7 @@ def backends(*weights):
 
 
 @on_sockets
-async def test_round_robin_is_exact_and_does_not_double_a_neighbour(rig):
+async def test_round_robin_gives_equal_shares_also_while_a_backend_is_down(rig):
     _, second, _, _ = await rig.several("abcd")
     await rig.start(pool='ejection.time = "1h"')
     assert await rig.who(12) == "abcd" * 3
@@ -58,7 +58,7 @@ async def test_only_the_keys_of_a_lost_backend_move_and_they_come_back(rig, algo
 
 
 @pytest.mark.parametrize(("algorithm", "share"), [("ring_hash", 0.2), ("maglev", 0.2), ("ip_hash", 0.8)])
-def test_the_share_of_keys_that_a_fifth_backend_moves(algorithm, share):
+def test_a_fifth_backend_moves_only_the_share_of_keys_that_its_algorithm_must_move(algorithm, share):
     five = backends(1, 1, 1, 1, 1)
     before, after = (ALGORITHMS[algorithm](members, Random(1)) for members in (five[:4], five[::-1]))
     moved = sum(before.choose(five[:4], key, 0) is not after.choose(five, key, 0) for key in KEYS)
@@ -141,7 +141,7 @@ async def test_a_route_takes_the_requests_that_meet_its_conditions(rig, conditio
 
 
 @on_sockets
-async def test_edits_redirects_and_error_pages(rig):
+async def test_a_route_can_edit_fields_redirect_and_replace_error_pages(rig):
     origin = await rig.origin()
     (rig.folder / "sorry.html").write_text("<h1>Sorry</h1>")
     await rig.start("""request_headers = { set = { X-User = "nobody" }, remove = "Via", add = { A = "1" } }

@@ -6,6 +6,7 @@ import socket
 import h11
 import pytest
 
+from lb.l7.exchange import HOP_DIGITS_MAX
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
@@ -145,7 +146,7 @@ async def test_chunks_trailers_and_interim_answers_pass(rig):
 
 @pytest.mark.parametrize(("method", "status", "length"), [("HEAD", 200, "5"), ("GET", 304, "5"), ("GET", 204, "")])
 @on_sockets
-async def test_some_answers_end_with_their_head(rig, method, status, length):
+async def test_a_response_that_cannot_have_a_body_ends_with_its_head(rig, method, status, length):
     (await rig.origin()).answer = ok(b"12345", status=status)[:-5]
     await rig.start()
     client = await rig.connect()
@@ -293,7 +294,7 @@ async def test_max_forwards_is_counted_down(rig):
     ("start", "seconds"), [(b"GET / HTTP/1.1\r\nA: ", 10), (request("PUT", body=bytes(999))[:-999], 30)]
 )
 @simulated
-async def test_a_client_that_dribbles_gets_408(rig, start, seconds):
+async def test_a_client_that_sends_its_request_too_slowly_gets_408(rig, start, seconds):
     origin = await rig.origin()
     await rig.start()
     client = await rig.connect()
@@ -349,3 +350,24 @@ async def test_the_common_log_escapes_what_a_client_wrote(rig):
     await asyncio.sleep(1)
     await rig.ask(target='/"%s\\')
     assert rig.log_text().endswith(' - - [15/Jan/2027:07:59:59 +0000] "GET /\\x22%s\\x5C HTTP/1.1" 200 1\n')
+
+
+@pytest.mark.parametrize(
+    ("hops", "forwarded"),
+    [("1" * HOP_DIGITS_MAX, "1" * (HOP_DIGITS_MAX - 1) + "0"), ("1" * 50, "1" * 50), ("many", "many")],
+)
+@simulated
+async def test_max_forwards_is_lowered_only_if_it_is_a_short_number(rig, hops, forwarded):
+    origin = await rig.origin()
+    await rig.start()
+    await rig.ask("OPTIONS", "*", f"Max-Forwards: {hops}\r\n")
+    assert origin.requests[0]["max-forwards"] == forwarded
+
+
+@simulated
+async def test_a_response_keeps_the_request_id_of_its_backend_and_gets_the_edits_of_its_listener(rig):
+    origin = await rig.origin()
+    origin.answer = ok(fields=b"X-Request-Id: theirs\r\n")
+    await rig.start('response_headers.set.Edited = "yes"')
+    response = await rig.ask()
+    assert (response["x-request-id"], response["edited"]) == ("theirs", "yes")

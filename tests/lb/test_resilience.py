@@ -2,9 +2,12 @@
 
 import asyncio
 from itertools import groupby
+from random import Random
+from unittest.mock import Mock
 
 import pytest
 
+from lb.health.checks import Health
 from tests.lb.rig import now, ok, request, simulated
 from tests.waiting import eventually
 
@@ -174,7 +177,7 @@ async def test_silent_backends_give_504(rig, timeouts, seconds, blamed):
 
 
 @simulated
-async def test_a_stream_lives_as_long_as_it_moves(rig):
+async def test_a_stream_does_not_time_out_while_bytes_arrive(rig):
     origin = await rig.origin()
     origin.answer = ok(b"x" * 9)[:-9]
     await rig.start(pool="timeouts.idle = 3")
@@ -219,3 +222,19 @@ async def test_a_backend_that_does_not_connect_in_time_is_left_for_another(rig):
     loop.network.power("dark", on=False)
     await rig.start(backends=["dark:80", origin.port])
     assert (await rig.who(method="POST"), round(now())) == ("a", 2)
+
+
+def test_a_backend_is_new_until_its_first_pass():
+    health = Health()
+    health.is_new = True
+    for passed, is_new in (False, True), (True, False):
+        health.record(passed, Mock(fall=3, rise=2))
+        assert health.is_new is is_new
+
+
+def test_only_a_backend_that_has_begun_to_fail_is_probed_twice_as_often():
+    health = Health()
+    check = Mock(fall=2, rise=2, interval=4, jitter=0)
+    for passed, seconds in (True, 4), (False, 2), (False, 4):
+        health.record(passed, check)
+        assert health.interval(check, Random(1)) == seconds

@@ -6,12 +6,14 @@ import socket
 import ssl
 from contextlib import suppress
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from lb.l4 import udp_proxy
 from lb.legs.leg import RESET_ON_CLOSE, Leg
 from lb.wire import proxy_protocol
+from serving.connection import PARTNER_CROWDED
 from tests.certificates import self_signed
 from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
@@ -303,3 +305,67 @@ async def test_a_silent_udp_session_expires(rig):
     assert await sink.got.get() == b"x"
     await eventually(lambda: not rig.server.listeners[0].udp.sessions)
     assert [line["status"] for line in rig.log()] == [200]
+
+
+@simulated
+async def test_a_client_is_reset_if_no_backend_can_be_reached(rig):
+    origin = await rig.origin()
+    await rig.start(TCP)
+    origin.stop()
+    client = await rig.connect()
+    with pytest.raises(ConnectionResetError):
+        await asyncio.wait_for(client.reader.read(), 60)
+
+
+@simulated
+async def test_a_client_that_resets_its_tunnel_frees_the_backend_and_its_connection(rig):
+    origin = await rig.origin(script=echo_at_the_end)
+    await rig.start(TCP)
+    await rig.connect()
+    await asyncio.sleep(1)
+    assert rig.backend(origin).active == 1
+    (backend_leg,) = rig.backend(origin).tunnels
+    backend_leg.partner.abort("the client has sent a reset")
+    await asyncio.sleep(1)
+    assert (rig.backend(origin).active, backend_leg.closing) == (0, True)
+
+
+class LegWithoutSocket(Leg):
+    """A leg at the second 100, whose socket and timers only record their calls."""
+
+    is_crowded = False
+
+    def __init__(self):
+        super().__init__(Mock(), lambda: 100.0)
+        for name in ("loop", "sender", "hold", "resume", "abort"):
+            setattr(self, name, Mock())
+        self.is_delivering = lambda: False
+
+
+async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure():
+    client, backend = LegWithoutSocket(), LegWithoutSocket()
+    client.early = b"hello"
+    backend.is_crowded = True
+    client.join(backend, Mock(tunnel=10))
+    backend.sender().assert_called_once_with(b"hello")
+    client.hold.assert_called_once_with(PARTNER_CROWDED, deaf=True)
+    assert client.early == b""
+
+
+@pytest.mark.parametrize("reader", [0, 1], ids=["client", "backend"])
+async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(reader):
+    legs = client, backend = LegWithoutSocket(), LegWithoutSocket()
+    client.join(backend, Mock(tunnel=10))
+    legs[reader].is_delivering = lambda: True
+    client.now = lambda: 110.0
+    client._check_tunnel(backend)
+    assert (client.deadline, client.abort.called) == (120, False)
+
+
+@simulated
+async def test_a_client_that_its_listener_denies_is_refused_although_its_route_allows_it(rig):
+    origin = await rig.origin()
+    await rig.start(TCP + 'allow = "192.0.2.1"\nroutes = [{ pool = "web" }]')
+    await rig.connect()
+    await asyncio.sleep(1)
+    assert (rig.server.shared.refusals, origin.peers) == ({"address not allowed": 1}, [])

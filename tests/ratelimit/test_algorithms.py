@@ -7,7 +7,7 @@ import pytest
 
 from ratelimit import CostTooHigh, Decision, Limit
 from ratelimit.algorithms import ALGORITHMS, algorithm, plain
-from ratelimit.limit import BUCKETS
+from ratelimit.limit import BUCKETS, REMEMBERED_MS
 from tests.effort import THOROUGH
 from tests.ratelimit.oracle import ORACLES
 from tests.ratelimit.traces import START_MS, random_limit, random_trace
@@ -29,7 +29,7 @@ def drive(limit, trace):
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
-def test_decisions_are_the_oracles_on_random_traces(name):
+def test_each_algorithm_decides_random_hits_as_its_definition_does(name):
     for seed in range(1000 if THOROUGH else 150):
         dice = Random(seed)
         limit = random_limit(name, dice)
@@ -102,7 +102,7 @@ def test_an_expired_state_decides_like_a_new_key(name):
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)
-def test_peek_says_how_things_stand_and_changes_nothing(name):
+def test_peek_reports_what_remains_and_consumes_nothing(name):
     for seed in range(50):
         dice = Random(seed)
         limit = random_limit(name, dice)
@@ -119,7 +119,7 @@ def test_peek_says_how_things_stand_and_changes_nothing(name):
 
 
 @pytest.mark.parametrize("limit", every(), ids=lambda limit: limit.algorithm)
-def test_of_a_new_key_everything_remains(limit):
+def test_a_new_key_has_its_whole_limit_left(limit):
     assert algorithm(limit).peek(None, NOW) == Decision(True, 3, 0, 0, 0)
 
 
@@ -196,7 +196,7 @@ def test_a_queue_sends_its_hits_out_one_by_one():
     ]
 
 
-def test_who_keeps_hammering_a_log_of_denied_hits_stays_out():
+def test_if_denied_hits_are_logged_a_caller_that_keeps_trying_stays_denied():
     limit = Limit(3, 1000, algorithm="sliding_window_log", log_denied=True)
     hammering = [(NOW + step * 100, 1) for step in range(40)]
     assert [answer[0] for answer in drive(limit, hammering)] == [True] * 3 + [False] * 37
@@ -254,3 +254,24 @@ def test_after_a_huge_gap_a_key_is_new(limit):
         state, _ = decides.take(state, NOW, 1)
     later = NOW + 10**15
     assert decides.take(state, later, 1)[1] == decides.take(None, later, 1)[1]
+
+
+@pytest.mark.parametrize("limit", every(), ids=lambda limit: limit.algorithm)
+def test_a_hit_that_is_given_back_makes_room_for_exactly_one_more(limit):
+    decides = algorithm(limit)
+    state, _ = decides.take(None, NOW, limit.capacity)
+    state, first = decides.take(decides.give_back(state, 1), NOW)
+    _, second = decides.take(state, NOW)
+    assert (first.allowed, second.allowed) == (True, False)
+
+
+def test_a_bucket_that_starts_empty_is_remembered_after_it_is_full():
+    bucket = algorithm(Limit(3, 1000, algorithm="token_bucket", start_full=False))
+    state, _ = bucket.take(None, NOW)
+    assert bucket.expires_ms(state) == NOW + 1000 + REMEMBERED_MS
+
+
+def test_a_bucket_that_starts_empty_fills_again_after_the_clock_has_gone_far_back():
+    limit = Limit(3, 1000, algorithm="token_bucket", start_full=False)
+    decisions = drive(limit, [(NOW + 60_000, 1), (NOW, 1), (NOW + 1000, 1)])
+    assert [allowed for allowed, *_ in decisions] == [False, False, True]

@@ -283,3 +283,13 @@ async def test_pipelined_hits_and_misses_come_in_order(rig):
     client, targets = await rig.connect(), ["/small", "/large", "/small", "/small", "/large", "/other"] * 20
     client.write(b"".join(request(target=each) for each in targets))
     assert [len((await client.ask()).body) for _ in targets] == [3, 100_000, 3, 3, 100_000, 3] * 20
+
+
+@simulated
+async def test_a_client_that_joins_a_body_of_known_length_gets_its_start_at_once(rig):
+    await start(rig, script=in_parts(response(body=b"abcd")[:-1], b"", b"", b"d"))
+    await silent_client(rig)
+    await asyncio.sleep(1.5)
+    latecomer = await silent_client(rig)
+    await latecomer.reader.readuntil(b"\r\n\r\nabc")
+    assert now() < 2

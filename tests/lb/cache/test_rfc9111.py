@@ -168,7 +168,9 @@ REUSE = [
 
 @pytest.mark.parametrize(("answer", "status", "first", "after", "second", "outcome"), REUSE)
 @simulated
-async def test_reuse(rig, answer, status, first, after, second, outcome):
+async def test_a_response_is_reused_only_as_the_rules_of_rfc_9111_allow(
+    rig, answer, status, first, after, second, outcome
+):
     origin = await start(rig, response(answer, status=status), cache=GUESSING)
     assert (await get(rig, first)).status == status
     await asyncio.sleep(after)

@@ -185,3 +185,33 @@ def test_a_power_failure_at_any_step_of_a_cleaning_and_of_the_next_start_loses_n
         assert (committed_values(log), log.log_end_offset) == ({"a": "2", "b": "1", "c": "1"}, 10), step
         assert [each.last_offset for each in log.aborted_transactions(0, 10)] == [4, 9], step
     assert step > 40
+
+
+def test_a_tombstone_keeps_its_horizon_through_a_cleaning_of_other_keys():
+    log = new_log()
+    for words, now_ms in (("a= b=1", NOW), ("b=2", NOW + 1)):
+        write(log, words)
+        roll(log)
+        clean(log, now_ms)
+    assert (clean(log, NOW + RETENTION_MS), shown(log)) == (True, {2: "b=2"})
+
+
+def test_a_marker_does_not_supersede_a_record_that_has_the_same_key():
+    log = new_log()
+    record = "\0\0\0\1=value"  # the key of a COMMIT marker
+    write(log, record, producer=7)
+    end(log, 7, COMMIT)
+    roll(log)
+    clean(log)
+    assert shown(log) == {0: record, 1: "COMMIT"}
+
+
+@pytest.mark.parametrize(("relative_max", "base_offsets"), [(2, [0, 2]), (1, [0, 1, 2])])
+def test_an_emptied_segment_takes_in_the_next_only_if_it_can_index_its_offsets(monkeypatch, relative_max, base_offsets):
+    monkeypatch.setattr(cleaning, "RELATIVE_MAX", relative_max)
+    log = new_log(segment_bytes=100)
+    for words in ("a=1", "a=2"):
+        write(log, words)
+        roll(log)
+    clean(log)
+    assert [segment.base_offset for segment in log.segments] == base_offsets

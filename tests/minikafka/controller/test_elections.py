@@ -42,7 +42,9 @@ def changed(before, *brokers, min_isr=2, **arguments):
         ({}, (), Election.UNCLEAN, Elected(NO_LEADER)),
     ],
 )
-def test_isr_then_elr_then_last_leader_then_unclean(state, living, election, elected):
+def test_an_election_prefers_the_isr_then_the_elr_then_the_last_leader_then_any_replica(
+    state, living, election, elected
+):
     assert elect(partition(**state), alive(*living), election) == elected
 
 
@@ -56,7 +58,7 @@ def test_a_new_leader_raises_both_epochs():
     assert after == partition(isr=(2, 3), leader=2, leader_epoch=6, partition_epoch=10)
 
 
-def test_nothing_new_is_no_record():
+def test_no_record_is_written_if_nothing_changes():
     assert changed(partition(), 1, 2, 3) is None
 
 
@@ -74,7 +76,7 @@ def test_a_replica_that_leaves_a_large_isr_is_not_eligible():
     assert changed(partition(), 1, 2, isr=(1, 2)).elr == ()
 
 
-def test_an_isr_of_the_minimum_voids_the_elr():
+def test_the_elr_is_emptied_when_the_isr_reaches_min_insync_replicas():
     after = changed(partition(isr=(1,), elr=(2,)), 1, 2, 3, isr=(1, 3))
     assert after == partition(isr=(1, 3), elr=(), partition_epoch=1)
 
@@ -84,18 +86,18 @@ def test_min_isr_is_capped_by_the_number_of_replicas():
     assert after.elr == ()
 
 
-def test_the_last_of_the_isr_leaves_an_empty_one_and_is_remembered():
+def test_the_last_leader_is_remembered_when_the_isr_becomes_empty():
     after = changed(partition(isr=(1,), elr=(2,)), isr=())
     assert after == partition(isr=(), elr=(2, 1), leader=-1, last_known_elr=(1,), leader_epoch=1, partition_epoch=1)
 
 
-def test_an_eligible_leader_is_an_isr_of_one_and_recovered():
+def test_a_leader_from_the_elr_is_the_whole_isr_and_needs_no_recovery():
     before = partition(isr=(), elr=(2, 1), leader=-1, last_known_elr=(1,), leader_epoch=1, partition_epoch=1)
     after = changed(before, 2)
     assert after == partition(isr=(2,), elr=(1,), leader=2, leader_epoch=2, partition_epoch=2)
 
 
-def test_an_unclean_stop_is_neither_in_sync_nor_eligible():
+def test_a_broker_that_has_stopped_uncleanly_is_neither_in_sync_nor_eligible():
     after = changed(partition(isr=(1,), elr=(2,)), 1, unclean_stopped=(2,))
     assert after == partition(isr=(1,), partition_epoch=1)
 
@@ -110,3 +112,21 @@ def test_an_unclean_leader_forgets_who_was_eligible():
     before = partition(isr=(), elr=(1,), leader=-1, last_known_elr=(1,))
     after = changed(before, 3, election=Election.UNCLEAN)
     assert after == partition(isr=(3,), leader=3, leader_epoch=1, partition_epoch=1, leader_recovery_state=RECOVERING)
+
+
+def test_an_unclean_election_prefers_an_old_replica_to_one_that_is_being_added():
+    moving = partition(isr=(1,), adding=(2,))
+    assert elect(moving, alive(2, 3), Election.UNCLEAN) == Elected(3, unclean=True)
+
+
+def test_a_reassignment_ends_only_when_its_whole_target_is_in_sync():
+    moving = partition(isr=(1,), adding=(3,), removing=(2,))
+    assert changed(moving, 1, 2, 3, isr=(1, 2)).replicas == (1, 2, 3)
+    ended = changed(moving, 1, 2, 3, isr=(1, 2, 3))
+    assert (ended.replicas, ended.isr, ended.adding, ended.removing) == ((1, 3), (1, 3), (), ())
+
+
+def test_the_removal_of_a_replica_raises_the_leader_epoch_although_the_leader_stays():
+    moving = partition(isr=(1, 2), adding=(3,), removing=(2,))
+    ended = changed(moving, 1, 2, 3, isr=(1, 2, 3))
+    assert (ended.leader, ended.leader_epoch) == (1, moving.leader_epoch + 1)

@@ -21,7 +21,7 @@ def test_a_new_consumer_gets_an_id_and_has_to_come_again():
     assert harness.group().state is State.EMPTY
 
 
-def test_before_version_4_it_gets_in_at_once():
+def test_before_version_4_a_new_consumer_joins_with_its_first_request():
     harness = Harness()
     ticket = harness.join("app", version=3)
     assert ticket.answer is None
@@ -110,7 +110,7 @@ def test_a_member_must_share_type_and_protocol_with_the_group(change):
     assert harness.join(**change).error is ErrorCode.INCONSISTENT_GROUP_PROTOCOL
 
 
-def test_one_that_was_given_an_id_gets_in_though_all_the_others_have_left_meanwhile():
+def test_a_pending_member_can_join_although_all_others_have_left():
     harness = Harness()
     members, _ = harness.stable(1)
     awaited = harness.join().answer.member_id
@@ -219,7 +219,7 @@ def test_before_the_assignments_are_there_other_metadata_bring_a_rebalance_and_e
     assert harness.group().state is State.PREPARING_REBALANCE
 
 
-def test_joining_twice_leaves_one_answer_for_each():
+def test_a_member_that_joins_twice_gets_a_response_to_each_request():
     harness = Harness()
     member, first = harness.joined()
     second = harness.join(member_id=member)

@@ -101,7 +101,7 @@ def test_a_sync_that_does_not_match_the_group_is_refused(change, error):
     assert ticket.answer == SyncGroupResponse(error_code=error)
 
 
-def test_sync_during_a_rebalance():
+def test_a_sync_during_a_rebalance_gets_rebalance_in_progress():
     harness = Harness()
     (leader, _), generation = harness.stable(2)
     harness.joined("third")
@@ -135,7 +135,7 @@ def test_a_member_that_never_syncs_is_removed_after_the_rebalance_timeout():
         ({"instance": "nobody"}, ErrorCode.UNKNOWN_MEMBER_ID),
     ],
 )
-def test_heartbeat(change, error):
+def test_a_heartbeat_must_name_a_known_group_and_member_and_the_current_generation(change, error):
     harness = Harness()
     (leader, _), generation = harness.stable(2)
     assert harness.heartbeat(**{"member_id": leader, "generation": generation, **change}) is error
@@ -196,7 +196,7 @@ def test_the_last_to_leave_is_answered_when_the_empty_group_is_committed():
     assert ticket.answer == LeaveGroupResponse(members=[Left(member_id=member)])
 
 
-def test_who_leaves_while_it_waits_is_answered():
+def test_a_member_that_leaves_gets_a_response_to_its_waiting_request():
     harness = Harness()
     member, waiting = harness.joined()
     harness.leave((member, None))
@@ -277,7 +277,7 @@ def test_a_returning_static_member_is_answered_when_its_new_id_is_committed():
     assert back.error is ErrorCode.NONE
 
 
-def test_if_its_new_id_cannot_be_stored_the_old_one_holds():
+def test_a_static_member_keeps_its_old_id_if_the_new_one_cannot_be_stored():
     harness = Harness()
     (_, old), generation = static(harness, "one", "two")
     harness.refuse_with = ErrorCode.NOT_ENOUGH_REPLICAS
@@ -357,7 +357,7 @@ def test_a_fenced_member_cannot_leave_for_the_other():
 # -- life of a coordinator ------------------------------------------------------------------------------------------------
 
 
-def test_who_waits_is_told_to_look_for_another_coordinator():
+def test_waiting_members_are_told_when_the_coordinator_moves():
     harness = Harness(auto_commit=False)
     leader, follower, generation = completing(harness)
     joining = harness.joined("c", group_id="h")[1]
@@ -401,3 +401,11 @@ def test_a_group_that_is_too_large_for_the_next_coordinator_rebalances():
     harness.settings = GroupSettings(group_size_max=2)
     harness.fail_over()
     assert harness.heartbeat(leader, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+
+
+def test_a_member_that_leaves_others_behind_is_answered_without_waiting_for_the_log():
+    harness = Harness()
+    leader, follower, generation = completing(harness)
+    harness.auto_commit = False
+    harness.sync(leader, generation, {leader: b"a", follower: b"b"})
+    assert harness.leave((follower, None)).error is ErrorCode.NONE

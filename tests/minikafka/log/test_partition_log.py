@@ -111,7 +111,7 @@ def test_several_batches_of_a_follower_are_one_write(monkeypatch):
     assert writes == [data]
 
 
-def test_a_follower_refuses_corruption_and_what_it_has():
+def test_a_follower_refuses_a_corrupt_batch_and_offsets_that_it_has_already():
     leader, follower = open_log(disk(), LARGE), open_log(disk(), LARGE)
     append(leader, "a")
     data = bytearray(leader.read(0, 1000, 1).records)
@@ -165,7 +165,7 @@ def test_offsets_in_a_segment_stay_within_32_bits():
     assert offsets(log, 1 << 32) == [(1 << 32) + 5]
 
 
-def test_jitter_spreads_rolls():
+def test_jitter_lets_segments_roll_at_different_times():
     ages = set()
     for seed in range(20):
         log = open_log(disk(), replace(LARGE, segment_ms=100, segment_jitter_ms=50), random=Random(seed))
@@ -257,7 +257,7 @@ def test_readers_of_committed_records_stop_at_an_open_transaction():
 # -- times -------------------------------------------------------------------------------------------------------------
 
 
-def test_a_time_leads_to_a_record_inside_a_batch():
+def test_a_search_by_timestamp_finds_a_record_inside_a_batch():
     log = open_log(disk(), LARGE)
     records = [Record(b"k", b"v", (), NOW + time) for time in (10, 30, 20)]
     log.append_as_leader(build_batch(records, timestamp_ms=NOW, codec=1), 3, NOW)
@@ -299,7 +299,7 @@ def test_old_segments_are_renamed_and_removed_later():
     assert [name for name in on.listdir(FOLDER) if name.endswith(".deleted")] == []
 
 
-def test_by_time_even_the_active_segment_goes():
+def test_retention_by_time_deletes_even_the_active_segment():
     log = open_log(disk(), replace(LARGE, retention_ms=100))
     append(log, "old")
     log.high_watermark = 1
@@ -317,7 +317,7 @@ def test_records_above_the_high_watermark_cannot_be_deleted():
     assert code_of(log.read, 0, 1000, 2) == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-def test_a_truncation_rolls_back_what_was_remembered():
+def test_a_truncation_also_rolls_back_the_state_that_is_derived_from_the_records():
     """A sequence left behind would make the retry a duplicate of a record that is gone."""
     log = open_log(disk(), LARGE)
     mine = {"producer_id": 7, "producer_epoch": 0}
@@ -517,3 +517,35 @@ def test_a_search_in_a_batch_that_unpacks_too_far_names_the_limit(codec, monkeyp
     assert code_of(log.offset_for_time, NOW, 2) == ErrorCode.CORRUPT_MESSAGE
     assert "unpacks to more than 500 bytes" in caplog.text
     assert "damaged" not in caplog.text
+
+
+def test_a_follower_refuses_a_batch_that_ends_before_it_begins(monkeypatch):
+    monkeypatch.setattr("minikafka.log.partition_log.checksum_holds", lambda *_: True)
+    data = bytearray(batch("a"))
+    data[23:27] = (-1).to_bytes(4, signed=True)  # the last offset delta
+    assert code_of(open_log(disk()).append_as_follower, data, NOW) == ErrorCode.UNKNOWN_SERVER_ERROR
+
+
+def test_a_log_that_restarts_at_another_offset_keeps_no_record():
+    log = open_log(disk())
+    append(log, "a")
+    log.truncate_fully_and_start_at(50)
+    assert (bases(log), log.log_start_offset, log.epochs.entries) == ([50], 50, [])
+    assert append(log, "b") == 50
+
+
+@pytest.mark.parametrize("occasion", ["retention", "close"])
+def test_deleted_segments_free_their_space_after_the_delay(occasion):
+    log = open_log(disk(), LARGE)
+    append(log, "a" * 5000)
+    log.roll(NOW)
+    log.high_watermark = 1
+    log.advance_log_start(1)
+    assert log.delete_due_segments(NOW, 10, needs_room=False) == 1
+    assert log.disk.used() > 5000
+    later = NOW + LARGE.file_delete_delay_ms
+    if occasion == "close":
+        log.close(later)
+    else:
+        log.delete_due_segments(later, 10, needs_room=False)
+    assert log.disk.used() < 5000

@@ -30,7 +30,7 @@ def test_only_acks_all_waits_and_only_until_its_last_record_is_committed():
 @pytest.mark.parametrize(
     ("follower", "committed_only", "expected"), [(True, False, 7), (True, True, 7), (False, False, 5), (False, True, 2)]
 )
-def test_each_kind_of_reader_has_its_own_end(follower, committed_only, expected):
+def test_a_consumer_reads_only_committed_records_and_a_follower_reads_all(follower, committed_only, expected):
     assert readable_end(7, 5, 2, follower=follower, committed_only=committed_only) == expected
 
 

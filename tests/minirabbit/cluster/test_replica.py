@@ -1,15 +1,19 @@
 """Which entries the replicated state machine takes, and what ends with an incarnation."""
 
+from contextlib import nullcontext
+from unittest.mock import Mock, patch
+
 import pytest
 
 from minirabbit.cluster import changes
 from minirabbit.cluster.commands import pack
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import LEADER, TIME
+from minirabbit.cluster.replica import LATER_SETTINGS, LEADER, TIME, join_settings
 from minirabbit.definitions.document import DefinitionFiles
 from minirabbit.definitions.transfer import export_definitions
 from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.timers import TURN_WORK
 from minirabbit.services import HOPS_A_TURN
 from minirabbit.virtual_host import VirtualHost
@@ -253,3 +257,24 @@ def test_a_request_sees_the_dead_letters_of_the_commands_before_it(cluster, stra
     client.fill("q", b"x")
     client.call(m.BasicGet(queue="q"))
     assert bodies_of(client.call(m.BasicReject(1, False), m.BasicGet(queue="dead"))) == [b"x"]
+
+
+def test_a_join_names_a_newer_setting_only_if_it_differs_from_its_default():
+    settings = Mock(**LATER_SETTINGS | {"default_delivery_limit": 5})
+    assert join_settings(settings).keys() & LATER_SETTINGS.keys() == {"default_delivery_limit"}
+
+
+def test_a_lack_of_memory_is_not_taken_for_the_refusal_of_a_change(cluster, monkeypatch):
+    """The other nodes apply the change, so this one must not go on without it."""
+    monkeypatch.setattr("minirabbit.cluster.replica.apply_change", Mock(side_effect=MemoryError))
+    monkeypatch.setattr(cluster.a.replica, "_with_proposer_settings", nullcontext)
+    with pytest.raises(MemoryError):
+        cluster.a.replica.change(Mock(), b"a change")
+
+
+@pytest.mark.parametrize(("work_left", "queues", "compete"), [(0, 2, True), (0, 1, False), (1, 2, False)])
+def test_dead_letters_compete_if_several_queues_have_some_and_no_work_is_left(cluster, work_left, queues, compete):
+    replica = cluster.a.replica
+    timers = Mock(work_left=work_left, times=lambda: [(0, HeldLetters.forward_soon)] * queues)
+    with patch.object(replica.services, "timers", timers):
+        assert replica.has_competing_letters() is compete

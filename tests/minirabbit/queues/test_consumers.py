@@ -132,7 +132,7 @@ def test_waking_a_consumer_that_left_gives_it_nothing(host):
 
 
 class TestASingleActiveConsumer:
-    def test_the_first_one_gets_everything_and_the_next_takes_over(self, host):
+    def test_a_single_active_consumer_gets_everything_until_the_next_takes_over(self, host):
         queue, first, second = host.queue(single_active_consumer=True), Client("first"), Client("second")
         queue.add_consumer(first)
         queue.add_consumer(second)

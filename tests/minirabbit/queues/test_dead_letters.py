@@ -1,7 +1,8 @@
 """The headers of a dead letter, as RabbitMQ writes them, and the rule that ends a cycle."""
 
 from minirabbit.message import Message, address_of
-from minirabbit.queues.dead_letters import dead_letter_of, is_circle
+from minirabbit.queues import dead_letters
+from minirabbit.queues.dead_letters import dead_letter_of, is_circle, is_too_long
 from minirabbit.wire.properties import make_header, properties_of
 from minirabbit.wire.types import Timestamp
 
@@ -114,7 +115,7 @@ def test_an_incomplete_history_does_not_count():
     assert (found["x-death"][0]["count"], len(found["x-death"]), found["x-first-death-queue"]) == (1, 1, "jobs")
 
 
-def test_a_count_of_failed_deliveries_stays_behind():
+def test_a_dead_letter_does_not_inherit_the_count_of_failed_deliveries():
     assert "x-delivery-count" not in headers(
         die(a_message(headers={"x-delivery-count": 3}), ("jobs", "delivery_limit"))
     )
@@ -124,20 +125,32 @@ class TestCycles:
     def test_a_message_does_not_expire_back_into_its_queue(self):
         assert is_circle(die(a_message(), ("jobs", "expired")), "jobs", "expired")
 
-    def test_a_circle_over_two_queues_ends_too(self):
+    def test_a_dead_letter_cycle_over_two_queues_is_ended(self):
         assert is_circle(die(a_message(), ("one", "expired"), ("two", "maxlen")), "one", "maxlen")
 
-    def test_a_queue_that_it_never_died_in_takes_it(self):
+    def test_a_dead_letter_may_enter_a_queue_in_which_it_has_never_died(self):
         assert not is_circle(die(a_message(), ("jobs", "expired")), "other", "expired")
 
     def test_a_retry_loop_with_a_rejection_goes_on(self):
         """Work queue, rejected; waiting queue, expired; work queue again."""
         assert not is_circle(die(a_message(), ("work", "rejected"), ("wait", "expired")), "work", "expired")
 
-    def test_a_rejection_before_the_last_visit_does_not_help(self):
+    def test_a_rejection_before_a_cycle_does_not_keep_that_cycle_going(self):
         letter = die(a_message(), ("work", "rejected"), ("one", "expired"), ("two", "expired"))
         assert is_circle(letter, "one", "expired")
 
-    def test_an_incomplete_history_is_no_circle(self):
+    def test_an_incomplete_history_is_no_cycle(self):
         forged = {"x-death": [{"queue": "jobs", "reason": "expired", "count": 1}]}
         assert not is_circle(a_message(headers=forged), "jobs", "expired")
+
+
+def test_the_routing_key_of_a_dead_letter_has_at_most_255_bytes():
+    assert [is_too_long(key) for key in (None, "k" * 255, "ä" * 128)] == [False, False, True]
+
+
+def test_the_cache_of_histories_is_bounded(monkeypatch):
+    monkeypatch.setattr(dead_letters, "CACHED_HISTORIES_MAX", 3)
+    monkeypatch.setattr(dead_letters, "_histories", {})
+    for number in range(10):
+        die(a_message(), (f"queue-{number}", "expired"))
+    assert 0 < len(dead_letters._histories) <= 3

@@ -19,7 +19,7 @@ class TestTimeToLive:
         host.pass_time(1)
         assert (before, queue.ready, host.dead_letters) == (1, 0, [("jobs", "a", "expired")])
 
-    def test_the_shorter_time_counts(self, host):
+    def test_the_shorter_ttl_of_queue_and_message_counts(self, host):
         queue = host.queue(message_ttl=100)
         publish(queue, "a", expiration="30")
         publish(queue, "b", expiration="3000")
@@ -36,7 +36,7 @@ class TestTimeToLive:
         host.pass_time(500)
         assert (queue.ready, drain(queue)) == (3, ["lives", "stays"])
 
-    def test_with_no_time_at_all_a_message_is_delivered_at_once_or_never(self, host):
+    def test_with_a_ttl_of_zero_a_message_is_delivered_at_once_or_never(self, host):
         queue, client = host.queue(message_ttl=0), Client(prefetch=1)
         publish(queue, "a")
         queue.add_consumer(client)
@@ -61,7 +61,7 @@ class TestTimeToLive:
         host.pass_time(200)
         assert queue.ready == 0
 
-    def test_a_clock_that_begins_at_zero_makes_nothing_immortal(self, host):
+    def test_a_message_also_expires_if_the_clock_begins_at_zero(self, host):
         host.now_ms = 0
         queue = host.queue(message_ttl=0)
         publish(queue, "a")
@@ -147,7 +147,7 @@ class TestTheEndOfAQueue:
         host.pass_time(1)
         assert (before, host.removed) == ([], [("jobs", "expired")])
 
-    def test_use_begins_the_time_anew(self, host):
+    def test_each_use_of_a_queue_restarts_its_expiry(self, host):
         queue = host.queue(expires=100)
         host.pass_time(60)
         queue.get(no_ack=True)
@@ -178,7 +178,7 @@ class TestTheEndOfAQueue:
 class TestPolicies:
     """Measured: how a living queue takes a new policy."""
 
-    def test_a_length_trims_at_once(self, host):
+    def test_the_max_length_of_a_new_policy_trims_the_queue_at_once(self, host):
         queue = host.queue()
         publish(queue, "a", "b", "c")
         queue.use_policy({"max-length": 1})
@@ -192,7 +192,7 @@ class TestPolicies:
         host.pass_time(20)
         assert (queue.ready, drain(queue)) == (2, ["old"])
 
-    def test_an_expiry_starts_at_once(self, host):
+    def test_the_queue_expiry_of_a_new_policy_starts_at_once(self, host):
         queue = host.queue()
         host.pass_time(1000)
         queue.use_policy({"expires": 100})
@@ -201,7 +201,7 @@ class TestPolicies:
         host.pass_time(1)
         assert (before, host.removed) == ([], [("jobs", "expired")])
 
-    def test_the_smaller_number_counts_and_the_text_of_the_declaration(self, host):
+    def test_of_policy_and_argument_the_smaller_number_wins_and_otherwise_the_argument(self, host):
         queue = host.queue(max_length=3, dead_letter_exchange="own")
         queue.use_policy({"max-length": 2, "message-ttl": 5, "dead-letter-exchange": "other"})
         rules = queue.rules

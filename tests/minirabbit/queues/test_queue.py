@@ -1,9 +1,11 @@
 """Messages come, wait in order, are delivered, acknowledged and given back."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from minirabbit.errors import AccessRefused
-from tests.minirabbit.queues.queue_fixtures import Client, Host, drain, publish
+from tests.minirabbit.queues.queue_fixtures import Client, Host, a_message, drain, publish
 
 
 @pytest.fixture
@@ -24,7 +26,7 @@ def test_a_message_goes_straight_to_a_consumer_that_waits(host):
     assert (client.seen, queue.ready, queue.unacked) == (["a"], 0, 0)
 
 
-def test_a_new_consumer_gets_what_waited_before_what_comes(host):
+def test_a_new_consumer_gets_the_waiting_messages_before_newer_ones(host):
     queue, client = host.queue(), Client()
     publish(queue, "a", "b")
     queue.add_consumer(client)
@@ -51,7 +53,7 @@ def test_a_requeued_message_keeps_its_position(host):
     assert drain(queue) == ["a*", "b*", "c*", "d", "e"]
 
 
-def test_the_message_that_came_back_goes_to_whoever_has_room(host):
+def test_a_requeued_message_goes_to_a_consumer_that_is_below_its_prefetch(host):
     queue, first, second = host.queue(), Client("first", prefetch=1), Client("second", prefetch=1)
     queue.add_consumer(first)
     publish(queue, "a", "b")
@@ -122,3 +124,21 @@ def test_a_queue_knows_its_persistent_messages_and_its_head():
     assert queue.persistent_count == 1
     queue.acknowledge(first)
     assert queue.persistent_count == 0
+
+
+@pytest.mark.parametrize("settle", [Client.ack, Client.reject])
+def test_a_persistent_message_stays_in_the_log_until_it_is_acknowledged_or_rejected(host, settle):
+    queue = host.queue(durable=True)
+    client = Client()
+    queue.add_consumer(client)
+    publish(queue, "a", "b", persistent=True)
+    settle(client, "a")
+    assert [message.body for message, _, _ in host.store.held.values()] == [b"b"]
+
+
+@pytest.mark.parametrize("overshoots", [False, True])
+def test_a_full_quorum_queue_takes_one_more_message_only_in_a_version_that_overshoots(host, overshoots):
+    queue = host.queue(durable=True, queue_type="quorum", max_length=1, overflow="reject-publish")
+    publish(queue, "a")
+    host.version = Mock(overshoots_max_length=overshoots)
+    assert queue.has_room_for(a_message("b")) is overshoots

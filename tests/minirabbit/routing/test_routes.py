@@ -1,11 +1,14 @@
 """Whole routes: alternates, exchanges bound to exchanges, auto-delete; beside a twin that looks at every binding."""
 
+from unittest.mock import Mock
+
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
+from minirabbit.routing.matchers import DirectMatcher
 from minirabbit.routing.routes import Routing, extra_keys
 from tests.minirabbit.routing.messages import PLAIN, Asked, NamedQueue
 
@@ -63,7 +66,7 @@ def test_an_alternate_is_not_asked_when_a_binding_to_an_exchange_matched():
     assert names(routing, "first") == ""
 
 
-def test_a_missing_alternate_is_as_none():
+def test_an_alternate_exchange_that_does_not_exist_is_ignored():
     routing, _ = routing_of(Exchange("first", "fanout", arguments={"alternate-exchange": "gone"}))
     assert names(routing, "first") == ""
 
@@ -284,3 +287,11 @@ def test_routing_does_what_a_list_of_bindings_does(alternates, auto_delete, bind
             routing.remove_queue(queues.pop(name))
         twin.delete(name)
     compare()
+
+
+def test_a_direct_exchange_forgets_a_key_with_its_last_binding():
+    matcher = DirectMatcher(Mock())
+    binding = Mock(key="k")
+    matcher.add(binding)
+    matcher.remove(binding)
+    assert matcher._destinations_of_key == {}

@@ -27,7 +27,7 @@ def test_the_index_gives_out_the_keys_of_a_slot_until_none_is_left():
 
 @pytest.mark.parametrize("fast", ["yes", "no"])
 @simulated
-async def test_both_paths_redirect_alike(cluster, fast):
+async def test_a_request_for_the_slot_of_another_node_is_redirected_on_the_plain_and_the_fast_path(cluster, fast):
     a, b = await formed(cluster, 2, 0, f"fast-paths {fast}")
     moved, cross = f"MOVED 12182 {b.ip}:6379", "CROSSSLOT Keys in request don't hash to the same slot"
     replies = {
@@ -129,3 +129,12 @@ async def test_clients_are_told_host_names_on_request(cluster):
     assert (await a("CLUSTER SLOTS"))[1][2] == [b.ip.encode(), 6379, b.id.encode(), [b"hostname", b"b.example"]]
     assert await a("CONFIG SET cluster-preferred-endpoint-type hostname", "GET foo") == "MOVED 12182 b.example:6379"
     assert await a("CONFIG SET cluster-preferred-endpoint-type unknown-endpoint", "GET foo") == "MOVED 12182 :6379"
+
+
+@simulated
+async def test_the_new_owner_of_a_moving_slot_takes_a_migrated_key_without_asking(cluster):
+    a, b = await formed(cluster, 2, 0)
+    await a("SET bar 1")
+    await open_slot(5061, a, b)
+    assert await a(f"MIGRATE {b.ip} 6379 bar 0 5000") == b"OK"
+    assert await b("ASKING", "GET bar") == b"1"

@@ -1,7 +1,10 @@
 """SUBSCRIBE and its family, PUBLISH, PUBSUB."""
 
+import sys
+
 import pytest
 
+from miniredis.keyspace.slots import key_slot
 from tests.miniredis.engine_fixtures import Redis
 
 
@@ -33,7 +36,7 @@ def test_a_message_reaches_channels_and_patterns():
     )
 
 
-def test_shard_channels_are_a_world_of_their_own():
+def test_a_shard_channel_gets_only_the_messages_of_spublish():
     redis = Redis()
     listener = redis.connect()
     redis("SSUBSCRIBE", "c", client=listener)
@@ -41,7 +44,7 @@ def test_shard_channels_are_a_world_of_their_own():
     assert redis.said(listener) == b"*3\r\n$8\r\nsmessage\r\n$1\r\nc\r\n$1\r\ny\r\n"
 
 
-def test_a_resp2_subscriber_may_say_little_else():
+def test_a_resp2_subscriber_cannot_run_ordinary_commands():
     redis = Redis()
     redis("SUBSCRIBE", "c")
     assert redis("GET", "k") == (
@@ -84,3 +87,31 @@ def test_a_client_that_is_gone_listens_no_more(command):
     gone.end()
     pubsub = redis.engine.pubsub
     assert (pubsub.channels, pubsub.patterns, pubsub.shard_channels) == ({}, {}, {})
+
+
+def test_only_patterns_with_a_subscriber_stay_compiled():
+    redis = Redis()
+    redis("SUBSCRIBE", "channel")
+    redis("PSUBSCRIBE", "kept*", "left*")
+    redis("PUNSUBSCRIBE", "left*")
+    assert list(redis.engine.pubsub._compiled) == [b"kept*"]
+
+
+def test_a_shard_channel_is_found_by_its_slot_until_its_last_subscriber_leaves():
+    redis = Redis()
+    listeners = [redis.connect(), redis.connect()]
+    for listener in listeners:
+        redis("SSUBSCRIBE", "c", client=listener)
+    for listener, found in zip(listeners, ([b"c"], []), strict=True):
+        redis("SUNSUBSCRIBE", "c", client=listener)
+        assert redis.engine.pubsub.shard_channels_by_slot.within(1 << key_slot(b"c")) == found
+
+
+def test_subscriptions_that_end_give_their_memory_back():
+    pubsub = Redis().engine.pubsub
+    pubsub.subscribe(pubsub.channels, b"c", "a subscriber that stays")
+    for change in (pubsub.subscribe, pubsub.unsubscribe):
+        for subscriber in range(200):
+            change(pubsub.channels, b"c", subscriber)
+            change(pubsub.patterns, b"%d" % subscriber, subscriber)
+    assert max(map(sys.getsizeof, [pubsub.channels[b"c"], pubsub.patterns, pubsub._compiled])) < 2000

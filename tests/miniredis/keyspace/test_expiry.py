@@ -2,6 +2,7 @@
 
 import pytest
 
+from miniredis.keyspace import expiry
 from tests.miniredis.engine_fixtures import Redis
 
 STORING = [
@@ -131,7 +132,7 @@ def test_lazy_expiry_is_written_down_before_the_command_that_met_it():
     assert [list(words) for _, words in redis.written[2]] == [[b"DEL", b"n"], [b"INCR", b"n"]]
 
 
-def test_the_cycle_removes_what_nobody_asks_for():
+def test_the_cycle_removes_expired_keys_that_no_client_asks_for():
     redis = Redis()
     for number in range(500):
         redis("SET", f"k{number}", "v", "PX", 100 + number % 2 * 10**9)
@@ -182,3 +183,73 @@ def test_persist_and_overwriting_end_a_countdown_and_renaming_keeps_it():
     redis("EXPIRE", "r", 5)
     assert redis("PERSIST", "r") == b":1\r\n"
     assert redis("PERSIST", "r") == b":0\r\n"
+
+
+def with_expired_keys(number, effort=1):
+    redis = Redis()
+    redis("CONFIG", "SET", "active-expire-effort", effort)
+    for key in range(number):
+        redis("SET", key, "v", "PX", 100)
+    redis.advance(200)
+    return redis
+
+
+def cycle_with_samples(monkeypatch, expired_percent, effort=1):
+    """Run a cycle in which each sample sees 100 keys and takes a millisecond.  Return the number of samples."""
+    engine = with_expired_keys(1, effort).engine
+    samples = []
+    monkeypatch.setattr(engine.expiry, "_expire_sample", lambda _, size: samples.append(size) or (100, expired_percent))
+    monkeypatch.setattr(engine.clock, "spent_us", lambda: 1000 * len(samples))
+    engine.expiry.run(100)
+    return len(samples)
+
+
+def test_one_cycle_goes_on_while_its_samples_are_full_of_expired_keys():
+    redis = with_expired_keys(200)
+    redis.engine.expiry.run(100)
+    assert redis.engine.expired_keys == 200
+
+
+@pytest.mark.parametrize(("effort", "acceptable_percent"), [(1, 10), (10, 1)])
+def test_a_cycle_stops_at_a_sample_with_an_acceptable_share_of_expired_keys(monkeypatch, effort, acceptable_percent):
+    assert cycle_with_samples(monkeypatch, acceptable_percent, effort) == 1
+    assert cycle_with_samples(monkeypatch, acceptable_percent + 1, effort) > 1
+
+
+@pytest.mark.parametrize(("effort", "share_ms"), [(1, 25), (10, 43)])
+def test_a_cycle_stops_when_it_has_exceeded_its_share_of_the_cpu_time(monkeypatch, effort, share_ms):
+    assert cycle_with_samples(monkeypatch, 100, effort) == share_ms + 1
+
+
+def test_a_cycle_looks_at_a_limited_number_of_keys(monkeypatch):
+    monkeypatch.setattr(expiry, "KEYS_MAX", 300)
+    assert cycle_with_samples(monkeypatch, 100) == 3
+
+
+def test_a_sample_counts_no_key_twice():
+    redis = Redis()
+    redis("SET", "k", "v", "EX", 100)
+    assert redis.engine.expiry._expire_sample(redis.engine.databases[0], 20) == (1, 0)
+
+
+@pytest.mark.parametrize("state", ["switched off", "loading", "paused"])
+def test_no_cycle_runs_while_it_is_switched_off_or_the_data_must_not_change(state):
+    redis = with_expired_keys(1)
+    if state == "paused":
+        redis("CLIENT", "PAUSE", 1000, "WRITE")
+    redis.engine.expiry.enabled = state != "switched off"
+    redis.engine.loading = state == "loading"
+    redis.engine.expiry.run(100)
+    assert len(redis.engine.databases[0]) == 1
+
+
+def test_each_cycle_removes_a_limited_number_of_expired_hash_fields(monkeypatch):
+    monkeypatch.setattr(expiry, "FIELDS_MAX", 2)
+    redis = Redis(redis_version="7.4")
+    for key in "abc":
+        redis("HSET", key, "field", "v")
+        redis("HPEXPIRE", key, 100, "FIELDS", 1, "field")
+    redis.advance(200)
+    for hashes_left in (1, 0):
+        redis.engine.expiry.run(100)
+        assert len(redis.engine.databases[0]) == hashes_left

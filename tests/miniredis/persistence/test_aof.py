@@ -70,7 +70,7 @@ def test_the_time_is_noted_once_a_second_when_asked():
     assert told.text() == "#TS:1700000000 " + SELECT_0 + SET + SET + "#TS:1700000001 " + SET
 
 
-def test_all_of_a_turn_is_one_write():
+def test_the_commands_of_one_turn_of_the_loop_share_one_write():
     told, writes = Told(), []
     told.file.append = lambda data: (writes.append(data), len(data))[1]
     for _ in range(100):
@@ -105,7 +105,7 @@ async def test_offsets_count_on_in_the_next_file():
     assert told.log.durable_offset == 100
 
 
-def test_what_stood_in_a_file_before_counts_for_nothing():
+def test_offsets_do_not_count_the_earlier_content_of_a_file():
     file = BrokenFile()
     file.append(b"x" * 1000)
     told = Told(file)
@@ -144,7 +144,7 @@ async def test_no_fsync_begins_while_one_runs_and_a_slow_one_is_counted_once():
 # -- failures --------------------------------------------------------------------------------------------------------
 
 
-def test_what_did_not_fit_is_cut_away_and_written_when_there_is_room():
+def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_there_is_room():
     told = Told(BrokenFile(room=60))
     told.append((0, b"SET k v"))
     told.append((0, b"SET k v"))
@@ -199,3 +199,15 @@ def test_a_blocking_flush_raises_what_went_wrong():
     told.file.room = None
     told.log.flush_now()
     assert told.log.durable_offset == 50
+
+
+async def test_a_new_log_whose_own_fsync_has_failed_stays_incomplete():
+    told = Told()
+    fresh = BrokenFile()
+    told.log.open_incomplete(fresh)
+    told.append((0, b"SET k v"))
+    told.log.flush(sync=True)
+    fresh.fsync_fails = True
+    await fresh.release()
+    told.log.completed()
+    assert (told.log.incomplete, told.errors[-1].errno) == (True, errno.EIO)

@@ -149,7 +149,7 @@ def test_a_child_that_is_killed_is_a_failed_snapshot(run, tmp_path):
 
 
 @pytest.mark.smoke
-def test_a_child_that_leaves_without_a_word_is_a_failed_snapshot(run, tmp_path):
+def test_a_child_that_exits_without_a_report_is_a_failed_snapshot(run, tmp_path):
     def chunks(progress):
         os._exit(0)
 
@@ -230,7 +230,7 @@ def test_a_parent_killed_during_a_snapshot_leaves_no_child_and_a_free_port(tmp_p
 # -- over ticks -----------------------------------------------------------------------------------
 
 
-def test_the_steps_leave_room_for_others_in_between(run, tmp_path):
+def test_a_snapshot_in_steps_lets_other_callbacks_run_in_between(run, tmp_path):
     async def main():
         others = 0
 

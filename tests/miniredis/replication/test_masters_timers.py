@@ -1,5 +1,7 @@
 """The regular work of a master, just before and at each of its limits."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from miniredis.session import OUTPUT_LIMIT
@@ -179,3 +181,12 @@ def test_a_flush_is_due_only_when_the_stream_has_grown():
     harness.read(replica)
     harness.master.flush()
     assert ([*due, harness.master.must_flush], replica.session.out) == ([True, False], [])
+
+
+@pytest.mark.parametrize("is_in_manual_failover", [False, True])
+def test_a_master_in_a_cluster_pings_except_during_a_manual_failover(is_in_manual_failover):
+    harness = Harness(repl_ping_replica_period=2)
+    harness.online()
+    harness.master.engine.cluster = Mock(is_in_manual_failover=is_in_manual_failover)
+    harness.tick(2000)
+    assert harness.history.offset == (0 if is_in_manual_failover else len(commands("PING")))

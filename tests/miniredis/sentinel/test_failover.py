@@ -1,5 +1,7 @@
 """Elections and failovers, step by step: one, several in a row, and those that are given up."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from miniredis.sentinel import failover
@@ -526,3 +528,12 @@ def test_a_forced_failover_needs_neither_a_dead_master_nor_votes(caplog):
         [],
         "leads the failover of epoch 1, by SENTINEL FAILOVER",
     )
+
+
+def test_a_replica_with_the_address_or_the_run_id_of_the_master_is_the_master():
+    group = Harness().group
+    group.master.run_id = "the master"
+    elsewhere = Mock(has_ip_of=lambda _: False)
+    assert failover._is_the_master(group, Mock(run_id="", address=group.master.address))
+    assert failover._is_the_master(group, Mock(run_id="the master", address=elsewhere))
+    assert not failover._is_the_master(group, Mock(run_id="another", address=elsewhere))

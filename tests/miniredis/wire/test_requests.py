@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from miniredis.wire.fast import FastReader
-from miniredis.wire.requests import CrossProtocol, RequestReader, split_words
+from miniredis.wire.requests import LINE_MAX, CrossProtocol, RequestReader, split_words
 from tests.oracles.real_redis import request
 
 STREAM = (
@@ -85,7 +85,7 @@ def test_a_pipeline_of_one_width_is_read_as_a_table(width, depth, data):
         (b"*1\r\n$" + b"1" * 70000, "too big bulk count string"),
     ],
 )
-def test_what_is_no_request_ends_the_stream_with_the_reason_of_redis(reader, stream, message):
+def test_a_malformed_request_ends_the_stream_with_the_error_of_redis(reader, stream, message):
     assert [list(one) for one in reader.receive(b"PING\r\n" + stream)] == [[b"PING"]]
     assert reader.error is not None
     assert reader.error.reply() == f"-ERR Protocol error: {message}\r\n".encode()
@@ -176,3 +176,14 @@ def test_the_reader_knows_how_much_of_a_large_value_is_missing(reader):
         reader.receive(data)
         missing.append(reader.missing)
     assert missing == [1002, 402, 0]
+
+
+def test_an_unfinished_count_is_refused_only_beyond_the_limit_of_a_line(reader):
+    assert (list(reader.receive(b"*".ljust(LINE_MAX, b"1"))), reader.error) == ([], None)
+    assert list(reader.receive(b"1")) == []
+    assert "too big mbulk count string" in str(reader.error)
+
+
+@pytest.mark.parametrize("line", [b'"a\\', b"'a\\"])
+def test_a_backslash_at_the_end_of_a_line_leaves_its_quote_unclosed(line):
+    assert split_words(line) is None

@@ -52,7 +52,7 @@ async def test_the_first_executes_and_its_duplicates_are_given_its_answer():
 
 
 @in_virtual_time
-async def test_the_textbooks_201_first_and_200_after():
+async def test_a_policy_can_replay_a_201_as_a_200():
     handler = a_handler(replay_status=200)
     assert (await (await handler.begin(order())).complete(CREATED)).status == 201
     assert (await handler.begin(order())).status == 200
@@ -123,7 +123,7 @@ async def test_an_answer_that_is_released_lets_the_next_one_execute():
 
 
 @in_virtual_time
-async def test_a_refusal_by_the_application_is_an_answer():
+async def test_a_refusal_by_the_application_is_replayed_like_any_response():
     handler = a_handler()
     await (await handler.begin(order())).complete(Answer(404, [], b"no such book"))
     assert (await handler.begin(order()))[::2] == (404, b"no such book")
@@ -180,7 +180,7 @@ async def test_a_duplicate_is_told_when_to_ask_again():
 
 
 @in_virtual_time
-async def test_a_worker_that_died_is_succeeded_when_its_lease_has_run_out():
+async def test_a_retry_takes_over_from_a_dead_worker_when_its_lease_has_expired():
     store = BreakableStore()
     (await a_handler(store).begin(order())).abandon()
     other = a_handler(store, random=2)
@@ -408,3 +408,25 @@ async def test_only_a_claim_that_may_have_reached_the_store_is_released_later(se
     handler = Handler(RedisStore(Link()), lambda request: b"ann")
     answer = await handler.begin(Request("POST", b"/", [(b"idempotency-key", b"one")]))
     assert (answer.status, len(handler.backlog)) == (503, releases)
+
+
+@in_virtual_time
+async def test_a_graceful_shutdown_waits_for_a_running_request_up_to_its_timeout():
+    handler = a_handler()
+    execution = await handler.begin(order())
+    await handler.finish(5)
+    assert round(asyncio.get_running_loop().time()) == 5
+    await execution.complete(CREATED)
+    await handler.finish(5)
+    assert round(asyncio.get_running_loop().time()) == 5
+
+
+@in_virtual_time
+async def test_a_graceful_shutdown_waits_for_a_claim_that_the_store_has_not_answered():
+    store = BreakableStore()
+    store.begin = lambda *_: asyncio.Future()
+    handler = a_handler(store)
+    claiming = asyncio.create_task(handler.begin(order()))
+    await asyncio.sleep(0.01)
+    await handler.finish(5)
+    assert (round(asyncio.get_running_loop().time()), claiming.done()) == (5, False)

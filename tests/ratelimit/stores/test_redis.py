@@ -47,7 +47,7 @@ async def test_peek_changes_nothing(redis_port):
         assert await store.link.call("DBSIZE") == 0
 
 
-async def test_reset_forgets(redis_port):
+async def test_a_reset_forgets_the_hits_of_a_key(redis_port):
     async with live_store(redis_port) as store:
         await store.hit([Ask(MINUTE, "k", 3)])
         assert [await store.reset(MINUTE, "k"), await store.reset(MINUTE, "k")] == [True, False]
@@ -60,7 +60,7 @@ async def test_any_text_is_a_key(redis_port, key):
         assert [(await store.hit([Ask(MINUTE, key)], START_MS))[0].remaining for _ in range(3)] == [2, 1, 0]
 
 
-async def test_keys_carry_who_as_hash_tag_and_the_limits_fingerprint(redis_port):
+async def test_a_key_has_the_caller_as_its_hash_tag_and_the_fingerprint_of_its_limit(redis_port):
     async with live_store(redis_port) as store:
         await store.hit([Ask(MINUTE, "user:7"), Ask(HOUR, "{user:7}:login")])
         assert sorted(await store.link.call("KEYS", "*")) == [
@@ -111,7 +111,7 @@ async def test_a_server_that_forgot_the_script_gets_it_again(redis_port):
         assert [decision.remaining for [decision] in hits] == [1, 0, 0]
 
 
-async def test_several_asks_are_all_or_none(redis_port):
+async def test_a_request_consumes_from_all_its_limits_or_from_none(redis_port):
     async with live_store(redis_port) as store:
         both = [Ask(MINUTE, "user:7"), Ask(HOUR, "user:7")]
         allowed = []
@@ -261,7 +261,7 @@ async def test_what_no_store_can_decide_is_an_error(redis_port):
             await store.hit([Ask(MINUTE, "k"), Ask(MINUTE, "k", 2)])
 
 
-async def test_what_redis_refuses_is_told(redis_port):
+async def test_an_error_of_redis_reaches_the_caller(redis_port):
     async with live_store(redis_port) as store:
         await store.link.call("LPUSH", "ratelimit:{k}:gcra:3/60000:3", "not ours")
         with pytest.raises(StoreUnavailable, match="WRONGTYPE"):

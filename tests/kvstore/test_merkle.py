@@ -1,0 +1,69 @@
+"""The hashes of Merkle trees, and the descent to the leaves in which two nodes differ."""
+
+from collections import defaultdict
+from random import Random
+
+import pytest
+
+from kvstore.keys import PARTITION_BITS, POSITION_BITS
+from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, ROOT, Tree, hashes_at
+
+RANDOM = Random(1)
+COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
+"""The position and the digest of each key.  The keys are close enough to share branches at every depth."""
+
+
+def tree_of(copies):
+    tree = Tree()
+    for position, digest in copies:
+        tree.replace(position, 0, digest)
+    return tree
+
+
+def trees_of(copies):
+    trees = defaultdict(Tree)
+    for position, digest in copies:
+        partition = position >> (POSITION_BITS - PARTITION_BITS)
+        trees[partition, 3].replace(position, 0, digest)
+    return trees
+
+
+def state_of(tree):
+    return tree.root, tree.keys, tree.leaves
+
+
+def test_a_tree_depends_on_its_present_copies_and_not_on_their_history():
+    (changed, old_digest), (deleted, last_digest), *others = COPIES
+    tree = tree_of(reversed(COPIES))
+    tree.replace(changed, old_digest, 7)
+    tree.replace(deleted, last_digest, 0)
+    assert state_of(tree) == state_of(tree_of([(changed, 7), *others]))
+
+
+def test_keys_that_come_and_go_in_bulk_give_the_same_tree_as_single_writes():
+    tree = tree_of(COPIES[:10])
+    tree.add_all(COPIES[10:])
+    assert state_of(tree) == state_of(tree_of(COPIES))
+    tree.remove_all(COPIES[20:])
+    assert state_of(tree) == state_of(tree_of(COPIES[:20]))
+
+
+@pytest.mark.parametrize("depth", range(1, LEAF_DEPTH + 1))
+def test_each_child_of_a_branch_has_the_xor_of_the_digests_below_it(depth):
+    parent_shift = POSITION_BITS - BITS[depth - 1]
+    parent = COPIES[0][0] >> parent_shift
+    children = defaultdict(int)
+    for position, digest in COPIES:
+        if position >> parent_shift == parent:
+            children[position >> (POSITION_BITS - BITS[depth])] ^= digest
+    assert hashes_at(trees_of(COPIES), depth, [parent]) == children
+
+
+def test_the_descent_ends_at_the_leaf_of_the_only_key_that_differs():
+    (position, _), *others = COPIES
+    differing = [ROOT]
+    for depth in range(LEAF_DEPTH + 1):
+        ours = hashes_at(trees_of(COPIES), depth, differing)
+        theirs = hashes_at(trees_of(others), depth, differing)
+        differing = [branch for branch in ours if ours[branch] != theirs.get(branch)]
+    assert differing == [position >> LEAF_SHIFT]
