@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Future, ProcessPoolExecutor, wait
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from textwrap import fill
 from typing import TextIO
@@ -46,6 +46,9 @@ class SeedResult:
     virtual_s: float
     trace_hash: str
     met: Met = field(default_factory=dict, compare=False)
+    _story: tuple[str, ...] = field(
+        default=(), compare=False, repr=False
+    )  # the failure in sentences, if its error has any
 
 
 @dataclass
@@ -99,39 +102,33 @@ def run_seed(
     scenario: Scenario[object], seed: int, *, until: float = UNTIL_S, twice: bool = False, trace_lines: int | None = 40
 ) -> SeedResult:
     """Run one seed here and now; `twice` runs it again and compares the traces."""
-    world = World(seed, trace_lines=trace_lines)
-    failure = _failure(world, scenario, until)
-    if twice and failure is None:
-        again = World(seed, trace_lines=trace_lines)
-        failure = _failure(again, scenario, until)
-        if again.trace.hash() != world.trace.hash():
-            failure = _describe_divergence(scenario, seed, until)
-    return _result(world, failure)
+    result = run_world(World(seed, trace_lines=trace_lines), scenario, until)
+    if not twice or result.failure is not None:
+        return result
+    again = run_world(World(seed, trace_lines=trace_lines), scenario, until)
+    if again.trace_hash != result.trace_hash:
+        return replace(result, failure=_describe_divergence(scenario, seed, until))
+    return again
 
 
 def run_world(world: World, scenario: Scenario[object], until: float) -> SeedResult:
     """Run a scenario in a world that the caller has made, and whose trace it can read afterwards."""
-    return _result(world, _failure(world, scenario, until))
-
-
-def _result(world: World, failure: str | None) -> SeedResult:
-    return SeedResult(world.seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met)
-
-
-def _failure(world: World, scenario: Scenario[object], until: float) -> str | None:
+    failure = None
+    story: tuple[str, ...] = ()
     try:
         world.run(scenario, until=until)
     except Exception as error:
         last = "\n".join(f"    {line}" for line in world.trace.lines)
-        return f"{''.join(traceback.format_exception(error))}{TRACE_HEADING}\n{last}"
-    return None
+        failure = f"{''.join(traceback.format_exception(error))}{TRACE_HEADING}\n{last}"
+        story = tuple(getattr(str(error), "_story", ()))  # a checker's text may be a subclass of str with a story
+    return SeedResult(world.seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met, story)
 
 
 def _describe_divergence(scenario: Scenario[object], seed: int, until: float) -> str:
     traces = []
     for _ in range(2):
         world = World(seed, trace_lines=None)
-        _failure(world, scenario, until)
+        run_world(world, scenario, until)
         traces.append(world.trace.lines)
     parting = first_difference(*traces)
     if parting is None:

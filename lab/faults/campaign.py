@@ -17,10 +17,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from textwrap import fill, indent, shorten
+from textwrap import fill, indent
 
 from lab.faults import failed_seeds, mechanisms
-from lab.faults.planted import Bug, error_of, judge_planted, search_from
+from lab.faults.planted import Bug, judge_planted, search_from
 from lab.faults.printing import wrapped
 from lab.faults.promises import PROMISES
 from lab.faults.story import tell
@@ -113,10 +113,10 @@ def _print_guarantees(name: str) -> None:
     print("\nGuarantees that held:", *(f"  {guarantee}" for guarantee in promises), sep="\n", file=sys.stderr)
 
 
-def _error_lines(failure: str) -> list[str]:
-    """Return the beginning of the error that has ended a seed, as indented lines."""
-    lines = error_of(failure).splitlines()[:ERROR_LINES]
-    return [indent(fill(shorten(line, ERROR_WIDTH), WIDTH - 4), "    ") for line in lines]
+def _error_lines(result: SeedResult) -> list[str]:
+    """Return the story of a failed seed, as indented lines."""
+    lines = failed_seeds._story_lines(result)[:ERROR_LINES]
+    return [wrapped(f"    {line[:ERROR_WIDTH]}", indent=4) for line in lines]
 
 
 def run_bug(
@@ -193,7 +193,7 @@ def _conclude(name: str, bug: Bug, results: list[SeedResult]) -> int:
         if failed:
             print(f"Seed {failed[0].seed} has failed, but not with the error that this bug is known for:")
     for result in (caught or failed)[:1]:
-        print("", *_error_lines(result.failure or ""), "", sep="\n")
+        print("", *_error_lines(result), "", sep="\n")
         print(f"replay it: {mini()} simulate {name} --replay {result.seed}")
     return 0 if caught else 1
 

@@ -1,20 +1,24 @@
 """What `mini simulate` says about its failed seeds.
 
-    Seed 4, violation: key 17 was executed 2 times        the checker's sentence
+    Seed 2, violation: An acknowledged write is lost.     a story, as in a chaos test (violations.py)
+      0.7 s  redis acknowledges SET a 1
+      0.8 s  that client's keys are as they were before
+    Seed 4, violation: key 17 was executed 2 times        the checker's sentence, if it has no story
     Seed 9 ends with an error:                            a crash, which keeps its traceback
     Traceback (most recent call last): ...
     5 more seeds failed.
 
-`SeedResult.failure` also has the last packets of the trace.  Only `--replay` prints those.
+`SeedResult.failure` has the checker's exact text, and the last packets of the trace.  Only `--replay` prints those.
 """
 
 import re
 from collections.abc import Sequence
-from textwrap import fill, shorten
+from textwrap import shorten
 
 from lab.faults.planted import error_of
-from lab.plurals import count_of
-from lab.terminal import WIDTH, printable
+from lab.faults.printing import wrapped
+from lab.plurals import count_of, listed
+from lab.terminal import printable
 from simulation.runner import TRACE_HEADING, SeedResult
 
 SEEDS_SHOWN = 3
@@ -24,6 +28,16 @@ CHECKERS_EXCEPTION = re.compile(r"[\w.]+\.(Violated|InvariantViolated|NotLineari
 UNHANDLED = "also unhandled: "
 """How `World.run` notes an exception that a server has let through.  That is a crash, whatever the checker has noticed."""
 
+_QUOTED = r"'[^']*'|\"[^\"]*\""
+_ITEM = rf"{_QUOTED}|-?\d+(?:\.\d+)?"
+_MODULE_AND_EXCEPTION = re.compile(rf"^(?:{CHECKERS_EXCEPTION.pattern}|[\w.]+\.HostFailure: )")
+_STRING = re.compile(rf"(?<!\w)b?({_QUOTED})")  # b'key'
+_EXCEPTION_WITH_TEXT = re.compile(rf"\b([A-Z]\w+)\(({_QUOTED})\)")  # ReplyError('MISCONF')
+_TOPIC_PARTITION = re.compile(r"\('([\w-]+)', (\d+)\)")  # ('orders', 0)
+_FLAT_LIST = re.compile(
+    rf"(?<!\S)(?:\[(?:(?:{_ITEM}), )*(?:{_ITEM})?\]|\((?:(?:{_ITEM}), ?)+(?:{_ITEM})?\))"
+)  # [1, 2] or (3,)
+
 
 def report_lines(failures: Sequence[SeedResult]) -> list[str]:
     """Return the lines for some failed seeds.  A traceback is long, so nothing but the count follows the first one."""
@@ -32,8 +46,9 @@ def report_lines(failures: Sequence[SeedResult]) -> list[str]:
     for result in failures[:SEEDS_SHOWN]:
         not_shown.remove(result)
         failure = result.failure or ""
-        if violation := violation_in(failure):
-            lines += _violation_lines(result.seed, violation)
+        if violation_in(failure):
+            title, *further = _story_lines(result)
+            lines += [wrapped(line, indent=4) for line in (f"Seed {result.seed}, violation: {title}", *further)]
         else:
             lines += [f"Seed {result.seed} ends with an error:", failure.partition(TRACE_HEADING)[0].rstrip()]
             break
@@ -51,10 +66,26 @@ def violation_in(failure: str) -> str:
     return error[exception.end() :]
 
 
-def _violation_lines(seed: int, violation: str) -> list[str]:
-    """Return the first lines of a checker's text, as they fit a terminal."""
-    first, *further = (shorten(printable(line), LINE_LENGTH_MAX) for line in violation.splitlines())
-    lines = [f"Seed {seed}, violation: {first}", *(f"  {line}" for line in further[: LINES_SHOWN - 1])]
-    if len(further) >= LINES_SHOWN:
-        lines.append("  ...")
-    return [fill(line, WIDTH, subsequent_indent="    ") for line in lines]
+def _story_lines(result: SeedResult) -> list[str]:
+    """Return the sentences that tell a failed seed: its story, or else the first lines of its error."""
+    error = error_of(result.failure or "")
+    lines = _MODULE_AND_EXCEPTION.sub("", error).splitlines()
+    if result._story:
+        crashes = [line for line in lines if line.startswith(UNHANDLED)]
+        lines = "\n".join([*result._story, *crashes[:1]]).splitlines()
+    elif len(lines) > LINES_SHOWN:
+        lines = [*lines[:LINES_SHOWN], "..."]
+    return [_shortened(printable(_in_plain_notation(line))) for line in lines]
+
+
+def _in_plain_notation(line: str) -> str:
+    """Return a checker's sentence with its keys, lists and errors written as in English, and not as in Python."""
+    line = _STRING.sub(r"\1", line)
+    line = _EXCEPTION_WITH_TEXT.sub(r"\1: \2", line)
+    line = _TOPIC_PARTITION.sub(r"\1-\2", line)
+    return _FLAT_LIST.sub(lambda found: listed(re.findall(_ITEM, found[0])) or "none", line)
+
+
+def _shortened(line: str) -> str:
+    """Return at most LINE_LENGTH_MAX characters of a line.  One that fits keeps the spaces that align its time."""
+    return line if len(line) <= LINE_LENGTH_MAX else shorten(line, LINE_LENGTH_MAX, placeholder=" ...")

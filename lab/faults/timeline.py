@@ -4,7 +4,7 @@
       6.9 s    kafka-2 leads partition 0                       `reaction`
       9.0 s  kafka-1 is started again                          `repair`
 
-These functions do nothing outside a chaos test.  So a scenario may call them without changing the trace of its simulation.
+These functions tell nothing outside a chaos test.  So a scenario may call them without changing the trace of its simulation.
 
 Next: violations.py quotes the faults when it tells a failure.
 """
@@ -85,9 +85,13 @@ def reaction(text: str) -> None:
 
 
 def present(text: str) -> list[Moment]:
-    """Return the present moment with this text, without telling it.  Outside a chaos test, the list is empty."""
-    timeline = _current.get()
-    return [Moment(timeline.now(), text)] if timeline else []
+    """Return the present moment with this text, without telling it.  Where no clock runs, the list is empty."""
+    if timeline := _current.get():
+        return [Moment(timeline.now(), text)]
+    try:
+        return [Moment(asyncio.get_running_loop().time(), text)]
+    except RuntimeError:
+        return []
 
 
 def rounds_of(default: int, rounds: int | None = None, seconds: float | None = None) -> Iterator[int]:

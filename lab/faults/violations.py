@@ -5,7 +5,8 @@
       4.1 s  kill -9 kafka-1                          from timeline.py
       9.8 s  no broker has the record                 from the checker
 
-A violation is the checker's exact text, which the simulations and the JSON report use.  `with_story` adds plain words to it.
+A violation is the checker's exact text, which the verdicts of planted bugs and the JSON report use.  `with_story` adds
+plain words to it.  A failed simulation tells the same story, but without the faults.
 """
 
 from collections.abc import Sequence
@@ -39,6 +40,11 @@ class Violation(str):
         """Return the violation itself, so that `str(Violated(violation))` keeps the story."""
         return self
 
+    @property
+    def _story(self) -> list[str]:
+        """The lines of the story, without faults.  The runner of a simulation keeps them in the result of the seed."""
+        return story_of([self], faults_by_round=())
+
 
 def with_story(
     text: str, gravity: Gravity, title: str, *moments: Moment, set_up_by: Sequence[Moment] | None = None
@@ -58,8 +64,17 @@ def with_story(
 
 
 def found_now(text: str, gravity: Gravity, title: str, found: str) -> Violation:
-    """Return `text` with a story whose only moment is the present one.  Outside a chaos test, it has no moment."""
+    """Return `text` with a story whose only moment is the present one."""
     return with_story(text, gravity, title, *timeline.present(found))
+
+
+def _joined(violations: Sequence[str], *details: str) -> Violation:
+    """Return one text with a line for each violation and each detail.  Its story is that of the gravest violation."""
+    text = "\n".join([*violations, *details])
+    gravest = min(violations, key=gravity_of)
+    if isinstance(gravest, Violation):
+        return with_story(text, gravest.gravity, gravest.sentence, *gravest.moments, set_up_by=gravest.set_up_by)
+    return with_story(text, Gravity.ERROR, gravest)
 
 
 def gravity_of(violation: str) -> Gravity:

@@ -11,6 +11,8 @@ from lab.faults import campaign
 from lab.faults.frame import Violated
 from lab.faults.planted import bugs_of
 from lab.faults.promises import PROMISES
+from lab.faults.timeline import Moment
+from lab.faults.violations import Gravity, _joined, with_story
 from simulation import runner
 
 BUG = bugs_of("redis")["reply-before-fsync"]
@@ -44,7 +46,7 @@ def test_the_options_of_a_server_reach_its_scenario_and_the_replay_command(words
 def test_a_bug_is_shown_and_caught_and_the_printed_command_replays_it():
     found = run(PLANT)
     assert found.exit_code == 0, found.output
-    for words in (BUG.mistake, "miniredis/persistence/files.py:", "    - ", "    + ", "Caught by", "must survive"):
+    for words in (BUG.mistake, "miniredis/persistence/files.py:", "    - ", "    + ", "Caught by", "write is lost."):
         assert words in found.output
     assert "Traceback" not in found.output
     replayed = run(found.output.rpartition("replay it: mini simulate ")[2])
@@ -143,6 +145,29 @@ def test_failed_seeds_are_told_in_the_words_of_the_checker_and_lead_to_a_story(m
         "2 more seeds failed.",
         "To read seed 2: mini simulate raft --replay 2 --story",
     ]
+
+
+def test_a_failed_seed_tells_the_story_of_its_gravest_violation_and_keeps_the_exact_text(monkeypatch):
+    lost = with_story("lost Write(value=b'v')", Gravity.LOST, "A write is lost.", Moment(4, "it is acknowledged"))
+    result = failed_seed(1, Violated(_joined(["timed out", lost], "with Plan()")))
+    assert "Violated: timed out\nlost Write(value=b'v')\nwith Plan()\n" in result.failure
+    assert printed_for([result], monkeypatch)[1:-1] == [
+        "Seed 1, violation: A write is lost.",
+        "  4.0 s  it is acknowledged",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "told"),
+    [
+        ("b'job' is at [1, 2, 3], and not at []", "'job' is at 1, 2 and 3, and not at none"),
+        ("the ISR of ('orders', 0) is (3,)", "the ISR of orders-0 is 3"),
+        ("[b'a, b'] got ReplyError('BUSY')", "'a, b' got ReplyError: 'BUSY'"),
+        ("lb's write (7) is lost", "lb's write (7) is lost"),
+    ],
+)
+def test_a_violation_without_a_story_is_told_without_the_notation_of_python(text, told, monkeypatch):
+    assert printed_for([failed_seed(1, Violated(text))], monkeypatch)[1] == f"Seed 1, violation: {told}"
 
 
 @pytest.mark.parametrize(

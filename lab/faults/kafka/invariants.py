@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from lab.faults.violations import Gravity, found_now
 from minikafka.controller.image import MetadataImage
 from minikafka.node import Node
 from minikafka.replication.partition import Partition
@@ -55,16 +56,27 @@ class Invariants:
     def _look_at_leader(self, number: int, node: Node, key: Key, partition: Partition) -> None:
         epoch = partition.leader_epoch
         watermark = partition.log.high_watermark
+        end = partition.log.log_end_offset
+
+        def violated(text: str, title: str) -> InvariantViolated:
+            leads = f"broker {number} leads {partition.topic}-{partition.index} in epoch {epoch}"
+            found = f"{leads}; its high watermark is {watermark}, and its log ends at {end}"
+            return InvariantViolated(found_now(text, Gravity.WRONG, title, found))
+
         first = self._leaders.setdefault((key, epoch), number)
         if first != number:
-            raise InvariantViolated(f"one leader: brokers {first} and {number} lead {partition} in the same epoch")
-        if watermark > partition.log.log_end_offset:
-            raise InvariantViolated(f"watermark: {partition} on broker {number} ends at {partition.log.log_end_offset}")
-        if waits_for_nothing(partition) and watermark < partition.log.log_end_offset:
-            raise InvariantViolated(f"progress: {partition} on broker {number} ends at {partition.log.log_end_offset}")
+            text = f"one leader: brokers {first} and {number} lead {partition} in the same epoch"
+            raise violated(text, f"Brokers {first} and {number} lead a partition in the same epoch.")
+        if watermark > end:
+            text = f"watermark: {partition} on broker {number} ends at {end}"
+            raise violated(text, "A high watermark is beyond the end of its log.")
+        if waits_for_nothing(partition) and watermark < end:
+            text = f"progress: {partition} on broker {number} ends at {end}"
+            raise violated(text, "A leader does not commit its records, although it has no follower to wait for.")
         life = (key, epoch, node.incarnation)
         if watermark < self._watermarks.get(life, 0):
-            raise InvariantViolated(f"watermark: {partition} on broker {number} had {self._watermarks[life]} before")
+            text = f"watermark: {partition} on broker {number} had {self._watermarks[life]} before"
+            raise violated(text, f"A high watermark has gone back from {self._watermarks[life]}.")
         self._watermarks[life] = watermark
         self._committed[key] = max(self._committed.get(key, 0), watermark)
 
@@ -97,10 +109,12 @@ class Invariants:
                     continue  # the broker has restarted, and the ISR refers to its earlier run
                 partition = node.broker.partitions.get(key)
                 if partition is not None and partition.log.log_end_offset < self._committed.get(key, 0):
-                    raise InvariantViolated(
+                    text = (
                         f"in sync: broker {member} has {topic.name}-{index} up to {partition.log.log_end_offset}, "
                         f"{self._committed[key]} is committed; the ISR is {registration.isr}, epoch {epoch}"
                     )
+                    title = "An in-sync replica lacks committed records."
+                    raise InvariantViolated(found_now(text, Gravity.LOST, title, text.removeprefix("in sync: ")))
 
 
 def waits_for_nothing(leader: Partition) -> bool:

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping
 from weakref import WeakKeyDictionary
 
 from lab.faults.kafka.invariants import InvariantViolated
+from lab.faults.violations import Gravity, with_story
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.segment import Segment
 from minikafka.node import Node
@@ -48,7 +49,9 @@ def verify_derived(log: PartitionLog, name: str) -> None:
     """Raise InvariantViolated unless the derived state of `log` agrees with its batches."""
     for what, held, rebuilt in _derived(log):
         if held != rebuilt:
-            raise InvariantViolated(f"rebuilt: the {what} of {name} has {held}, but the batches give {rebuilt}")
+            text = f"rebuilt: the {what} of {name} has {held}, but the batches give {rebuilt}"
+            title = f"The batches of {name} do not agree with its {what}."
+            raise InvariantViolated(with_story(text, Gravity.WRONG, title))
 
 
 def _derived(log: PartitionLog) -> Iterator[Found]:

@@ -21,6 +21,8 @@ from lab.faults.frame import Violated, wait_until
 from lab.faults.kafka import admin, wire
 from lab.faults.kafka.clients import Client, Pace, Place
 from lab.faults.kafka.nemesis import Nemesis
+from lab.faults.violations import Gravity, found_now
+from lab.plurals import listed
 
 ACTIONS = ("add_broker", "move", "cancel", "throttle")
 OUTCOMES = ("new target during a move", "other replication factor", "move of an internal topic")
@@ -80,7 +82,9 @@ class Mover(Client):
                 # Any target will do, because a request without a response may have arrived late.
                 replicas, targets = self.cluster.replicas(topic)[index], self._targets[topic, index]
                 if replicas not in targets:
-                    raise Violated(f"{topic}-{index} has ended on the brokers {replicas}, not on one of {targets}")
+                    text = f"{topic}-{index} has ended on the brokers {replicas}, not on one of {targets}"
+                    found = f"{topic}-{index} is on the brokers {listed(replicas)}, which nobody has asked for"
+                    raise Violated(found_now(text, Gravity.WRONG, "A reassignment has missed its target.", found))
 
         def only_replicas_have_logs() -> bool:
             return all(

@@ -17,6 +17,7 @@ from lab.faults.rabbit.checker import History
 from lab.faults.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher, Subscription
 from lab.faults.rabbit.queues import Queue, count_consumers, count_ready, reachable
 from lab.faults.rabbit.wire import Client
+from lab.faults.violations import Gravity, with_story
 
 RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 POLL_S = 2 * RECONNECT_S
@@ -124,7 +125,10 @@ class Workload:
             except LOST as error:
                 last_error = error
             if self.now() > deadline:
-                raise Violated(f"timed out after {self.calm_s:g} s of waiting for {what}; last error: {last_error!r}")
+                timed_out = f"timed out after {self.calm_s:g} s of waiting for {what}"
+                text = f"{timed_out}; last error: {last_error!r}"
+                title = timed_out if last_error is None else f"{timed_out}; the last connection was lost"
+                raise Violated(with_story(text, Gravity.ERROR, title))
             await asyncio.sleep(POLL_S)
 
     async def _wait_for_expiry(self) -> None:

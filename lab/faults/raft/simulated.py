@@ -26,12 +26,13 @@ from lab.faults.lost_disk import lose_disk
 from lab.faults.raft import scenario
 from lab.faults.raft.invariants import Report, WatchedHost
 from lab.faults.simulated import Nodes, stop_request
+from lab.faults.violations import Gravity, with_story
 from raft.example_server import Client, ReplicatedTable
 from raft.host import Host as RaftHost
 from raft.invariants import InvariantViolated
 from raft.membership import Membership
 from raft.ready import Role, Settings
-from simulation.history import History, verify
+from simulation.history import History, NotLinearizable, verify
 from simulation.world import Host, World
 
 PEERS = 9093
@@ -229,7 +230,13 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
         raise cluster.broken.result()
     report = await running
     world.note(f"report {report}")
-    verify(history, model)
+    try:
+        verify(history, model)
+    except NotLinearizable as error:
+        heading, *calls = str(error).splitlines()
+        title = f"The replies to {len(calls)} calls are not linearizable: {heading.removesuffix(':')}."
+        advice = "`--replay` without `--story` lists the calls."
+        raise NotLinearizable(with_story(str(error), Gravity.WRONG, f"{title} {advice}")) from None
     return report
 
 

@@ -232,6 +232,10 @@ class History:
                 state = "that client's keys are as they were before this write"
                 self.report(text, stories.LOST_WRITE, state, as_typed(first.commands), first.acknowledged_at)
                 self._count_lost(missing)
+            elif torn := _torn_transaction(session, units, read):
+                unit, survivors = torn
+                state = f"the keys show {as_typed(survivors)}, but not the rest of that transaction"
+                self.report(text, stories.HALF_TRANSACTION, state, as_typed(unit.commands), unit.acknowledged_at)
             else:
                 expected = session.reading_after(units[:floor])
                 wrong_read = first_wrong(reads(session.prefix, session.field_expiry), read, expected)
@@ -411,6 +415,17 @@ def matching_cuts(
         if count >= floor and model.reading(prefix, field_expiry) == read:
             cuts.append(count)
     return cuts
+
+
+def _torn_transaction(session: Session, units: list[Unit], read: list[Reply]) -> tuple[Unit, Sequence[Command]] | None:
+    """Return the transaction within which the writes that explain `read` end, and its surviving commands, or None."""
+    model = Model()
+    for unit in units:
+        for count, command in enumerate(unit.commands, 1):
+            model.apply(command)
+            if count < len(unit.commands) and model.reading(session.prefix, session.field_expiry) == read:
+                return unit, unit.commands[:count]
+    return None
 
 
 def _values_of(claims: list[Claim]) -> str:

@@ -15,6 +15,7 @@ A crash may lose the writes within the window of appendfsync.  The function `mus
 whether that write must have survived all faults.
 """
 
+import re
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -22,6 +23,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from lab.faults.redis.wire import Client, ReplyError, as_bytes
+from lab.faults.violations import Gravity, with_story
 from lab.plurals import count_of
 
 JOBS = b"stream:jobs"
@@ -51,6 +53,11 @@ class Fact(NamedTuple):
 
 def parse_id(text: bytes) -> Id:
     return tuple(map(int, text.split(b"-")))
+
+
+def _with_ids_as_in_redis(text: str) -> str:
+    """Return `text` with each id, such as (17, 0), written as 17-0."""
+    return re.sub(r"\((\d+), (\d+)\)", r"\1-\2", text)
 
 
 def as_dict(flat: Any) -> dict[bytes, Any]:
@@ -93,7 +100,7 @@ class StreamHistory:
         jobs, ticks, mirror, libraries = await transaction(client, *streams, ("SMEMBERS", MIRROR), ("FUNCTION", "LIST"))
         entries = {parse_id(id_text): fields[1] for id_text, fields in as_dict(jobs).get(b"entries", [])}
         groups = {group[b"name"]: group for group in map(as_dict, as_dict(jobs).get(b"groups", []))}
-        return [
+        violations = [
             *self._check_entries(entries, set(mirror), must_stand),
             *self._check_ticks(as_dict(ticks), must_stand),
             *self._check_position(WORKERS, groups.get(WORKERS, {}), must_stand),
@@ -102,6 +109,7 @@ class StreamHistory:
             *self._check_consumers(groups.get(WORKERS, {}), must_stand),
             *self._check_libraries(libraries, must_stand),
         ]
+        return [with_story(text, Gravity.ERROR, _with_ids_as_in_redis(text)) for text in violations]
 
     def _check_entries(self, entries: dict[Id, bytes], mirror: set[bytes], must_stand: MustStand) -> Iterator[str]:
         for fact in (*self.added, *self.delivered[WORKERS], *self.delivered[AUDIT]):

@@ -1,5 +1,6 @@
-"""Every bug of `mini simulate SERVER --bug` is caught, and for its own reason."""
+"""Every bug of `mini simulate SERVER --bug` is caught, and for its own reason.  Its failure is told in sentences."""
 
+import re
 from functools import partial
 from importlib import import_module
 from itertools import chain
@@ -8,9 +9,14 @@ from types import FunctionType
 import pytest
 
 from cli.simulate import simulate
+from lab.faults.failed_seeds import _story_lines
 from lab.faults.planted import bugs_of, error_of, search_from
 from simulation.runner import run_seed
 
+PYTHON_VALUE = re.compile(
+    r"""\b[A-Z]\w+\(|(?<!\S)b['"]|[\[({]b?['"(]|\{\d|\(\d+,|\b(None|True|False)\b|<\S+ .*>|\.\d{9}"""
+)
+"""How Python writes an object, bytes, a collection, a constant or an unrounded float."""
 FAILURES_WITHOUT_BUG = {}
 """By scenario and seed.  Several bugs may need the same ones."""
 
@@ -39,9 +45,13 @@ def test_a_seed_fails_with_the_verdict_of_the_bug_and_passes_without_the_bug(ser
     bug, until = bugs_of(server)[name], import_module(f"lab.faults.{server.replace('-', '_')}.simulated").UNTIL_S
     other_errors = []
     for seed in chain(*search_from(bug.seed)):
-        failure = run_seed(bug.judge, seed, until=until, trace_lines=0).failure
+        result = run_seed(bug.judge, seed, until=until, trace_lines=0)
+        failure = result.failure
         if bug.caught_in(failure):
             request.node.user_properties.append(("seed", seed))
+            story = "\n".join(_story_lines(result))
+            assert story
+            assert not PYTHON_VALUE.search(story), "give this violation a story, by `with_story`"
             assert failure_without_bug(bug.needs, seed, until) is None
             return
         other_errors += [error_of(failure)] if failure else []

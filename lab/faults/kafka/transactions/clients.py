@@ -32,6 +32,7 @@ from lab.faults.kafka.transactions.wire import (
     plain_commit,
     stable_offset,
 )
+from lab.faults.violations import Gravity, found_now
 from mini_former import keep_former_names
 
 INPUT = "input"
@@ -129,7 +130,9 @@ class Transactor(Client):
             if error in ENDS_SESSION or (not responses and self.session.protocol == 1):
                 raise SessionEnded
             if error == OUT_OF_ORDER_SEQUENCE:
-                raise Violated(f"a batch of {self.session} to {target} is out of order: {responses}")
+                text = f"a batch of {self.session} to {target} is out of order: {responses}"
+                found = f"{target} answers {self.session.name} with OUT_OF_ORDER_SEQUENCE_NUMBER"
+                raise Violated(found_now(text, Gravity.ERROR, "A producer's batches are out of order.", found))
             # OFFSET_OUT_OF_RANGE comes from a former leader that is still catching up.  The verdict finds real losses.
             if error and error not in RETRIABLE and error != OUT_OF_RANGE:
                 raise Violated(f"{self.session} meets the fatal error {error} at {target}")

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -46,6 +46,7 @@ from lab.faults.kafka.transactions.clients import (
     table_row,
 )
 from lab.faults.kafka.transactions.wire import Pair, Place, Request, fetch_committed
+from lab.faults.violations import Gravity, found_now
 
 WORKERS = 2
 TOPICS = (INPUT, OUTPUT[0], TABLE[0], kafka.OFFSETS_TOPIC, "__transaction_state")
@@ -303,7 +304,7 @@ class Run:
         for node in self._brokers_of(TABLE):
             table = set(dict(await self._read(node, TABLE)).items())
             if table != rows:
-                raise Violated(f"table: broker {node} lacks {sorted(rows - table)}, and has {sorted(table - rows)}")
+                raise Violated(_wrong_table(node, missing=sorted(rows - table), surplus=sorted(table - rows)))
         for (group, partition), expected in self.ledger.offsets.items():
             async with in_time(f"a stable offset of {group}", self.calm_s):
                 found = max(0, await self._checker.committed_offset(group, partition))
@@ -336,3 +337,15 @@ def end_of(log: bytes) -> int:
         position = position + wire.BATCH_HEAD + length
         end = base + delta + 1
     return end
+
+
+def _wrong_table(node: int, missing: Sequence[Pair], surplus: Sequence[Pair]) -> str:
+    """Return the violation that a broker's compacted topic differs from the last committed record of each key."""
+    text = f"table: broker {node} lacks {missing}, and has {surplus}"
+    key, value = (missing or surplus)[0]
+    record = "the tombstone" if value is None else f"the value {value!r}"
+    if missing:
+        found = f"broker {node} lacks {record} of the key {key!r}, which compaction must keep"
+        return found_now(text, Gravity.LOST, "A compacted topic has lost the newest record of a key.", found)
+    found = f"broker {node} has {record} of the key {key!r}"
+    return found_now(text, Gravity.WRONG, "A compacted topic has a key that should be gone.", found)
