@@ -31,12 +31,12 @@ UNHANDLED = "also unhandled: "
 _QUOTED = r"'[^']*'|\"[^\"]*\""
 _ITEM = rf"{_QUOTED}|-?\d+(?:\.\d+)?"
 _MODULE_AND_EXCEPTION = re.compile(rf"^(?:{CHECKERS_EXCEPTION.pattern}|[\w.]+\.HostFailure: )")
-_STRING = re.compile(rf"(?<!\w)b?({_QUOTED})")  # b'key'
+_BYTES = re.compile(rf"(?<![^ (\[{{])b({_QUOTED})")  # b'key'
 _EXCEPTION_WITH_TEXT = re.compile(rf"\b([A-Z]\w+)\(({_QUOTED})\)")  # ReplyError('MISCONF')
 _TOPIC_PARTITION = re.compile(r"\('([\w-]+)', (\d+)\)")  # ('orders', 0)
-_FLAT_LIST = re.compile(
-    rf"(?<!\S)(?:\[(?:(?:{_ITEM}), )*(?:{_ITEM})?\]|\((?:(?:{_ITEM}), ?)+(?:{_ITEM})?\))"
-)  # [1, 2] or (3,)
+_LIST_OR_SET = rf"[\[{{](?:(?:{_ITEM}), )*(?:{_ITEM})?[\]}}]"  # [1, 2]
+_TUPLE = rf"\((?:(?:{_ITEM}), ?)+(?:{_ITEM})?\)"  # (1, 2) or (3,)
+_COLLECTION = re.compile(rf"(?<!\S)(?<!, )(?:{_LIST_OR_SET}|{_TUPLE})")  # but none within another
 
 
 def report_lines(failures: Sequence[SeedResult]) -> list[str]:
@@ -80,10 +80,11 @@ def _story_lines(result: SeedResult) -> list[str]:
 
 def _in_plain_notation(line: str) -> str:
     """Return a checker's sentence with its keys, lists and errors written as in English, and not as in Python."""
-    line = _STRING.sub(r"\1", line)
+    line = _BYTES.sub(r"\1", line)
+    line = line.replace(r"\x00", "/")  # it separates the parts of a key of kvstore
     line = _EXCEPTION_WITH_TEXT.sub(r"\1: \2", line)
     line = _TOPIC_PARTITION.sub(r"\1-\2", line)
-    return _FLAT_LIST.sub(lambda found: listed(re.findall(_ITEM, found[0])) or "none", line)
+    return _COLLECTION.sub(lambda found: listed(re.findall(_ITEM, found[0])) or "none", line)
 
 
 def _shortened(line: str) -> str:

@@ -212,3 +212,10 @@ def test_the_tour_describes_each_algorithm():
     tour = (Path(__file__).parents[2] / "lb/README.md").read_text()
     missing = [name for name in ALGORITHMS if f"| [{name}](balancing/" not in tour]
     assert not missing, "give each of them a row in the table of algorithms in lb/README.md"
+
+
+@pytest.mark.parametrize("name", ALGORITHMS)
+def test_no_algorithm_chooses_a_backend_that_is_down(name):
+    down, *healthy = backends(1, 1, 1)
+    algorithm = ALGORITHMS[name]([down, *healthy], Random(1))
+    assert down not in [algorithm.choose(healthy, key, 0) for key in KEYS[:50]]

@@ -26,7 +26,8 @@ from lab.faults.kv.nemesis import Nemesis, Stage
 from lab.faults.kv.outage import Outage, OwnersOf
 from lab.faults.losses import Harm, Losses
 from lab.faults.summary import Summary
-from lab.faults.violations import Gravity, found_now
+from lab.faults.violations import Gravity, Violation, found_now, with_story
+from lab.plurals import listed
 from mini_former import keep_former_names
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -261,7 +262,8 @@ class Run:
             if self._now() > deadline:
                 text = f"the cluster has not settled within {CONVERGE_S:.0f} s: {reason}"
                 title = f"The nodes have not converged within {CONVERGE_S:.0f} s."
-                raise Violated(found_now(text, Gravity.ERROR, title, reason))
+                found = reason.sentence if isinstance(reason, Violation) else reason
+                raise Violated(found_now(text, Gravity.ERROR, title, found))
             await asyncio.sleep(LOOK_S)
 
     async def _why_not_converged(self, without_tombstones: bool) -> str | None:
@@ -273,7 +275,10 @@ class Run:
             if (stats := await self._stage.stats(name)) is None:
                 return f"{name} does not answer"
             if wrong := {figure: stats[figure] for figure, value in wanted.items() if stats[figure] != value}:
-                return f"{name} has {wrong}"
+                figures = listed(f"`{figure}`" for figure in wrong)
+                return with_story(
+                    f"{name} has {wrong}", Gravity.ERROR, f"the stats of {name} are still wrong in {figures}"
+                )
             for other, its_stats in seen.items():
                 if stats["tree_roots"][other] != its_stats["tree_roots"][name]:
                     return f"the trees of {name} and {other} differ"

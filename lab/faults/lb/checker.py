@@ -20,6 +20,7 @@ from math import inf
 from lab.faults.lb.clients import Call
 from lab.faults.timeline import Moment
 from lab.faults.violations import Gravity, with_story
+from lab.plurals import listed
 from mini_former import keep_former_names
 
 PRIMARIES = ("a", "b", "c")
@@ -67,7 +68,7 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
         meanwhile = _during(call, faults)
         if len(backends := seen_by[call.number]) > 1 and not _may_be_seen_twice(call, meanwhile):
             text = f"a request was sent twice that must not be, to {' and to '.join(backends)}"
-            title = f"One {call.method} reached {' and '.join(map(lab_name, backends))}, so it may be executed twice."
+            title = f"One {call.method} reached {listed(map(lab_name, backends))}, so it may be executed twice."
             yield _told(text, call, Gravity.DUPLICATED, title, backends)
         if call.wrong:
             yield _told(f"a client {call.wrong}", call, Gravity.WRONG, f"A client {call.wrong}.")

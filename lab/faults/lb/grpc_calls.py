@@ -16,7 +16,7 @@ from h2.errors import ErrorCodes
 from lab.faults.frame import Violated
 from lab.faults.lb import grpc_peers
 from lab.faults.restarts import restart_in_order, until_sigterm
-from lab.faults.violations import _joined
+from lab.faults.violations import Gravity, _joined, with_story
 from simulation.world import Host, World
 
 BACKENDS = ("grpc-a", "grpc-b", "grpc-c")
@@ -123,7 +123,8 @@ class GrpcRun:
             body = b""
             outcome = "its deadline"
         if outcome not in self._allowed:
-            self._violations.append(f"the gRPC call {path} was lost: it has ended with {outcome}, {call.fields}")
+            text = f"the gRPC call {path} was lost: it has ended with {outcome}, {call.fields}"
+            self._violations.append(with_story(text, Gravity.ERROR, f"The gRPC call {path} was lost."))
         elif outcome == "0" and body != sent:
             self._violations.append(f"the gRPC call {path} got a corrupt response")
 

@@ -15,6 +15,7 @@ from typing import Any
 from lab.faults.frame import Violated
 from lab.faults.lb.checker import PRIMARIES
 from lab.faults.lb.wire import BROKEN, content_of, message, read_head
+from lab.faults.violations import Gravity, with_story
 
 VISITS = ("bad_request", "departure", "slow_receiver")
 READMITTED_S = 2.5
@@ -56,7 +57,9 @@ class Visitors:
         for first in sessions:
             later = await self._ask("0", cookie=first["set-cookie"].partition(";")[0])
             if later.get("x-backend") != first["x-backend"] or "set-cookie" in later:
-                raise Violated(f"one bad request moved a session from {first} to {later}")
+                text = f"one bad request moved a session from {first} to {later}"
+                title = f"One bad request has moved a sticky session away from the backend {first['x-backend']}."
+                raise Violated(with_story(text, Gravity.WRONG, title))
 
         # The sessions have shown that their backends work.  After a second bad request, only a check can show it.
         await self._ask("crash")

@@ -51,6 +51,7 @@ from typing import NamedTuple, Protocol
 
 from lab.faults import frame
 from lab.faults.frame import LOST, Note, cancel, fork, next_fault, quiet
+from lab.faults.violations import Gravity, with_story
 from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -472,7 +473,8 @@ class Run:
                 checks.append((ADDED, [hit for hit in admitted if since <= hit.asked and hit.answered <= until]))
             for limit, hits in checks:
                 if text := self._too_many(limit.share(nodes), hits):
-                    broken.append(f"{' '.join(map(str, who))}: {text}")
+                    title = f"The caller {who[0]} got more than its limit: {text}."
+                    broken.append(with_story(f"{' '.join(map(str, who))}: {text}", Gravity.WRONG, title))
 
     def _during_fault(self, hit: Hit) -> bool:
         return any(
