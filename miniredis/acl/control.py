@@ -1,8 +1,8 @@
 """The users of a running server, and what a change of a user means for the authenticated clients.
 
 Most requests are not checked at all.  Each user has a command table of its own, which holds the commands that the user may
-run with any arguments.  `Session.run` looks a request up in that table, and only a request that it does not find there takes
-the plain path, where `check` is called.
+run with any arguments.  `Session.run` looks a request up in that table, and only a request that it does not find there is
+compared with the user's rules.
 
 Permissions may change while a request waits.  So EXEC checks its queued commands again, and so does a blocked command when it
 is woken.  Each command of a script is checked with the permissions of the script's caller.
@@ -76,12 +76,26 @@ class AccessControl:
             is_master = self.engine.replication.is_master
             table = {}
             for name, command in self.engine.commands.items():
-                if not is_master and (command.writes or command.runs_program or command.flags & Flag.NO_ASYNC_LOADING):
+                if not is_master and _replica_may_refuse(command):
                     continue
                 if any(selector.always_allows(command) for selector in user.selectors):
                     table[name] = command
             self._tables[user.name] = table
         return self._tables[user.name]
+
+    def _permitted_command(self, user: User, request: Request) -> Command | None:
+        """Return the command of `request` if `user` may run it with these arguments.  Otherwise return None.
+
+        On a replica, the same commands are left out as in `unchecked_commands`.  Scripts are always left out: ACL LOG
+        shows the client's running command when a script is denied something, and only the plain path notes that in time.
+        """
+        command = self.engine.commands.get(request[0])
+        if command is None or command.runs_program:
+            return None
+        if not self.engine.replication.is_master and _replica_may_refuse(command):
+            return None
+        denial = user.check(command, request)
+        return command if denial is None else None
 
     def choose_paths(self) -> None:
         """Decide again which commands need no check, after the server has changed its role."""
@@ -168,3 +182,8 @@ class AccessControl:
     def _sessions_of(self, name: bytes) -> list[Session]:
         user = self.users.get(name)
         return [session for session in self.engine.sessions.values() if session.account is user]
+
+
+def _replica_may_refuse(command: Command) -> bool:
+    """Return whether `command` may write, or is refused while a replica loads a snapshot."""
+    return command.writes or command.runs_program or Flag.NO_ASYNC_LOADING in command.flags

@@ -8,7 +8,7 @@ For most requests no check can fail.  This loop runs them without the checks, an
   - the server is loading, has more data than `maxmemory` or is watched by MONITOR (see `Engine.guards`),
   - the server is a replica and the command may write,
   - the server is a node of a cluster, and the request's slot is not simply its own, or
-  - the user's permissions depend on the arguments of the request.
+  - the user's permissions forbid the request, or it runs a script for a user who is limited to some keys.
 """
 
 from __future__ import annotations
@@ -53,6 +53,8 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         # Choose the fast or the plain path.
         count = len(request)
         command = session.fast_commands.get(request[0])  # only those that need no check for this client
+        if command is None and not session.careful:  # the user may be limited to some keys or channels
+            command = engine.acl._permitted_command(session.account, request)
         if (
             (engine.guards and not engine.eviction.may_skip_checks())
             or command is None

@@ -358,8 +358,9 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
     if not specs:
         return []
     first_spec = specs[0]
-    if len(specs) == 1 and first_spec.is_first_argument and row.name not in VARIABLE:  # the fast path of most commands
-        return [(request[1], first_spec.flags)]
+    if len(specs) == 1 and first_spec.is_first_argument:  # the fast path of most commands
+        flags = VARIABLE[row.name](request) if row.name in VARIABLE else first_spec.flags
+        return [(request[1], flags)]
     last_spec = specs[-1]
     # Several keys may follow a keyword such as STREAMS.  A group may have that name too, so only the command can tell.
     if last_spec.keyword and last_spec.last:
@@ -369,8 +370,6 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
         flags_at = {position: spec.flags for spec in specs for position in spec.positions(request)}
     except ValueError:
         return []
-    if row.name in VARIABLE:
-        return [(request[position], VARIABLE[row.name](request)) for position in sorted(flags_at)]
     named = [(request[position], flags_at[position]) for position in sorted(flags_at)]
     if row.find_keys is None:
         return named
@@ -387,6 +386,8 @@ def keys_and_flags(row: Command, request: Request) -> list[tuple[bytes, tuple[st
 
 def _set_flags(request: Request) -> tuple[str, ...]:
     options = request[3:]
+    if not options:
+        return ("OW", "update")
     if any(word.upper() == b"GET" for word in options):
         return ("RW", "access", "update")
     if _compares(options):
@@ -420,7 +421,7 @@ VARIABLE: dict[str, Callable[[Request], tuple[str, ...]]] = {
     "delex": _delex_flags,
     "bitfield": _bitfield_flags,
 }
-"""The commands whose options decide what is done to the key."""
+"""The commands whose options decide what is done to their only key, which is the first argument."""
 
 
 # -- deprecated, internal -------------------------------------------------------------------------------------------

@@ -33,6 +33,30 @@ def test_a_change_holds_for_the_next_request_of_the_same_pipeline(redis, change)
     assert redis.heard(redis.client) == (None, "OK", NO_KEY, NO_KEY)
 
 
+@pytest.mark.parametrize("rule", [b"resetkeys", b"-set"])
+def test_a_user_with_a_key_pattern_loses_a_permission_within_a_pipeline(redis, rule):
+    client = alice(redis, "+@all ~app:*")
+    client.run([[b"SET", b"app:1", b"old"], [b"ACL", b"SETUSER", b"alice", rule], [b"SET", b"app:1", b"new"]])
+    assert redis.heard(client)[-1].startswith("NOPERM")
+    assert redis.ask("GET app:1") == "old"
+
+
+def test_only_the_refused_requests_of_a_user_with_a_key_pattern_take_the_plain_path(redis, monkeypatch):
+    client = alice(redis, "+@all %W~app:*")
+    checked = []
+    monkeypatch.setattr("miniredis.clients.fast.run_checked", lambda _, request: checked.append(b" ".join(request)))
+    allowed = [b"SET app:1 v", b"MSET app:1 v app:2 v"]
+    refused = [b"SET other v", b"SET app:1 v GET", b"MSET app:1 v other v", b"SET", b"PUBLISH news v", b"NOSUCH"]
+    client.run([line.split() for line in allowed + refused])
+    assert checked == refused
+
+
+def test_a_replica_refuses_a_write_that_the_key_pattern_allows(redis):
+    client = alice(redis, "+@all ~app:*")
+    assert redis.ask("REPLICAOF 127.0.0.1 1") == "OK"  # this engine has no sockets
+    assert redis.ask("SET app:1 v", client=client).startswith("READONLY")
+
+
 @pytest.mark.parametrize(("change", "heard"), [("SETUSER alice resetkeys", NO_KEY), ("DELUSER alice", NOTHING)])
 def test_a_waiting_client_gets_nothing_after_it_has_lost_the_permission(redis, change, heard):
     client = alice(redis)
@@ -96,6 +120,11 @@ def test_a_function_has_the_permissions_of_its_caller(redis):
         == "ERR ACL failure in script: No permissions to access a key"
     )
     assert redis.ask("FCALL f 0") == 1
+
+
+def test_the_acl_log_shows_that_a_user_with_a_key_pattern_was_running_a_script(redis):
+    redis.ask("EVAL", "return redis.call('get', 'other')", "0", client=alice(redis, "+@all ~app:*"))
+    assert b" cmd=eval " in redis("ACL", "LOG")
 
 
 def test_a_rule_holds_for_a_renamed_command():
