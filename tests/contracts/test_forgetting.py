@@ -1,8 +1,8 @@
 """What has ended is forgotten.
 
-On every port, connections end in the middle of a large request and of a large reply, and requests are abandoned.  Named
-things are created and deleted.  Afterwards the server's objects, buffers and open files are back where they were, no
-large buffer waits for the garbage collector, and the log has no traceback.
+On every port, connections end in the middle of a large request and of a large reply, requests are abandoned, and large
+ones are refused.  Named things are created and deleted.  Afterwards the server's objects, buffers and open files are back
+where they were, no large buffer waits for the garbage collector, and the log has no traceback.
 
 The servers are real processes, because a `main` tunes the collector, and libraries hold much of a connection's state.
 forgetting/NAME.py has SETUPS, with the classes of forgetting/cases.py.  Its PLANTED_BUGS are rows of a setup's name, a

@@ -3,6 +3,7 @@
 A case is a function that gets a `Client` (counting.py).  For each number of `client.things()`, it begins and ends one thing.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from h2.connection import H2Connection
@@ -20,11 +21,13 @@ class Port:
     request     the connection ends in the middle of a large request
     reply       it ends in the middle of a large reply
     abandoned   the client gives up a whole request before its reply begins
+    refused     the server refuses a whole large request
     """
 
     request: object
     reply: object
     abandoned: object
+    refused: object
 
 
 @dataclass(frozen=True)
@@ -108,6 +111,32 @@ def leaves_at_once(request):
     return case
 
 
+def is_refused(request, refusal, greet=no_greeting):
+    """Return the case of a client that sends `request`, and leaves when `refusal` has arrived."""
+
+    def case(client):
+        for _ in client.things():
+            with client.connected() as connection:
+                greet(connection)
+                connection.sendall(request)
+                read_until(connection, refusal)
+
+    return case
+
+
+def is_hung_up_on(request):
+    """Return the case of a client that sends `request`, which makes the server close the connection."""
+
+    def case(client):
+        for _ in client.things():
+            with client.connected() as connection, suppress(ConnectionError):
+                connection.sendall(request)
+                while connection.recv(4096):
+                    pass
+
+    return case
+
+
 # HTTP
 
 
@@ -123,7 +152,8 @@ def half_a_body(method, path):
 
 def admin_port(path="/health"):
     small_replies = Exempt("its replies fit into the kernel's buffers; kvstore has the case for serving/site.py")
-    return Port(half_a_body("POST", path), small_replies, leaves_at_once(http("GET", path)))
+    refused = is_refused(http("POST", path, FILLING), b"HTTP/1.1 40")
+    return Port(half_a_body("POST", path), small_replies, leaves_at_once(http("GET", path)), refused)
 
 
 class Http2:

@@ -19,7 +19,7 @@ from minikafka.wire.messages.topics import CreateTopicsRequest, DeleteTopicsRequ
 from serving.open_connections import OpenConnections
 from tests.contracts.access_control.kafka import PROTOCOLS, every_port
 from tests.contracts.cases import Exempt
-from tests.contracts.forgetting.cases import FILLING, Port, Setup, admin_port, with_every_port
+from tests.contracts.forgetting.cases import FILLING, Port, Setup, admin_port, is_hung_up_on, with_every_port
 from tests.contracts.forgetting.counting import LARGE, read_until
 from tests.minikafka.security.clients import client_login
 from tests.waiting import until
@@ -100,6 +100,19 @@ def waiting_fetch(client):
             client.settle()
 
 
+def refused_batches(client):
+    """The first is for a partition that does not exist, and the second is not a batch."""
+    with client.connected() as connection:
+        log_in(client, connection)
+        create(connection, "small", b"record")
+        partitions = [ProduceRequest.Topic.Partition(index=index, records=FILLING) for index in (1, 0)]
+        data = [ProduceRequest.Topic(name="small", partition_data=partitions)]
+        request = ProduceRequest(transactional_id=None, acks=1, timeout_ms=60_000, topic_data=data)
+        for _ in client.things():
+            (topic,) = ask(connection, request, 7).responses
+            assert [bool(partition.error_code) for partition in topic.partition_responses] == [True, True]
+
+
 def topics(client):
     with client.connected() as connection:
         # The entries of the metadata log stay until its next snapshot.
@@ -132,11 +145,12 @@ def groups(client):
 
 
 PORTS = {
-    **dict.fromkeys(PROTOCOLS, Port(half_a_request, half_a_fetch, waiting_fetch)),
+    **dict.fromkeys(PROTOCOLS, Port(half_a_request, half_a_fetch, waiting_fetch, refused_batches)),
     "controller": Port(
         half_a_request,
         Exempt("its connections are those of the other listeners, and only a broker gets a large reply"),
         Exempt("only a broker's request waits"),
+        is_hung_up_on(LARGE.to_bytes(4) + FILLING),
     ),
     "admin": admin_port(),
 }

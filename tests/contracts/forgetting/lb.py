@@ -4,9 +4,10 @@ import socket
 import socketserver
 import threading
 from contextlib import suppress
+from dataclasses import replace
 
 import psutil
-from h2.events import DataReceived, PingAckReceived
+from h2.events import DataReceived, PingAckReceived, StreamEnded, StreamReset
 
 from lab.faults.planted import Change
 from serving.open_connections import OpenConnections
@@ -22,6 +23,7 @@ from tests.contracts.forgetting.cases import (
     admin_port,
     half_a_body,
     http,
+    is_refused,
     leaves_after_sending,
     leaves_during_reply,
 )
@@ -109,6 +111,15 @@ def cancelled_streams(client):
             h2.wait_for(PingAckReceived)
 
 
+def refused_streams(client):
+    """The path is invalid.  As much of the body as the window allows arrives together with it."""
+    for _ in client.things():
+        with client.connected() as connection:
+            h2 = Http2(connection)
+            h2.send(h2.begin("POST", "no slash"), FILLING[:65_000])
+            h2.wait_for(StreamEnded | StreamReset)
+
+
 def unanswered_datagrams(client):
     for _ in client.things():
         with socket.socket(type=socket.SOCK_DGRAM) as sender:
@@ -140,12 +151,21 @@ def pools(client):
 
 
 PROXIED = Port(
-    half_a_body("POST", "/"), leaves_during_reply(http("GET", "/large")), leaves_after_sending(http("GET", "/"))
+    half_a_body("POST", "/"),
+    leaves_during_reply(http("GET", "/large")),
+    leaves_after_sending(http("GET", "/")),
+    is_refused(http("POST", "/", FILLING, fields="Content-Length: 1\r\n"), b"HTTP/1.1 400"),
 )
 PORTS = {
-    **dict.fromkeys(("clients", "tls", "tcp"), PROXIED),
-    "http2": Port(half_an_upload, half_a_download, cancelled_streams),
-    "udp": Port(Exempt("a datagram arrives whole"), Exempt("a datagram leaves whole"), unanswered_datagrams),
+    **dict.fromkeys(("clients", "tls"), PROXIED),
+    "tcp": replace(PROXIED, refused=Exempt("it passes bytes on, and knows no requests")),
+    "http2": Port(half_an_upload, half_a_download, cancelled_streams, refused_streams),
+    "udp": Port(
+        Exempt("a datagram arrives whole"),
+        Exempt("a datagram leaves whole"),
+        unanswered_datagrams,
+        Exempt("no datagram is large"),
+    ),
     "admin": admin_port(),
 }
 OTHERS = {"cached responses": cached_responses, "pools": pools}

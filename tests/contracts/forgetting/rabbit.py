@@ -18,6 +18,8 @@ from tests.contracts.forgetting.cases import (
     admin_port,
     half_a_body,
     http,
+    is_hung_up_on,
+    is_refused,
     leaves_after_sending,
     leaves_at_once,
     leaves_during_reply,
@@ -141,15 +143,19 @@ def virtual_hosts_with_policies(client):
 
 
 PEEK = json.dumps({"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}).encode()
+FORGED = {"routing_key": "", "payload": FILLING.decode(), "payload_encoding": "string", "properties": {"user_id": "x"}}
+TO_NO_EXCHANGE = on_channel("basic.publish", 0, "missing", "", False, False) + content(FILLING, {})
 CLIENTS = Port(
     leaves_after_sending(publish("nowhere", 2 * FILLING)[:LARGE], log_in_for_a_transaction),
     leaves_during_reply(on_channel("basic.get", 0, "large", False), store_large, log_in_for_a_transaction),
     waiting_consumer,
+    is_refused(TO_NO_EXCHANGE, b"NOT_FOUND", log_in),
 )
 MANAGEMENT = Port(
     half_a_body("POST", "/api/definitions"),
     leaves_during_reply(http("POST", "/api/queues/%2F/large/get", PEEK), store_large),
     leaves_at_once(http("GET", "/api/whoami")),
+    is_refused(http("POST", "/api/exchanges/%2F/amq.default/publish", json.dumps(FORGED).encode()), b"HTTP/1.1 400"),
 )
 PORTS = {
     **dict.fromkeys(("clients", "clients tls"), CLIENTS),
@@ -178,6 +184,7 @@ MEMBER_PORTS = {
         leaves_after_sending((1000).to_bytes(4) + FILLING[:500]),  # before a hello, only small frames are read
         Exempt("only a member is answered"),
         Exempt("only a member is answered"),
+        is_hung_up_on(LARGE.to_bytes(4) + FILLING),
     ),
 }
 SETUPS = {

@@ -1,6 +1,6 @@
 """What ends in the limiter: connections and calls, and the keys that it counts."""
 
-from h2.events import DataReceived, PingAckReceived
+from h2.events import DataReceived, PingAckReceived, StreamEnded
 from h2.settings import SettingCodes
 
 from lab.faults.planted import Change
@@ -16,6 +16,7 @@ from tests.contracts.forgetting.cases import (
     admin_port,
     half_a_body,
     http,
+    is_refused,
     leaves_at_once,
     leaves_during_reply,
     with_every_port,
@@ -60,6 +61,16 @@ def cancelled_calls(client):
             h2.wait_for(PingAckReceived)
 
 
+def malformed_calls(client):
+    with client.connected() as connection:
+        h2 = Http2(connection)
+        for _ in client.things(kept_blocks=CLOSED_STREAM):
+            stream = h2.begin("POST", envoy.METHOD, GRPC)
+            h2.send(stream, b"\0" + LARGE.to_bytes(4) + b"\xff" * LARGE)
+            h2.codec.end_stream(stream)
+            h2.wait_for(StreamEnded)
+
+
 def keys_that_are_reset(client):
     with client.connected() as connection:
         # The table of the busiest keys has a bound, and the timing wheel names a key until its limit's period is over.
@@ -75,8 +86,9 @@ PORTS = {
         half_a_body("POST", "/check"),
         leaves_during_reply(http("POST", "/check", b'{"headers": {"%b": 1}}' % FILLING)),  # the refusal has the name
         leaves_at_once(http("GET", "/auth")),
+        is_refused(http("POST", "/check", FILLING), b"HTTP/1.1 400"),
     ),
-    "grpc": Port(half_a_call, half_an_answer, cancelled_calls),
+    "grpc": Port(half_a_call, half_an_answer, cancelled_calls, malformed_calls),
     "admin": admin_port(),
 }
 FIXTURE = with_every_port(lambda: RateLimiter(rules=RULES), every_port)

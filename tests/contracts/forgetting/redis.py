@@ -8,6 +8,7 @@ from mini_infra.testing.redis_ha import Sentinel
 from miniredis import client as client_module
 from miniredis import main
 from miniredis.cluster.messages import SIGNATURE, START, VERSION, Type
+from serving import garbage
 from tests.contracts.access_control.redis import every_port
 from tests.contracts.cases import Exempt
 from tests.contracts.forgetting.cases import (
@@ -15,6 +16,7 @@ from tests.contracts.forgetting.cases import (
     Port,
     Setup,
     admin_port,
+    is_refused,
     leaves_after_sending,
     leaves_during_reply,
     with_every_port,
@@ -58,12 +60,18 @@ def runs(text):
     return case
 
 
+WRONG_TYPE = b"SET text 1\r\n" + command(b"LPUSH", b"text", FILLING)
+IN_A_SCRIPT = b"redis.pcall('INCRBY', 'n', ARGV[1]); return redis.pcall('GET', 'n', ARGV[1])"
 CLIENTS = Port(
     leaves_after_sending(HALF_A_SET),
     leaves_during_reply(command(b"GET", b"large"), store_large),
     leaves_after_sending(blocks_with_a_pipeline),
+    is_refused(WRONG_TYPE, b"-WRONGTYPE"),
 )
 OTHERS = {
+    "a refusal in a transaction": is_refused(b"MULTI\r\n" + WRONG_TYPE + b"EXEC\r\n", b"-WRONGTYPE"),
+    "refusals in a script": is_refused(command(b"EVAL", IN_A_SCRIPT, b"0", FILLING), b"-ERR"),
+    "a refusal that another error has caused": is_refused(command(b"CONFIG", b"SET", b"hz", FILLING), b"-ERR"),
     "a transaction that is left open": leaves_after_sending(b"MULTI\r\n" + command(b"SET", b"key", FILLING)),
     "a request that is malformed at its end": leaves_after_sending(command(b"ECHO", FILLING, b"")[:-6] + b"?\r\n"),
     "a monitor": leaves_after_sending(b"MONITOR\r\n"),
@@ -92,11 +100,13 @@ BUS = Port(
     leaves_after_sending(START.pack(SIGNATURE, 2 * LARGE, VERSION, Type.PUBLISH) + FILLING),
     Exempt("a node answers only with a PONG of a few kilobytes"),
     Exempt("no message waits for its reply"),
+    leaves_after_sending(START.pack(SIGNATURE, START.size + LARGE, VERSION, Type.PUBLISH) + FILLING),
 )
 SENTINEL = Port(
     leaves_after_sending(HALF_A_SET),
     leaves_during_reply(command(b"PING", FILLING)),
     leaves_after_sending(lambda number: lines("SUBSCRIBE c@; PSUBSCRIBE p@*", number)),
+    is_refused(command(b"SENTINEL", b"MASTER", FILLING), b"-ERR"),
 )
 
 
@@ -118,7 +128,9 @@ CYCLE = Change(client_module.Client.lost, "session.connection = _ENDED", "pass")
 UNGUARDED = Change(
     main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(*GARBAGE_THRESHOLDS)"
 )
+KEPT_TRACEBACK = Change(garbage._without_traceback, "error.with_traceback(None)", "error")
 PLANTED_BUGS = [
+    ("redis", "clients, refused", "buffers wait", KEPT_TRACEBACK),
     ("redis", "clients, request", "buffers wait", CYCLE),
     ("redis", "a monitor", "cycles are not counted", CYCLE, UNGUARDED),
 ]
