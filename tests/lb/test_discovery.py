@@ -19,7 +19,7 @@ from lb.config.values import registry_url
 from lb.discovery.entries import Entry, read_entry, registered_backend
 from lb.discovery.heartbeats import keep_listed
 from lb.discovery.leases import KEEP_SECONDS, Leases
-from lb.discovery.registry import registry_at
+from lb.discovery.registry import RegistryDown, registry_at
 from ratelimit.stores.redis_link import RedisLink
 from simulation.world import World
 
@@ -128,6 +128,34 @@ def test_a_pool_starts_with_what_is_listed_and_skips_invalid_entries(algorithm, 
     with caplog.at_level(logging.WARNING, "lb"):
         simulated(scenario)
     assert 2 <= caplog.text.count("is left out") <= 4 and "\x1b" not in caplog.text
+
+
+def test_a_slow_registry_gets_more_time_until_it_is_fast_again():
+    async def seconds_until_failure(world, registry):
+        began = world.loop.now
+        with pytest.raises(RegistryDown):
+            await registry.read()
+        return round(world.loop.now - began)
+
+    async def follow(world):
+        async with aclosing(registry_at(registry_url("redis://store"), "web", Random(1))) as registry:
+            await registry.read()
+            world.network.slow("lb", "store", 2)
+            assert await seconds_until_failure(world, registry) == 1
+            assert [await registry.read() for _ in range(3)] == [{}, {}, {}]
+
+            world.network.slow("lb", "store", 0)
+            await registry.read()
+            world.network.cut("lb", "store")
+            assert await seconds_until_failure(world, registry) == 1
+
+    async def scenario(world):
+        world.start("store", lambda host: miniredis(host, "no"))
+        world.start("lb", lambda host: asyncio.Event().wait())
+        await asyncio.sleep(1)
+        await world.spawn("lb", follow(world))
+
+    simulated(scenario)
 
 
 def test_heartbeats_at_the_same_time_are_merged_in_the_key_value_store():

@@ -3,7 +3,9 @@
 from functools import partial
 from itertools import count
 
+from kvstore.cluster.gossip import Gossip
 from lab.faults import simulated_servers as servers
+from lab.faults.planted import Change
 from lab.faults.redis import wire
 from tests.contracts.partial_faults.frame import Row, System, until
 from tests.contracts.partial_faults.sentinel import redis_call
@@ -12,8 +14,9 @@ from tests.contracts.partial_faults.sentinel import redis_call
 class Kv(System):
     """A to E are the nodes.  Through each of A, B and C, a client writes a key and reads it."""
 
-    decision = "declares"
+    decision = "declares|suspects|refutes"
     failures = (*System.failures, wire.ReplyError)
+    timeout_s = 25  # for two requests, with the longest request timeout of a row
 
     async def start(self, world, arguments):
         self.cluster = servers.KeyValue(world, 5, arguments)
@@ -39,13 +42,23 @@ class Kv(System):
 
 
 HEALTHY = "ABCDE ABCDE ABCDE ABCDE ABCDE"
+WITHOUT_A = "A BCDE BCDE BCDE BCDE"
+NO_QUORUM = {"A": "UNAVAILABLE W-value unsatisfied: 1/2; nothing was written"}
+HINTS = "left hints of .* since it cannot reach"
+"""These lines sum up the writes of a period, so they go on as long as clients write."""
+SLOW_NODE = Row(Kv, "A~B=1 A~C=1 A~D=1 A~E=1", HEALTHY, in_ci=True)
 ROWS = [
     Row(Kv, "", HEALTHY),
-    Row(Kv, "A|B", HEALTHY),
-    Row(Kv, "A>B", HEALTHY),
-    Row(Kv, "A|B A|C A|D", HEALTHY),
-    Row(Kv, "A~B=2", HEALTHY),
-    Row(Kv, "A~B=1 A~C=1 A~D=1 A~E=1", HEALTHY),
-    Row(Kv, "B>A C>A D>A E>A", "A BCDE BCDE BCDE BCDE", errors={"A": ".*"}),
+    Row(Kv, "A|B", HEALTHY, HINTS, repeats=HINTS),
+    Row(Kv, "A>B", HEALTHY, HINTS, repeats=HINTS),
+    Row(Kv, "A|B A|C A|D", HEALTHY, HINTS, repeats=HINTS),
+    Row(Kv, "A~B=2", HEALTHY, HINTS, repeats=HINTS),
+    SLOW_NODE,
+    Row(Kv, "A~B=3 A~C=3 A~D=3 A~E=3", WITHOUT_A, "declares", NO_QUORUM),
+    Row(Kv, "A~B=2 A~C=2 A~D=2 A~E=2 --failure-timeout 10s --request-timeout 10s", HEALTHY),
+    Row(Kv, "B>A C>A D>A E>A", WITHOUT_A, "declares", NO_QUORUM),
     Row(Kv, "A*20", HEALTHY),
+]
+PLANTED_BUGS = [
+    (SLOW_NODE.name, Change(Gossip.ping, "max(seconds, extended_seconds)", "seconds"), "The decisions go on"),
 ]

@@ -19,7 +19,7 @@ async def redis_call(host, port, *command):
 class Sentinel(System):
     """M is the master, A and B are replicas, and X, Y and Z are sentinels.  One client asks X, and another asks Z."""
 
-    decision = "(?i)switch-master|full (re)?sync"
+    decision = "."  # servers and sentinels at rest log nothing
     failures = (*System.failures, wire.ReplyError)
 
     async def start(self, world, arguments):
@@ -43,13 +43,27 @@ class Sentinel(System):
 
 
 HEALTHY = "M master of 2, A up, B up"
+SUSPICIONS = "sdown|suspects|hears from"
+"""Redis's sentinel also suspects an instance at each late PING (sentinel.c, sentinelCheckSubjectivelyDown)."""
+SLOW_FSYNC = "is the disk busy"
+"""Redis also logs each slow fsync (aof.c, flushAppendOnlyFile)."""
 ROWS = [
     Row(Sentinel, "", HEALTHY),
-    Row(Sentinel, "M|A", "M master of 1, A down, B up"),
-    Row(Sentinel, "A>M", "M master of 1, A down, B up"),
-    Row(Sentinel, "M|X", HEALTHY),
-    Row(Sentinel, "M|X M|Y", "M up, (A master of 2, B up|A up, B master of 2)"),
-    Row(Sentinel, "M~A=2", HEALTHY),
+    Row(Sentinel, "M|A", "M master of 1, A down, B up", "was silent for"),
+    Row(Sentinel, "A>M", "M master of 1, A down, B up", "was silent for"),
+    Row(Sentinel, "M|X", HEALTHY, "no valid reply to PING"),
+    Row(Sentinel, "X|Y", HEALTHY, "no valid reply to PING"),
+    Row(Sentinel, "M|X M|Y", "M up, (A master of 2, B up|A up, B master of 2)", "no valid reply to PING", in_ci=True),
+    Row(Sentinel, "M~A=3", HEALTHY),
     Row(Sentinel, "M~X=0.8", HEALTHY),
-    Row(Sentinel, "M*20", HEALTHY),
+    Row(Sentinel, "M~X=1.1", HEALTHY, "no valid reply to PING", repeats=SUSPICIONS),
+    # Redis's sentinel demotes no server that it has just suspected either (sentinel.c, sentinelRedisInstanceNoDownFor).
+    Row(
+        Sentinel,
+        "M~A=3 M~B=3 M~X=3 M~Y=3 M~Z=3",
+        "M master of 0, (A master of 1, B up|A up, B master of 1)",
+        "no valid reply to PING",
+        repeats=SUSPICIONS,
+    ),
+    Row(Sentinel, "M*20", HEALTHY, SLOW_FSYNC, repeats=SLOW_FSYNC),
 ]
