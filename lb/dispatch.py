@@ -22,6 +22,7 @@ from math import inf
 from typing import Generic, TypeVar
 
 from ratelimit.timeout import PauseAwareTimeout
+from serving.garbage import _without_traceback
 
 from .backend import OUT_OF_RESOURCES, Backend, reason_of
 from .config.values import KeySource
@@ -168,6 +169,7 @@ class Dispatch(ABC, Generic[Connection]):
             with PauseAwareTimeout(min(self.settings.timeouts.connect, time_left)):
                 connection = await self.open(backend)
         except OSError as error:
+            _without_traceback(error)  # the failed connection may keep it, and must not hold this request
             self._pending = None
             now = self.frontend.now()
             reason = f"cannot connect: {reason_of(error)}"

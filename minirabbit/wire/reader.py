@@ -26,7 +26,6 @@ from mini_former import keep_former_names
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
 from minirabbit.wire.declaring import METHODS
 from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelOpen
-from serving.garbage import _without_traceback
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 """What a client sends before its first frame: the protocol's name and the version 0-9-1."""
@@ -105,7 +104,7 @@ class Reader:
         try:
             self._read_all(data, items)
         except AmqpError as error:
-            self.error = _without_traceback(error)
+            self.error = error.with_traceback(None)  # the traceback would hold the received bytes in a cycle
             self._contents_bytes = 0
             self._contents.clear()
         return items

@@ -11,7 +11,7 @@ from threading import RLock
 
 from . import record as states
 from .record import Claim, Outcome, Record, State
-from .store import StoreUnavailable
+from .store import _unavailable
 
 SWEPT_AT_ONCE = 64
 """One operation drops at most this many expired records of each kind, so that it never takes long."""
@@ -106,10 +106,7 @@ class MemoryStore:
         oldest = next(iter(self._held))
         record, expires_ms = self._held[oldest]
         if expires_ms > now_ms and (not takeover or record.until_ms > now_ms):
-            full = StoreUnavailable(f"{self.keys_max} keys are held, and no more fit")
-            full.sent = False
-            full.cause = "own limit"
-            raise full
+            raise _unavailable(f"{self.keys_max} keys are held, and no more fit", sent=False, cause="own limit")
         self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 
     def _sweep(self, now_ms: int) -> None:

@@ -14,10 +14,11 @@ from hashlib import sha1
 from importlib.resources import files
 from typing import Protocol, cast
 
+from ..stores.outage import Cause
 from ..stores.redis_cluster import Nodes
 from ..stores.redis_link import RedisLink
 from .record import Claim, Outcome, Verdict
-from .store import StoreUnavailable
+from .store import StoreUnavailable, _unavailable
 
 SCRIPT = files(__package__).joinpath("record.lua").read_bytes()
 DIGEST = sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
@@ -91,7 +92,7 @@ class RedisStore:
                 return await self._link.call(*arguments)
             return await self._nodes.call(key.decode(), *arguments)
         except Exception as error:
-            unavailable = StoreUnavailable(str(error) or type(error).__name__)
-            unavailable.sent = getattr(error, "sent", True)
-            unavailable.cause = getattr(error, "cause", "store")
-            raise unavailable from error
+            text = str(error) or type(error).__name__
+            sent = getattr(error, "sent", True)
+            cause: Cause = getattr(error, "cause", "store")
+            raise _unavailable(text, sent, cause) from error

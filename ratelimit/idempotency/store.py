@@ -14,6 +14,14 @@ class StoreUnavailable(Exception):
     cause: Cause = "store"
 
 
+def _unavailable(text: str, sent: bool, cause: Cause) -> StoreUnavailable:
+    """Return an error to raise at once.  In a variable, it would form a cycle with its traceback, and hold the request."""
+    error = StoreUnavailable(text)
+    error.sent = sent
+    error.cause = cause
+    return error
+
+
 class Store(Protocol):
     """Keeps each record for a time after its last change.  Every operation may raise StoreUnavailable."""
 

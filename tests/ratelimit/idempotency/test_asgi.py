@@ -1,7 +1,9 @@
 """Around an application: what it sees, what the client sees, and what is left behind when either goes away."""
 
 import asyncio
+import gc
 import json
+import weakref
 
 import httpx
 import pytest
@@ -16,6 +18,8 @@ from ratelimit.idempotency.asgi import SCOPE_KEY, IdempotencyMiddleware, request
 from ratelimit.idempotency.field import anyone, cookie, header, user
 from ratelimit.idempotency.memory_store import MemoryStore
 from ratelimit.idempotency.policy import Policy
+from ratelimit.idempotency.redis_store import RedisStore
+from ratelimit.stores.redis_link import RedisLink
 from serving.clock import SystemClock
 
 KEY = {"idempotency-key": '"8e03978e"', "authorization": "Bearer anna"}
@@ -517,3 +521,24 @@ async def test_an_application_that_stops_at_a_disconnect_gets_its_whole_response
     await app({"type": "http", "method": "POST", "path": "/", "headers": headers}, receive, send)
     assert b"".join(message.get("body", b"") for message in sent) == b"book,7"
     assert sent[-1]["more_body"] is False
+
+
+async def test_a_request_that_is_refused_during_an_outage_does_not_wait_for_the_collector():
+    link = RedisLink("redis://127.0.0.1:1")
+    await link.close()  # so each call fails, and nothing is dialled
+    handler = IdempotencyMiddleware(Shop(), RedisStore(link), anyone).handler
+    head = request_of({"method": "POST", "path": "/", "headers": [(b"idempotency-key", b"a")]})
+    await handler.acquire(head, handler.key(head))  # the first error is logged, and pytest keeps the record
+
+    class Body(bytearray):
+        """Unlike bytes, it can have a weak reference."""
+
+    request = head._replace(body=Body(b"book"))
+    body = weakref.ref(request.body)
+    gc.disable()
+    try:
+        refusal = await handler.acquire(request, handler.key(request))
+        del request
+        assert (refusal.status, body()) == (503, None)
+    finally:
+        gc.enable()
