@@ -32,8 +32,9 @@ _QUOTED = r"'[^']*'|\"[^\"]*\""
 _ITEM = rf"{_QUOTED}|-?\d+(?:\.\d+)?"
 _MODULE_AND_EXCEPTION = re.compile(rf"^(?:{CHECKERS_EXCEPTION.pattern}|[\w.]+\.HostFailure: )")
 _BYTES = re.compile(rf"(?<![^ (\[{{])b({_QUOTED})")  # b'key'
-_EXCEPTION_WITH_TEXT = re.compile(rf"\b([A-Z]\w+)\(({_QUOTED})\)")  # ReplyError('MISCONF')
-_TOPIC_PARTITION = re.compile(r"\('([\w-]+)', (\d+)\)")  # ('orders', 0)
+_EXCEPTION_WITH_TEXT = re.compile(rf"\b([A-Z]\w+)\((?:\d+, )?({_QUOTED})\)")  # OSError(5, 'text'), or without a number
+_TOPIC_PARTITION = re.compile(r"\('([\w-]+)', (\d)\)")  # ('orders', 0)
+_HOST_AND_PORT = re.compile(r"\('([\w.-]+)', (\d\d+)\)")  # ('n1', 5672)
 _LIST_OR_SET = rf"[\[{{](?:(?:{_ITEM}), )*(?:{_ITEM})?[\]}}]"  # [1, 2]
 _TUPLE = rf"\((?:(?:{_ITEM}), ?)+(?:{_ITEM})?\)"  # (1, 2) or (3,)
 _COLLECTION = re.compile(rf"(?<!\S)(?<!, )(?:{_LIST_OR_SET}|{_TUPLE})")  # but none within another
@@ -83,7 +84,9 @@ def _in_plain_notation(line: str) -> str:
     line = _BYTES.sub(r"\1", line)
     line = line.replace(r"\x00", "/")  # it separates the parts of a key of kvstore
     line = _EXCEPTION_WITH_TEXT.sub(r"\1: \2", line)
+    line = line.replace("Error()", "Error")
     line = _TOPIC_PARTITION.sub(r"\1-\2", line)
+    line = _HOST_AND_PORT.sub(r"\1:\2", line)
     return _COLLECTION.sub(lambda found: listed(re.findall(_ITEM, found[0])) or "none", line)
 
 

@@ -163,6 +163,7 @@ def test_a_failed_seed_tells_the_story_of_its_gravest_violation_and_keeps_the_ex
         ("b'job' is at [1, 2, 3], and not at []", "'job' is at 1, 2 and 3, and not at none"),
         ("the ISR of ('orders', 0) is (3,)", "the ISR of orders-0 is 3"),
         ("[b'a, b'] got ReplyError('BUSY')", "'a, b' got ReplyError: 'BUSY'"),
+        ("""TimeoutError() or OSError(111, "no ('n1', 80)")""", 'TimeoutError or OSError: "no n1:80"'),
         ("lb's write (7) is lost", "lb's write (7) is lost"),
     ],
 )

@@ -41,6 +41,7 @@ from typing import NamedTuple, Protocol
 
 from lab.faults import frame
 from lab.faults.frame import LOST, Action, Note, cancel, fork, next_fault, quiet
+from lab.faults.violations import Gravity, with_story
 from lab.plurals import count_of
 from mini_former import keep_former_names
 
@@ -322,7 +323,8 @@ class Run:
         if response.final:
             self.told.setdefault(key, []).append(response)
         elif response.status not in (409, 500, 503):
-            self.report.violations.append(f"{key} was answered {response!r}")
+            title = f"A valid request with the key {key} got the status {response.status}."
+            self.report.violations.append(with_story(f"{key} was answered {response!r}", Gravity.WRONG, title))
             return True
         return response.final
 

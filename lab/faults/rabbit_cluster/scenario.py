@@ -268,9 +268,9 @@ class Run(Workload):
                 found = Moment(first.answered_at, f"rabbit-{witness.node} confirms a message that no majority can have")
                 raise Violated(with_story(text, Gravity.LOST, "A minority has confirmed a message.", found))
             if not isinstance(witness.error, Refused) or witness.error.code != CONNECTION_FORCED:
-                raise Violated(
-                    f"node {witness.node} has no majority, and sends {witness.error!r} in place of CONNECTION_FORCED"
-                )
+                text = f"node {witness.node} has no majority, and sends {witness.error!r} in place of CONNECTION_FORCED"
+                title = f"rabbit-{witness.node} has no majority, but does not close its clients with CONNECTION_FORCED."
+                raise Violated(with_story(text, Gravity.ERROR, title))
             if await self.serves(witness.node):
                 raise Violated(f"node {witness.node} admits a client without a majority")
             timeline.reaction(f"rabbit-{witness.node} has confirmed nothing, and has closed its clients")

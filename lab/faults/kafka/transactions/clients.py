@@ -32,7 +32,7 @@ from lab.faults.kafka.transactions.wire import (
     plain_commit,
     stable_offset,
 )
-from lab.faults.violations import Gravity, found_now
+from lab.faults.violations import Gravity, found_now, with_story
 from mini_former import keep_former_names
 
 INPUT = "input"
@@ -135,7 +135,8 @@ class Transactor(Client):
                 raise Violated(found_now(text, Gravity.ERROR, "A producer's batches are out of order.", found))
             # OFFSET_OUT_OF_RANGE comes from a former leader that is still catching up.  The verdict finds real losses.
             if error and error not in RETRIABLE and error != OUT_OF_RANGE:
-                raise Violated(f"{self.session} meets the fatal error {error} at {target}")
+                meets = f"meets the fatal error {error} at {target}"
+                raise Violated(with_story(f"{self.session} {meets}", Gravity.ERROR, f"{self.session.name} {meets}"))
 
     async def find_leader(self, place: Place) -> None:
         """Fetch until the leader of a partition answers, so that `locate` knows it."""
@@ -206,7 +207,9 @@ class Worker(Transactor):
                 if zombie is not None:
                     responses = await self.exchange(await self.locate(self.coordinator), zombie.end(commit=True))
                     if responses and not responses[0][0]:
-                        raise Violated(f"the zombie {zombie} has committed after {self.session} began")
+                        text = f"the zombie {zombie} has committed after {self.session} began"
+                        title = f"The producer {self.session.name} has committed in an epoch that was fenced."
+                        raise Violated(with_story(text, Gravity.WRONG, title))
                 await self._transform((INPUT, partition))
                 zombie = self.session
 

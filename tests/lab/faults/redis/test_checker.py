@@ -128,3 +128,13 @@ async def test_a_lost_transaction_and_each_lost_increment_count_once():
     judge = History(window_s=0.0, pin=True, pushed=[Claim(b"a", 0, 1.0)], counted=[(1, 1.0), (2, 2.0)])
     await judge._check_shared(EmptyServer())
     assert judge.lost == 3
+
+
+def test_a_transaction_that_has_survived_in_part_is_told_as_such():
+    judge = History(window_s=0.0, pin=True, now=lambda: 5.0)
+    transaction = Unit(((b"APPEND", b"p:string", b"1"), (b"APPEND", b"p:string", b"2")), [1, 2])
+    judge.check_session(Session(b"p:", 0, [transaction]), reading(b"1"), nothing_in_flight=True)
+    assert story_of(judge.violations, []) == [
+        "Only half of a transaction has survived.",
+        "  5.0 s  the keys show APPEND p:string 1, but not the rest of that transaction",
+    ]
