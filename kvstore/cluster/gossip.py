@@ -60,11 +60,13 @@ class Gossip:
 
         def on_answer(_: str, result: Any) -> None:
             """Merge the member's reply, even if it is late, and end the wait for it."""
+            round_trip = self._peers.now() - sent_at
+            if round_trip > self._peers.silence_max:
+                self._hang_up_on(name)
             self._slow_round_trips.pop(name, None)
             if isinstance(result, KvError):
                 answered.set_result(False)
                 return
-            round_trip = self._peers.now() - sent_at
             if round_trip > SLOW_AFTER_S:
                 self._slow_round_trips[name] = round_trip
 
@@ -80,6 +82,15 @@ class Gossip:
         has_answered = answered.done() and bool(answered.result())
         logger.debug("%s pings %s, and gets %s reply", self._view.name, name, "a" if has_answered else "no")
         return has_answered
+
+    def _hang_up_on(self, name: str) -> None:
+        """End the gossip with a member whose replies take longer than the failure timeout, until it greets in time.
+
+        Its refutations would still arrive, but each too late.  So it would be declared dead again and again.
+        """
+        route = self._peers.route(name, PING.lane)
+        if route.channel is not None and route.is_open:
+            route.channel.abort("too slow")
 
     async def spread(self, names: Sequence[str] | None = None, seconds: float = 4 * SLOW_AFTER_S) -> list[str]:
         """Gossip at once with `names`, by default with all others that are up.  Return those that have replied."""

@@ -1,5 +1,6 @@
 """kvstore under a lasting fault."""
 
+import asyncio
 from functools import partial
 from itertools import count
 
@@ -7,7 +8,7 @@ from kvstore.cluster.gossip import Gossip
 from lab.faults import simulated_servers as servers
 from lab.faults.planted import Change
 from lab.faults.redis import wire
-from tests.contracts.partial_faults.frame import Row, System, until
+from tests.contracts.partial_faults.frame import Row, System, inject, until
 from tests.contracts.partial_faults.sentinel import redis_call
 
 
@@ -41,12 +42,25 @@ class Kv(System):
         return " ".join(shown)
 
 
+class KvGettingSlower(Kv):
+    """The links of A are slow already.  Replies are then always under way, so a further delay causes no long silence."""
+
+    async def start(self, world, arguments):
+        clients = await super().start(world, arguments)
+        await asyncio.sleep(5)
+        for other in "BCDE":
+            inject(world, self.roles, f"A~{other}=1.2")
+        await asyncio.sleep(15)
+        return clients
+
+
 HEALTHY = "ABCDE ABCDE ABCDE ABCDE ABCDE"
 WITHOUT_A = "A BCDE BCDE BCDE BCDE"
 NO_QUORUM = {"A": "UNAVAILABLE W-value unsatisfied: 1/2; nothing was written"}
 HINTS = "left hints of .* since it cannot reach"
 """These lines sum up the writes of a period, so they go on as long as clients write."""
 SLOW_NODE = Row(Kv, "A~B=1 A~C=1 A~D=1 A~E=1", HEALTHY, in_ci=True)
+TOO_SLOW = Row(KvGettingSlower, "A~B=2.2 A~C=2.2 A~D=2.2 A~E=2.2", WITHOUT_A, "declares", NO_QUORUM)
 ROWS = [
     Row(Kv, "", HEALTHY),
     Row(Kv, "A|B", HEALTHY, HINTS, repeats=HINTS),
@@ -54,6 +68,7 @@ ROWS = [
     Row(Kv, "A|B A|C A|D", HEALTHY, HINTS, repeats=HINTS),
     Row(Kv, "A~B=2", HEALTHY, HINTS, repeats=HINTS),
     SLOW_NODE,
+    TOO_SLOW,
     Row(Kv, "A~B=3 A~C=3 A~D=3 A~E=3", WITHOUT_A, "declares", NO_QUORUM),
     Row(Kv, "A~B=2 A~C=2 A~D=2 A~E=2 --failure-timeout 10s --request-timeout 10s", HEALTHY),
     Row(Kv, "B>A C>A D>A E>A", WITHOUT_A, "declares", NO_QUORUM),
@@ -61,4 +76,5 @@ ROWS = [
 ]
 PLANTED_BUGS = [
     (SLOW_NODE.name, Change(Gossip.ping, "max(seconds, extended_seconds)", "seconds"), "The decisions go on"),
+    (TOO_SLOW.name, Change(Gossip.ping, "self._hang_up_on(name)", "pass"), "The decisions go on"),
 ]
