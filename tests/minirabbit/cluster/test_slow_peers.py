@@ -2,10 +2,14 @@
 
 import asyncio
 
+import pytest
+
 from lab.faults.frame import wait_until
 from minirabbit.cluster.consensus import SETTINGS
 from minirabbit.management.reports import PATIENCE_SECONDS, gather
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes
+
+pytestmark = pytest.mark.heavy
 
 
 def slow_link(nodes, one, other):
