@@ -43,7 +43,7 @@ def test_a_peak_fades_beside_an_open_stream_but_not_beside_an_unanswered_request
     assert (PeakEwma(members, Random(1)).choose(members, b"", now=60) is silent) == is_chosen
 
 
-@pytest.mark.parametrize("algorithm", ["ip_hash", "ring_hash", pytest.param("maglev", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("algorithm", ["ip_hash", "ring_hash", pytest.param("maglev", marks=pytest.mark.heavy)])
 @simulated
 async def test_a_hash_sends_each_retry_of_a_key_to_the_same_backend(rig, algorithm):
     origins = await rig.several("0123")

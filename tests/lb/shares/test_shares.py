@@ -18,7 +18,7 @@ from tests.effort import THOROUGH
 from tests.lb.shares.conditions import CONDITIONS
 from tests.lb.shares.table import CHAPTER, CHAPTER_TABLE, IN_CHAPTER, play, played
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.heavy
 
 BUGS = {
     # a cell, and a bug that it catches
