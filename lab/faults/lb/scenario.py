@@ -395,6 +395,7 @@ def _all_up(status: dict[str, Any]) -> bool:
     return all(
         all(row["serving"] != row["standby"] for row in rows)
         and any(row["serving"] and row["state"] == "up" for row in rows)
+        and not any(row["standby"] and row["state"] == "down" for row in rows)  # the next round may need the standby
         for rows in (pool["backends"] for pool in status["pools"])
     )
 
