@@ -120,7 +120,7 @@ _TEST_FILES = {
     "hinted handoff": ["kvstore/guards/test_hints.py"],
     "Merkle trees": ["kvstore/test_merkle.py", "kvstore/test_cluster.py"],
     "layer 4": ["lb/test_transport.py", "lb/test_rules_of_routes.py"],
-    "layer 7": ["lb/test_http.py", "lb/test_rules_of_routes.py"],
+    "layer 7": ["lb/test_http.py", "lb/test_rules_of_routes.py", "lb/test_choosing.py"],
     "round robin": ["lb/test_choosing.py"],
     "least connections": ["lb/test_choosing.py"],
     "IP hash": ["lb/test_choosing.py"],

@@ -99,3 +99,11 @@ def test_a_refused_request_begins_again_only_under_a_newer_ring(version, asked):
     harness.coordinator.view.ring.version = version
     harness.read.on_answer("a", StaleRing("the ring has changed"))
     assert (harness.asked(), len(harness.coordinator.operations)) == (asked, 1)
+
+
+def test_a_fallback_gets_as_much_time_as_an_owner_before_the_next_is_asked():
+    harness = Harness(r=3)
+    harness.answer("ab")
+    for periods, asked in (1, "abcd"), (1.5, "abcd"), (2, "abcde"):
+        harness.read.tick(periods * SLOW_AFTER_S)
+        assert harness.asked() == asked

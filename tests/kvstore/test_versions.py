@@ -15,6 +15,7 @@ from kvstore.versions import (
     merge,
     merge_encoded,
     overwrite,
+    without_deleted_values,
     write,
 )
 from kvstore.wire.context import decode_context, encode_context
@@ -115,3 +116,10 @@ def test_the_start_of_a_copy_rules_out_siblings_only_if_it_shows_a_single_value(
     single = put(NOTHING, {}, 1, b"a")
     starts = [encode(single)[:-1], encode(single)[:3], encode(put(single, {}, 2, b"b"))]
     assert [may_have_siblings(start) for start in starts] == [False, True, True]
+
+
+@pytest.mark.parametrize(("deleted_at", "left"), [(1, [b"a"]), (3, [])])
+def test_if_the_last_write_wins_only_a_later_delete_removes_a_concurrent_value(deleted_at, left):
+    both = put(put(NOTHING, {}, 1, b"a", stamp=2), {}, 2, None, stamp=deleted_at)
+    assert values(decode(without_deleted_values(encode(both)))) == left
+    assert without_deleted_values(b"") == b""

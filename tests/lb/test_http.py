@@ -2,11 +2,12 @@
 
 import asyncio
 import socket
+from unittest.mock import Mock
 
 import h11
 import pytest
 
-from lb.l7.exchange import HOP_DIGITS_MAX
+from lb.l7.exchange import HOP_DIGITS_MAX, Exchange
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
@@ -371,3 +372,9 @@ async def test_a_response_keeps_the_request_id_of_its_backend_and_gets_the_edits
     await rig.start('response_headers.set.Edited = "yes"')
     response = await rig.ask()
     assert (response["x-request-id"], response["edited"]) == ("theirs", "yes")
+
+
+def test_a_request_can_look_up_the_pool_of_another_route_than_its_own():
+    exchange = Mock(handling=Mock(pool="own", split=None))
+    assert Exchange.chosen_pool(exchange) == "own"
+    assert Exchange.chosen_pool(exchange, Mock(pool="other", split=None)) == "other"

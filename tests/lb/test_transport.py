@@ -369,3 +369,13 @@ async def test_a_client_that_its_listener_denies_is_refused_although_its_route_a
     await rig.connect()
     await asyncio.sleep(1)
     assert (rig.server.shared.refusals, origin.peers) == ({"address not allowed": 1}, [])
+
+
+@simulated
+async def test_a_successful_connect_ends_the_failures_in_a_row_of_its_backend(rig):
+    origin = await rig.origin()
+    await rig.start(TCP)
+    rig.backend(origin).ejection.failures = 1
+    await rig.connect()
+    await asyncio.sleep(1)
+    assert rig.backend(origin).ejection.failures == 0

@@ -130,3 +130,9 @@ def test_the_removal_of_a_replica_raises_the_leader_epoch_although_the_leader_st
     moving = partition(isr=(1, 2), adding=(3,), removing=(2,))
     ended = changed(moving, 1, 2, 3, isr=(1, 2, 3))
     assert (ended.leader, ended.leader_epoch) == (1, moving.leader_epoch + 1)
+
+
+def test_a_reassignment_that_only_adds_a_replica_lasts_until_that_is_in_sync():
+    before = partition(replicas=(1, 2), directories=(bytes(16),) * 2, isr=(1, 2))
+    moving = changed(before, 1, 2, 3, reassigned=partition(isr=(1, 2), adding=(3,)))
+    assert (moving.adding, changed(moving, 1, 2, 3, isr=(1, 2, 3)).adding) == ((3,), ())

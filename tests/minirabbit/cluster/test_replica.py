@@ -278,3 +278,10 @@ def test_dead_letters_compete_if_several_queues_have_some_and_no_work_is_left(cl
     timers = Mock(work_left=work_left, times=lambda: [(0, HeldLetters.forward_soon)] * queues)
     with patch.object(replica.services, "timers", timers):
         assert replica.has_competing_letters() is compete
+
+
+def test_a_repeated_upgrade_of_the_log_format_has_no_effect(cluster):
+    replica = cluster.a.replica
+    with patch.object(replica.member, "on_upgraded") as on_upgraded:
+        replica._upgrade(replica.log_format)
+    on_upgraded.assert_not_called()

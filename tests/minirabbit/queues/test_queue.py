@@ -1,10 +1,11 @@
 """Messages come, wait in order, are delivered, acknowledged and given back."""
 
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
 from minirabbit.errors import AccessRefused
+from minirabbit.queues.queue import NUMBER_BYTES
 from tests.minirabbit.queues.queue_fixtures import Client, Host, a_message, drain, publish
 
 
@@ -142,3 +143,18 @@ def test_a_full_quorum_queue_takes_one_more_message_only_in_a_version_that_overs
     publish(queue, "a")
     host.version = Mock(overshoots_max_length=overshoots)
     assert queue.has_room_for(a_message("b")) is overshoots
+
+
+@pytest.mark.parametrize(("number", "deliveries", "redelivered"), [(5, 0, False), (5, 1, True), (4, 0, True)])
+def test_a_message_from_the_log_is_redelivered_only_after_a_delivery_or_a_crash(host, number, deliveries, redelivered):
+    host.store.doubtful_below = 5
+    message = a_message("a", persistent=True)
+    message.number = number
+    assert host.queue(durable=True).read_back(message, 0, deliveries, 0).redelivered is redelivered
+
+
+def test_a_message_that_is_only_in_the_log_takes_just_the_memory_of_its_number(host):
+    queue = host.queue()
+    publish(queue, "")
+    with patch.object(type(queue.waiting), "count_far", return_value=1):
+        assert queue.memory_bytes == NUMBER_BYTES

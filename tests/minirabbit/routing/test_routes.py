@@ -291,7 +291,10 @@ def test_routing_does_what_a_list_of_bindings_does(alternates, auto_delete, bind
 
 def test_a_direct_exchange_forgets_a_key_with_its_last_binding():
     matcher = DirectMatcher(Mock())
-    binding = Mock(key="k")
-    matcher.add(binding)
-    matcher.remove(binding)
+    bindings = [Mock(key="k", destination="queue") for _ in range(2)]
+    for binding in bindings:
+        matcher.add(binding)
+    for binding in bindings:
+        assert list(matcher.match(["k"], PLAIN)) == ["queue"]
+        matcher.remove(binding)
     assert matcher._destinations_of_key == {}

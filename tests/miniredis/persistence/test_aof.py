@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from miniredis.persistence.aof import Log
+from miniredis.persistence.aof import SLOW_FSYNC_US, Log
 from tests.durable.broken_disk import BrokenFile
 from tests.miniredis.engine_fixtures import ManualClock, make_settings
 
@@ -211,3 +211,16 @@ async def test_a_new_log_whose_own_fsync_has_failed_stays_incomplete():
     await fresh.release()
     told.log.completed()
     assert (told.log.incomplete, told.errors[-1].errno) == (True, errno.EIO)
+
+
+async def test_an_fsync_counts_as_delayed_only_beyond_its_limit():
+    told = Told()
+    told.append((0, b"SET k v"))
+    for step_us, delayed in (1_000_000, 0), (SLOW_FSYNC_US, 0), (1, 1):
+        told.clock.us += step_us
+        told.log.every_second()
+        assert told.log.delayed_fsyncs == delayed
+
+
+def test_a_log_without_a_file_is_not_syncing():
+    assert not Log(make_settings(), ManualClock(), on_durable=print, on_error=print).syncing
