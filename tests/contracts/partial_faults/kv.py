@@ -70,7 +70,7 @@ ROWS = [
     SLOW_NODE,
     TOO_SLOW,
     Row(Kv, "A~B=3 A~C=3 A~D=3 A~E=3", WITHOUT_A, "declares", NO_QUORUM),
-    Row(Kv, "A~B=2 A~C=2 A~D=2 A~E=2 --failure-timeout 10s --request-timeout 10s", HEALTHY),
+    Row(Kv, "A~B=2 A~C=2 A~D=2 A~E=2 --failure-timeout 10 --request-timeout 10", HEALTHY),
     Row(Kv, "B>A C>A D>A E>A", WITHOUT_A, "declares", NO_QUORUM),
     Row(Kv, "A*20", HEALTHY),
 ]

@@ -55,7 +55,8 @@ ROWS = [
     Row(Sentinel, "X|Y", HEALTHY, "no valid reply to PING"),
     Row(Sentinel, "M|X M|Y", "M up, (A master of 2, B up|A up, B master of 2)", "no valid reply to PING", in_ci=True),
     Row(Sentinel, "M~A=3", HEALTHY),
-    Row(Sentinel, "M~X=0.8", HEALTHY),
+    # sentinelCheckSubjectivelyDown also replaces a link whose PING takes half the timeout, and the new link answers too late.
+    Row(Sentinel, "M~X=0.8", HEALTHY, "no valid reply to PING", repeats=SUSPICIONS),
     Row(Sentinel, "M~X=1.1", HEALTHY, "no valid reply to PING", repeats=SUSPICIONS),
     # Redis's sentinel demotes no server that it has just suspected either (sentinel.c, sentinelRedisInstanceNoDownFor).
     Row(
