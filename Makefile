@@ -23,7 +23,7 @@ endif
 .DEFAULT_GOAL := help
 .PHONY: help setup up example bytecode constraints test test-quick test-conventions test-all test-slow test-tools test-thorough \
         test-java test-redis-node test-page picture test-newest-python lint check bench simulate format peers learn settings \
-        test-heavy build-mutants real-redis-8 \
+        test-heavy build-mutants real-redis-8 bench-tools reports \
         real-redis real-kafka record-kafka bench-kafka real-rabbit real-rabbit-4 record-rabbit bench-rabbit bench-kv bench-lb clean moved other-python
 
 help:           ## list the targets
@@ -196,6 +196,12 @@ bench-kv: setup peers  ## the key-value store beside miniredis and a baseline; f
 
 bench-lb: setup peers  ## the load balancer beside haproxy, nginx and a baseline; five minutes
 	$(BIN)/mini bench lb
+
+bench-tools: setup peers real-kafka real-rabbit-4 tests/java/redis/node_modules
+	$(INSTALL) --editable '.[bench]'
+
+reports: setup $(if $(PAGE),,bench-tools)  ## regenerate the published reports, or those of PAGE=docs/benchmarks/lb.md; resumes an interrupted run
+	$(BIN)/python -m tests.reports $(PAGE) $(if $(AGAIN),--again)
 
 simulate: setup  ## SEEDS=1000 seeds of crashes and power failures under virtual time; resumes an interrupted run
 	$(BIN)/mini simulate redis --seeds $(SEEDS) --resume .redis.seeds
