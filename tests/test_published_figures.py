@@ -30,7 +30,7 @@ PAGES = {
     ),
     "kv.md": (
         ["miniredis", "batching floor"],
-        ("Operations of one node", "SET, a second"),
+        ("Operations of five nodes", "50 connections, a CPU-second"),
         ("Operations of five nodes", "250 connections, a CPU-second"),
     ),
     "ratelimit.md": (

@@ -23,7 +23,7 @@ from tests.test_readmes import FENCE, ROOT
 def test_the_tour_of_a_cdn_prints_what_it_shows(tmp_path):
     admin, *ports = distinct_ports(5)
     text = re.sub(r"809([1-4])", lambda port: str(ports[int(port[1]) - 1]), (ROOT / "lb/cache/README.md").read_text())
-    _, _, settings, session, *_ = (fence["body"] for fence in FENCE.finditer(text))
+    _, settings, session, *_ = (fence["body"] for fence in FENCE.finditer(text))
     commands = "\n".join(line[2:] for line in session.splitlines() if line.startswith("$ "))
     shown = "".join(f"{line}\n" for line in session.splitlines() if not line.startswith("$ "))
     environment = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "MINI_LB_ADMIN_PORT": str(admin)}

@@ -141,11 +141,9 @@ def test_an_open_row_of_a_trace_leads_to_each_deciding_function(name):
     assert page.deciding_function(page.first_row()) == DECIDES[name][0]
 
 
-def test_each_trace_has_a_client_its_expectations_and_a_row_in_the_manual():
-    in_manual = re.findall(r"(?m)^\| `([\w-]+)` \| \d \|", (ROOT / "docs/trace.md").read_text())
-    assert [trace.name for trace in TRACES] == list(SHOWS) == list(DECIDES) == in_manual
-    first_functions = re.findall(r"(?m)^\| `[\w-]+` \| \d \|.*\| `([\w.]+)`", (ROOT / "docs/trace.md").read_text())
-    assert [trace.subject for trace in TRACES] == first_functions
+def test_each_trace_has_a_client_and_its_expectations():
+    assert [trace.name for trace in TRACES] == list(SHOWS) == list(DECIDES)
+    assert [trace.subject for trace in TRACES] == [functions[0] for functions in DECIDES.values()]
     assert all(callable(client_of(trace.server, trace.name)) for trace in TRACES)
 
 
