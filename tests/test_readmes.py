@@ -10,8 +10,8 @@ A snippet is run when the line above it is one of these comments, which no reade
     <!-- not run: WHY -->  shell commands or Python that no test runs
     <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs
 
-test_guides.py has the marks of docs/guides.  Blocks without a mark are not run.  They hold pictures, long commands and
-exercises.  In README.md and docs/, every python block has a mark.
+test_guides.py has the marks of docs/guides.  Blocks without a mark are not run.  Every block with a `mini` command has a
+mark, and so has every python block in README.md and docs/.
 """
 
 import os
@@ -26,6 +26,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main as mini
+from mini_infra.learn.pages import BUG
 from tests.test_layers import PACKAGES
 
 ROOT = Path(__file__).parent.parent
@@ -207,6 +208,28 @@ def test_each_python_block_of_the_manual_is_run_or_says_why_not(page):
     marks = r"run|from: \S+|not run: .{10,}" + (r"|file: \S+" if page.parent.name == "guides" else "")
     fences = [fence for fence in FENCE.finditer(page.read_text()) if fence["language"] == "python"]
     assert [fence["body"].splitlines()[0] for fence in fences if not re.fullmatch(marks, fence["mark"] or "")] == []
+
+
+MINI_CALL = re.compile(r"(?:^|[$(;&|]|run:|=\S+ ) *(?:\S*bin/)?mini [a-z-]", re.M)
+"""The word `mini` where a shell takes it for a command."""
+
+
+def test_a_call_of_mini_is_told_from_a_mention():
+    calls = ["mini up", "$ .venv/bin/mini up", "A=b mini up", "a=$(mini port kv)", "- run: mini run", "ls | mini kv"]
+    mentions = ["a = 1  # mini up", "locked while `mini up` runs", "lab: mini up"]
+    assert list(filter(MINI_CALL.search, calls + mentions)) == calls
+
+
+def test_each_block_with_a_mini_command_is_run_or_says_why_not():
+    """The commands under a chapter's planted bugs are run by learn/test_stories.py."""
+    unmarked = [
+        (name_of(page), fence["body"].splitlines()[0])
+        for page in PAGES
+        for fence in FENCE.finditer(BUG.sub("", page.read_text()))
+        if MINI_CALL.search(fence["body"])
+        if not re.fullmatch(r"run|prints|(run|step|from|file|exercise): .+|not run: .{10,}", fence["mark"] or "")
+    ]
+    assert unmarked == []
 
 
 def is_quoted(block: str, source: str) -> bool:
