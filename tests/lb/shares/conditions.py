@@ -43,8 +43,8 @@ async def equal(cell):
 async def weights(cell, settings=""):
     await cell.start(settings, weights=(9, 1, 1, 1))
     await cell.traffic()
-    if cell.is_serial and cell.algorithm == "weighted_least_connections":  # idle backends take turns, as in haproxy
-        return FAIR
+    if cell.algorithm == "weighted_least_connections":  # an idle backend has the ratio 0, whatever its weight
+        return FAIR if cell.is_serial else (0.65, 0.75)
     if cell.is_serial and cell.algorithm == "peak_ewma":  # without load, the heavier one wins each comparison
         return (0.75, 1)
     return (0.75, 0.75) if cell.is_weighted else FAIR
