@@ -54,7 +54,7 @@ BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
         Change(Replica._apply_batch, "number == known.last_number + 1", "number <= known.last_number + 1"),
-        verdict="delivered before", needs=under("news", "reset"), seed=3),
+        verdict="delivered before", needs=under("news", "reset"), seed=5),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
         verdict="no progress during an outage", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
