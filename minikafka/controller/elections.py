@@ -206,10 +206,13 @@ def difference(
 
 
 def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], leader: int) -> tuple[int, ...]:
-    """Return the new `last_known_elr`, which holds the last leader while there is no leader and no ISR."""
+    """Return the new `last_known_elr`, which holds the last leader while there is no leader.
+
+    That holds whatever `isr` is: its members cannot lead now, and may all return from an unclean stop.
+    """
     if leader != NO_LEADER:
         return ()
-    if not isr and partition.leader != NO_LEADER:
+    if partition.leader != NO_LEADER:
         return (partition.leader,)
     return partition.last_known_elr
 

@@ -102,6 +102,12 @@ def test_a_broker_that_has_stopped_uncleanly_is_neither_in_sync_nor_eligible():
     assert after == partition(isr=(1,), partition_epoch=1)
 
 
+def test_the_last_leader_is_remembered_although_a_replica_that_cannot_lead_is_still_in_sync():
+    leaderless = changed(partition(isr=(1, 2)), isr=(2,))
+    all_unclean = changed(leaderless, isr=(), unclean_stopped=(1, 2))
+    assert changed(all_unclean, 1, 2, 3).leader == 1
+
+
 def test_the_last_known_leader_leads_only_as_recovering():
     before = partition(isr=(), leader=-1, last_known_elr=(2,))
     after = changed(before, 2, 3)
