@@ -4,6 +4,7 @@ The bugs in transactions and in the log cleaner are in transactions/planted_bugs
 are in groups/planted_bugs.py.
 """
 
+import asyncio
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -16,7 +17,7 @@ from lab.faults.kafka.groups.clients import MemberSettings
 from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.nemesis import FLUSHED_FAULTS
 from lab.faults.kafka.simulated import drawn_plan, judge_layout, kafka_run, plan_for
-from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster
+from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from lab.faults.kafka.transactions import planted_bugs as transactions
 from lab.faults.planted import Bug, Change
 from lab.faults.raft.planted_bugs import VOTES_AT_ONCE
@@ -152,6 +153,18 @@ async def lost_disk(world: World) -> object:
     )
 
 
+async def _idle_follower_loses_power(world: World) -> None:
+    """Let a follower lose a record while nothing is written.  Its leader still remembers it at the end of the log."""
+    course, (leader, follower, _) = await scenes.begin_quietly(world)
+    await course.served(await course.producer("ann"), 0)
+    course.cluster.power_loss(follower)
+    course.cluster.cut(follower, leader)  # so that it cannot fetch the record again
+    course.cluster.start(follower)
+    await watched(course.cluster, asyncio.sleep(scenes.FAILOVER_S))
+    course.cluster.heal()
+    await scenes.verify(course)
+
+
 def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Scenario[object]:
     """Return the scenario in which partitions move between four brokers under these faults.  No group runs."""
 
@@ -173,7 +186,7 @@ BUGS = [
     # The metadata log
     Bug("emptied-node-votes", "A controller with an empty folder votes at once, although it may have forgotten entries.",
         VOTES_AT_ONCE,
-        verdict="one leader|one registrar|in sync: broker|the refill of node", needs=lost_disk, seed=5),
+        verdict="one leader|one registrar|in sync: broker|the refill of node", needs=lost_disk, seed=2),
 
     # When a record counts as committed
     Bug("ack-before-replication", "A leader acknowledges a record before the in-sync replicas have it.",
@@ -187,7 +200,7 @@ BUGS = [
         verdict="in sync: broker", needs=under("cut_pair", "kill", "slow_disk", "stop"), seed=14),
     Bug("proposed-member-ignored", "A leader does not wait for a follower that it has proposed for the in-sync set.",
         Change(Partition.waits_for, " or (self.proposal is not None and broker in self.proposal.isr)", ""),
-        verdict="in sync: broker", needs=under(*CUTS, "kill"), seed=108),
+        verdict="in sync: broker", needs=under(*CUTS, "kill"), seed=23),
     Bug("leader-shrinks-isr-alone", "A leader drops a follower from the in-sync set without asking the controller.",
         Change(Partition.shrink_isr, "self._propose(tuple(broker for broker in self.isr if broker not in lagging))",
                "self.isr = tuple(broker for broker in self.isr if broker not in lagging)\n"
@@ -195,7 +208,7 @@ BUGS = [
         verdict="in sync: broker", needs=under(*CUTS, *KILLS), seed=5),
     Bug("leader-counts-unflushed", "With an fsync for each write, a leader counts records that it has not flushed.",
         Change(Partition.end_of_own_log, "self.log.recovery_point if self.flush_counts else ", ""),
-        verdict="in sync: broker", needs=under(*FLUSHED_FAULTS, flushed=True), seed=74),
+        verdict="in sync: broker", needs=under(*FLUSHED_FAULTS, flushed=True), seed=3),
     Bug("follower-counts-unflushed", "With an fsync for each write, a follower fetches again before it has flushed.",
         Change(Fetcher.unflushed, "for key in named", "for key in ()"),
         verdict="in sync: broker", needs=under(*FLUSHED_FAULTS, flushed=True), seed=2),
@@ -220,13 +233,13 @@ BUGS = [
     Bug("broker-epoch-ignored", "A broker joins the in-sync set for what it had fetched before its restart.",
         Change(Broker.may_join_isr, "return registered is not None", "return True or registered is not None"),
         Change(isr.may_be_in_sync, "return broker is not None", "return True or broker is not None"),
-        verdict="in sync: broker", needs=under("power_loss", flushed=False), seed=27),
+        verdict="in sync: broker", needs=_idle_follower_loses_power, seed=1),
     Bug("stale-isr-proposal", "The controller accepts an in-sync set that was proposed in an earlier leader epoch.",
         Change(isr.check_proposal, "if proposal.leader_epoch >", "return\nif proposal.leader_epoch >"),
         verdict="in sync: broker", needs=under(*CUTS, *KILLS), seed=33),
     Bug("isr-proposal-not-repeated", "A leader does not propose a follower again after a proposal has failed.",
         Change(Partition.expand_isr, "self._expand(broker, follower)", "pass"),
-        verdict="every producer to be served|not every replica is in sync again", needs=under(*KILLS), seed=43),
+        verdict="every producer to be served|not every replica is in sync again", needs=under(*KILLS), seed=29),
     Bug("stop-leaves-followers-behind", "A stopping leader hands over before its followers have the records with acks=1.",
         Change(hand_over, "lagging_followers(broker)", "()"),
         verdict="is lost", needs=without_transactions(stopped_in_turn), seed=5),
@@ -261,7 +274,7 @@ BUGS = [
         verdict="in sync: broker", needs=while_moving(*KILLS), seed=2),
     Bug("move-drops-wrong-replicas", "A completed move drops the new replicas instead of the old ones.",
         Change(elections.completed, "dropped=partition.removing", "dropped=partition.adding"),
-        verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=1),
+        verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=4),
     Bug("move-never-completes", "A reassignment waits for the old replicas to leave the in-sync set, which they never do.",
         Change(elections.completed, "<= set(partition.isr)", "== set(partition.isr)"),
         verdict="every move to end", needs=while_moving(*KILLS), seed=5),
@@ -309,10 +322,10 @@ BUGS = [
         verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=33),
     Bug("coordinator-loads-too-little", "A new coordinator loads its log only up to its high watermark, which lags.",
         Change(Coordinating.load, "end = log.log_end_offset", "end = log.high_watermark"),
-        verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=29),
+        verdict="the commit is lost", needs=under(*KILLS, *CUTS, group=True), seed=3),
     Bug("assignment-before-replication", "Members get their partitions before the assignment is committed.",
         Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),
-        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=58),
+        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=5),
     Bug("session-never-expires", "A member that sends no more heartbeats stays in its group, and keeps its partitions.",
         Change(Membership._expire_member, "member.is_new or not member.waits:", "False:"),
         verdict="to commit where partitions end", needs=without_transactions(static_members), seed=2),

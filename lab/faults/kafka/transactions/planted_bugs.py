@@ -42,7 +42,7 @@ BUGS = [
         verdict="hanging transaction|the workers to reach the end", needs=under("kill_all"), seed=2),
     Bug("failed-marker-not-retried", "A marker that could not be written is not sent again.",
         Change(Delivery._written, "error is ErrorCode.NONE", "True"),
-        verdict="once:|table:|hanging|went back", needs=under("kill"), seed=27),
+        verdict="once:|table:|hanging|went back", needs=under("kill"), seed=29),
     Bug("no-transaction-timeout", "An abandoned transaction never times out.",
         Change(TransactionCoordinator._apply_state, "transaction.timeout_ms", "10**9"),
         verdict="hanging", needs=under("kill"), seed=1),
@@ -90,6 +90,6 @@ BUGS = [
         verdict="table:|went back", needs=under("clock_rate"), seed=7),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.clean_up_leftovers, "offset < first_cleaned", "False"),
-        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=5),
+        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=3),
 ]
 # fmt: on
