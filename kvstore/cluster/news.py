@@ -33,3 +33,8 @@ def catalog_in(news: Sequence[Any]) -> Sequence[Row]:
     """Return the rows of the sender's catalog."""
     rows: Sequence[Row] = news[CATALOG_AT]
     return rows
+
+
+def _without_rumours(news: Sequence[Any]) -> Any:
+    """Return the same state with an empty membership list."""
+    return (news[RING_AT], {}, *news[CATALOG_AT:])

@@ -27,7 +27,7 @@ from serving.resolver import create_connection
 
 from ..cluster.identity import folder_objection, generation_in, lineage_in
 from ..cluster.membership import Address, address_text
-from ..cluster.news import catalog_in, ring_in
+from ..cluster.news import _without_rumours, catalog_in, ring_in
 from ..cluster.ring import NO_RING
 from ..cluster.view import View
 from ..errors import BadRequest, KvError, StaleRing, Unavailable
@@ -114,6 +114,7 @@ class Peers:
         self._routes: dict[str, dict[str, Route]] = {GOSSIP: {}, REQUESTS: {}, BULK: {}}  # by lane, and then by node
         self._answered_at_once: dict[str, Callable[..., Any]] = {}  # the handlers, by the name of their message
         self._answered_later: dict[str, Callable[..., None]] = {}
+        self._too_slow: set[str] = set()  # the nodes that accepted our last connection, and did not greet in time
         self._warned: set[str] = set()
         view.listeners.append(self.wake)
         view.on_member_change = self.wake
@@ -268,6 +269,9 @@ class Peers:
                     "Give it another --peer port, or use --join to merge its data into that cluster"
                 )
 
+        # Over a link that is too slow, greetings still arrive.  Their rumours would revive the dead again and again.
+        if other.name in self._too_slow:
+            other = other._replace(news=_without_rumours(other.news))
         rejection = self._learn_from(other)
         if not rejection:
             if other.name in self.down:  # it is back
@@ -326,10 +330,15 @@ class Peers:
                 await create_connection(lambda: channel, host, port)
                 fields = await result_of(send_hello)
                 greeting = Greeting(*fields)
+                self._too_slow.discard(name)
                 return channel, greeting
         except socket.gaierror:
             raise Unavailable(f"the name {host} does not resolve") from None
         except (OSError, KvError, TypeError) as error:
+            if isinstance(error, TimeoutError) and hasattr(channel, "transport"):
+                self._too_slow.add(name)
+            else:
+                self._too_slow.discard(name)
             if isinstance(error, OSError) and error.errno in OUT_OF_RESOURCES:
                 raise OutOfResources(f"{self.name} cannot open a connection: {error.strerror}") from None
             raise Unavailable(self._no_answer_from(name, address)) from None

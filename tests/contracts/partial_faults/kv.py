@@ -5,6 +5,7 @@ from functools import partial
 from itertools import count
 
 from kvstore.cluster.gossip import Gossip
+from kvstore.network.peers import Peers
 from lab.faults import simulated_servers as servers
 from lab.faults.planted import Change
 from lab.faults.redis import wire
@@ -54,6 +55,15 @@ class KvGettingSlower(Kv):
         return clients
 
 
+class KvReconnecting(KvGettingSlower):
+    """The slow connections of A have ended.  On a new one, the greeting arrives, and its reply comes too late."""
+
+    async def start(self, world, arguments):
+        clients = await super().start(world, arguments)
+        world.network.reset(self.roles["A"])
+        return clients
+
+
 HEALTHY = "ABCDE ABCDE ABCDE ABCDE ABCDE"
 WITHOUT_A = "A BCDE BCDE BCDE BCDE"
 NO_QUORUM = {"A": "UNAVAILABLE W-value unsatisfied: 1/2; nothing was written"}
@@ -61,6 +71,7 @@ HINTS = "left hints of .* since it cannot reach"
 """These lines sum up the writes of a period, so they go on as long as clients write."""
 SLOW_NODE = Row(Kv, "A~B=1 A~C=1 A~D=1 A~E=1", HEALTHY, in_ci=True)
 TOO_SLOW = Row(KvGettingSlower, "A~B=2.2 A~C=2.2 A~D=2.2 A~E=2.2", WITHOUT_A, "declares", NO_QUORUM)
+LATE_GREETINGS = Row(KvReconnecting, "A~B=1.2 A~C=1.2 A~D=1.2 A~E=1.2", WITHOUT_A, "declares", NO_QUORUM)
 ROWS = [
     Row(Kv, "", HEALTHY),
     Row(Kv, "A|B", HEALTHY, HINTS, repeats=HINTS),
@@ -69,6 +80,7 @@ ROWS = [
     Row(Kv, "A~B=2", HEALTHY, HINTS, repeats=HINTS),
     SLOW_NODE,
     TOO_SLOW,
+    LATE_GREETINGS,
     Row(Kv, "A~B=3 A~C=3 A~D=3 A~E=3", WITHOUT_A, "declares", NO_QUORUM),
     Row(Kv, "A~B=2 A~C=2 A~D=2 A~E=2 --failure-timeout 10 --request-timeout 10", HEALTHY),
     Row(Kv, "B>A C>A D>A E>A", WITHOUT_A, "declares", NO_QUORUM),
@@ -77,4 +89,5 @@ ROWS = [
 PLANTED_BUGS = [
     (SLOW_NODE.name, Change(Gossip.ping, "max(seconds, extended_seconds)", "seconds"), "The decisions go on"),
     (TOO_SLOW.name, Change(Gossip.ping, "self._hang_up_on(name)", "pass"), "The decisions go on"),
+    (LATE_GREETINGS.name, Change(Peers.greeted_by, "other.name in self._too_slow", "False"), "The decisions go on"),
 ]
