@@ -28,7 +28,7 @@ written with `rabbitmq_version = 4.2`, which they would replay under the wrong r
 UPGRADED_FORMAT = 4
 """The same fields again, under a number that all releases up to 0.8.0 refuse.  It guards a log that may have an UPGRADE."""
 _LATEST_FORMAT = 5
-"""The same, under a number that 0.9.0 refuses too.  It guards a log that may have an UPGRADE to _SIZES_FORMAT."""
+"""The same fields, under a number that 0.9.0 refuses too.  It guards a log that may have an UPGRADE to _SIZES_FORMAT."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
