@@ -19,13 +19,6 @@ from serving.shrinking import shrink
 
 Member = TypeVar("Member")
 
-# The three kinds of messages in RESP, without their first byte.  Each `$%d\r\n%b\r\n` takes a length and a string.
-# Filling in a format is much faster than encoding a list, and with keyspace notifications every write publishes.
-_MESSAGE = b"3\r\n$7\r\nmessage\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
-_SHARD_MESSAGE = b"3\r\n$8\r\nsmessage\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
-_PATTERN_MESSAGE = b"4\r\n$8\r\npmessage\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n$%d\r\n%b\r\n"
-_FIRST_BYTES = {2: b"*", 3: b">"}  # a message is an array in RESP2, and a push in RESP3
-
 
 class Subscriber(Protocol):
     """A receiver of messages, such as a `Session`."""
@@ -55,18 +48,15 @@ class PubSub:
         """Send `message` to the listeners of `channel` and of the patterns that match it, and return their number."""
         receivers = 0
         if listeners := self.channels.get(channel):
-            body = _MESSAGE % (len(channel), channel, len(message), message)
-            receivers += _send(listeners, body)
+            receivers += _send(listeners, Push([b"message", channel, message]))
         for pattern, listeners in self.patterns.items():
             if self._compiled[pattern].fullmatch(channel):
-                body = _PATTERN_MESSAGE % (len(pattern), pattern, len(channel), channel, len(message), message)
-                receivers += _send(listeners, body)
+                receivers += _send(listeners, Push([b"pmessage", pattern, channel, message]))
         return receivers
 
     def publish_shard(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
-        body = _SHARD_MESSAGE % (len(channel), channel, len(message), message)
-        return _send(self.shard_channels.get(channel, {}), body)
+        return _send(self.shard_channels.get(channel, {}), Push([b"smessage", channel, message]))
 
     def subscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
         """Add a subscription to one of the three tables."""
@@ -101,13 +91,13 @@ class PubSub:
             shrink(table)
 
 
-def _send(listeners: dict[Subscriber, None], body: bytes) -> int:
-    """Send a message to all `listeners`, and return their number.  It is copied again only if the protocol changes."""
+def _send(listeners: dict[Subscriber, None], push: Push) -> int:
+    """Send `push` to all `listeners`, and return their number.  It is encoded again only if the protocol changes."""
     protocol = 0
     data = b""
     for session in listeners:
         if session.protocol != protocol:
             protocol = session.protocol
-            data = _FIRST_BYTES[protocol] + body
+            data = session.encode(push)
         session.push_encoded(data)
     return len(listeners)
