@@ -275,3 +275,9 @@ def test_a_bucket_that_starts_empty_fills_again_after_the_clock_has_gone_far_bac
     limit = Limit(3, 1000, algorithm="token_bucket", start_full=False)
     decisions = drive(limit, [(NOW + 60_000, 1), (NOW, 1), (NOW + 1000, 1)])
     assert [allowed for allowed, *_ in decisions] == [False, False, True]
+
+
+def test_a_fixed_window_gives_back_no_more_hits_than_it_has_counted():
+    window = algorithm(Limit(3, 1000, algorithm="fixed_window"))
+    state, _ = window.take(None, NOW)
+    assert window.give_back(state, 2) == window.give_back(state, 1)

@@ -154,3 +154,8 @@ def test_the_cache_of_histories_is_bounded(monkeypatch):
     for number in range(10):
         die(a_message(), (f"queue-{number}", "expired"))
     assert 0 < len(dead_letters._histories) <= 3
+
+
+def test_deaths_in_one_queue_are_counted_apart_by_their_reason():
+    deaths = headers(die(a_message(), ("jobs", "rejected"), ("jobs", "expired")))["x-death"]
+    assert [(death["reason"], death["count"]) for death in deaths] == [("expired", 1), ("rejected", 1)]

@@ -115,3 +115,13 @@ def test_subscriptions_that_end_give_their_memory_back():
             change(pubsub.channels, b"c", subscriber)
             change(pubsub.patterns, b"%d" % subscriber, subscriber)
     assert max(map(sys.getsizeof, [pubsub.channels[b"c"], pubsub.patterns, pubsub._compiled])) < 2000
+
+
+def test_each_subscriber_gets_a_message_in_its_own_protocol():
+    redis = Redis()
+    listeners = [redis.connect(), redis.connect()]
+    redis("HELLO", 3, client=listeners[1])
+    for listener in listeners:
+        redis("SUBSCRIBE", "c", client=listener)
+    redis("PUBLISH", "c", "m")
+    assert [redis.said(listener)[:2] for listener in listeners] == [b"*3", b">3"]
