@@ -140,7 +140,8 @@ def run(first, second, folder):
     return asyncio.run(run_with_taps(Ring((first, second, second), folder)))
 
 
-HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",)))
+LEFT_OUT = {"message large": "A node sends it only after a pull has timed out, as in tests/kvstore/test_slow_links.py."}
+HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",), left_out=LEFT_OUT))
 GUARDS = [
     # An older node refuses the message with an error, and the pull then goes on without the sizes.
     Guard(("message large",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Transfer._ask_for_large),

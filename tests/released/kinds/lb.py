@@ -7,4 +7,6 @@ from lb.discovery.entries import read_entry
 
 def kinds():
     entry = read_entry("127.0.0.1:8000", "counter=1 lease=10 weight=2 standby")
-    return {"registry entry": str(entry).split(), "registered backend": [each.name for each in fields(entry.backend)]}
+    # A private field is not written.  One notes that an entry has no weight, which every release accepts.
+    written = [each.name for each in fields(entry.backend) if not each.name.startswith("_")]
+    return {"registry entry": str(entry).split(), "registered backend": written}
