@@ -161,6 +161,7 @@ NAMES: dict[str, dict[str, str]] = {
     "lab.bench.rabbit.rows": {"lab.bench.rabbit.rows": "SETTLE_S=REST_S"},
     "lab.bench.raft": {"lab.bench.raft": "settle=deliver_all"},
     "lab.bench.up": {"lab.bench.up": "SETTLE_S=REST_S"},
+    "lab.faults.campaign": {"lab.faults.planted": "error_of", "textwrap": "shorten"},
     "lab.faults.idempotency.scenario": {
         "lab.faults.frame": "Violated",
         "lab.faults.idempotency.scenario": "Arena=Run Deed=LedgerEntry",
