@@ -127,6 +127,15 @@ class TwoMasters(Sharded):
         return partial(self.admin.ask, A, "TIME")
 
 
+class WithEditedDir(TwoMasters):
+    """Two masters.  The file `edited` says that the operator has written the new `dir` into a node's configuration."""
+
+    def build(self, host, request_stop):
+        folder = "moved" if host.disk.exists("edited") else "."
+        self.options = f"{TwoMasters.options} --enable-protected-configs yes --dir {folder}"
+        return super().build(host, request_stop)
+
+
 def key_of(number):
     return f"{{{TAGS[number % 3]}}}{number}"
 
@@ -141,6 +150,15 @@ async def the_target_restarts_and_a_slot_moves(subject):
     await subject.start(B)
     await subject.agreed()
     await subject.admin.move(SLOT_OF_A, A, B)
+    await subject.put([6])
+
+
+async def a_node_changes_its_dir(subject):
+    disk = subject.world.host(A).disk
+    disk.mkdir("moved")
+    disk.mkdir("moved/state")
+    await subject.admin.ask(A, "CONFIG", "SET", "dir", "moved")
+    replace_file(disk, "edited", b"")
     await subject.put([6])
 
 
@@ -235,7 +253,8 @@ async def a_ready_master_waits_for_news(subject):
 
 FOLDERS = {"nodes.conf": Folder(Sharded, says_loss="cannot read the cluster config", run=write_and_replicate)}
 POWER = {
-    "a slot moves": Procedure(TwoMasters, lambda subject: subject.put(range(4)), the_target_restarts_and_a_slot_moves)
+    "a slot moves": Procedure(TwoMasters, lambda subject: subject.put(range(4)), the_target_restarts_and_a_slot_moves),
+    "CONFIG SET dir": Procedure(WithEditedDir, lambda subject: subject.put(range(4)), a_node_changes_its_dir),
 }
 FAIRNESS = {"a flood on the cluster bus": Job(TwoMasters, Sharded.agreed, a_flood_of_pings)}
 LOST_DISK = {
