@@ -41,6 +41,7 @@ def run(pytester, *options):
     )
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("options", "chosen"),
     [
@@ -100,6 +101,7 @@ def test_only_the_files_that_may_have_a_chosen_test_are_imported(pytester, optio
     assert {path.name for path in pytester.path.glob("*.imported")} == {f"test_{name}.py.imported" for name in imported}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("tier", ["quick", pytest.param("slow", marks=pytest.mark.slow)])
 def test_the_choice_of_files_misses_no_test(tier, pytestconfig):
     """This looks at what the run has collected anyway.  One of these tiers imports each file that can be left out."""

@@ -155,6 +155,7 @@ def row_of(name):
     return next(row for row in ROWS if row.name == name)
 
 
+@pytest.mark.heavy
 def test_the_contract_notices_a_limit_that_is_only_logged():
     fault = Change(
         tls_of,

@@ -139,6 +139,7 @@ async def test_a_read_repairs_a_stale_owner_and_a_corrupt_record(rig):
     assert rig.total("read_repairs_total") == 2
 
 
+@pytest.mark.heavy
 @simulated(NO_TREES, nodes=3)
 async def test_the_bytes_of_anti_entropy_grow_with_the_difference_and_not_with_the_data(rig):
     await rig.fill(3000, bytes(400))
@@ -157,6 +158,7 @@ async def test_the_bytes_of_anti_entropy_grow_with_the_difference_and_not_with_t
     assert everything < 1.5 * 3000 * 400
 
 
+@pytest.mark.heavy
 @simulated()
 async def test_no_tombstone_is_removed_while_any_member_is_down(rig):
     a, b, c, d, _ = rig.order()
@@ -266,6 +268,7 @@ async def test_a_node_joins_while_a_member_is_dead(rig):
     assert await rig.call("n5", "EXISTS", *range(50)) == 50
 
 
+@pytest.mark.heavy
 @simulated()
 async def test_a_removed_claimant_comes_back_only_with_an_empty_folder(rig):
     await rig.fill(30)

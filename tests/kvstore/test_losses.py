@@ -52,6 +52,7 @@ CORRUPTIONS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("corruption", CORRUPTIONS)
 @simulated(SMALL_FILES, nodes=1)
 async def test_a_single_node_that_has_lost_records_starts_only_with_a_flag_and_deletes_nothing(rig, corruption):

@@ -53,6 +53,7 @@ def test_the_siblings_are_exactly_the_known_writes_that_no_known_write_has_seen(
         assert decode(encode(a)) == merge(a, a) == a
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("actors", [1, 3, 2 * ACTORS_MAX])
 def test_an_overwrite_has_the_bytes_of_a_write_that_has_seen_the_whole_copy(actors):
     random, copies = Random(actors), [NOTHING, NOTHING]

@@ -159,6 +159,7 @@ async def test_a_route_can_edit_fields_redirect_and_replace_error_pages(rig):
     assert (sorry.status, sorry["content-type"], sorry.body) == (503, "text/html", b"<h1>Sorry</h1>")
 
 
+@pytest.mark.heavy
 @simulated
 async def test_a_user_stays_on_one_side_of_a_split_that_grows(rig):
     async def moved(percent):

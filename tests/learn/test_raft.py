@@ -22,6 +22,7 @@ def test_the_entries_of_an_isolated_leader_stay_uncommitted_and_are_replaced():
     assert set(repaired.column("5").values()) == {"[3 z=3]"}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(1, 31))
 def test_whatever_the_seed_somebody_is_refused_and_the_logs_are_equal_in_the_end(seed):
     lines = list(perform(seed))

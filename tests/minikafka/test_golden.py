@@ -42,6 +42,7 @@ def test_every_recorded_message_decoded_and_encoded_again_is_the_same_bytes(them
             assert encode(*answered) == step.answer[position:], step.what
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("theme", THEMES)
 def test_kio_reads_each_recorded_message_to_its_end(theme):
     for step in steps(theme):

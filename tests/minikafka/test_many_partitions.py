@@ -75,6 +75,7 @@ def test_no_fsync_of_a_partition_blocks_the_loop(counted):
     assert 0 < len(counted[0]) < 2 * 3 * PARTITIONS
 
 
+@pytest.mark.heavy
 def test_each_start_has_one_election(counted):
     assert counted[1] == [1, 1]
 

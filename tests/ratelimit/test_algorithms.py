@@ -153,6 +153,7 @@ def test_a_steady_caller_at_exactly_the_rate_is_never_denied_however_long(name):
     )
 
 
+@pytest.mark.heavy
 def test_the_log_admits_exactly_r_in_any_window_and_the_others_their_documented_bound():
     bounds = {"fixed_window": 2, "sliding_window_counter": 2, "sliding_window_log": 1}
     for name in ALGORITHMS:

@@ -71,6 +71,7 @@ def endless_turn(monkeypatch):
     monkeypatch.setattr("serving.connection.TURN_SECONDS", float("inf"))
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("chunk", [1, 3, 7])
 async def test_frames_come_out_wherever_the_buffer_is_cut(chunk, endless_turn):
     """The test plays the transport, which may put any number of bytes into a buffer that it was given."""

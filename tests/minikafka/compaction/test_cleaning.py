@@ -164,6 +164,7 @@ def committed_values(log):
     return dict(word.split("=") for offset, word in shown(log).items() if "=" in word and offset not in hidden)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(6))
 def test_a_power_failure_at_any_step_of_a_cleaning_and_of_the_next_start_loses_nothing(seed):
     for step in count(1):

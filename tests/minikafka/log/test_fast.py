@@ -56,6 +56,7 @@ def test_the_setting_leaves_each_batch_to_the_plain_path(monkeypatch):
     assert outcome(data, LogSettings(compact=True, fast_paths=False)) == NOW_MS
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", SEEDS)
 def test_random_batches_are_judged_alike(seed):
     random = Random(seed)

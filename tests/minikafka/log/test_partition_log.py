@@ -440,6 +440,7 @@ def test_a_crash_brings_back_no_epoch_that_was_dropped_for_having_no_record():
     assert open_log(on, LARGE, clean=False, recovery_point=1).epochs.entries == [(1, 0)]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("operation", range(1, 200, 3))
 def test_a_kill_between_any_two_system_calls_leaves_a_log_that_opens(operation):
     on = disk()
@@ -469,6 +470,7 @@ def test_a_kill_between_any_two_system_calls_leaves_a_log_that_opens(operation):
 # -- many --------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.heavy
 def test_a_thousand_logs_need_few_open_files():
     on: SimulatedDisk = disk()
     files = OpenFiles(on, limit=10)

@@ -15,6 +15,7 @@ from tests.minikafka.wire.declared import ALL, name_of
 from tests.minikafka.wire.random_messages import full
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("cls", ALL, ids=name_of)
 def test_a_full_message_of_each_version_comes_back(cls):
     for version in cls.__versions__:
@@ -59,6 +60,7 @@ def test_corrupt_bytes_decode_to_something_or_are_refused(cls):
             assert end <= len(damaged)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("cls", ALL, ids=name_of)
 def test_garbage_decodes_to_something_or_is_refused(cls):
     dice = random.Random(cls.__name__)

@@ -41,6 +41,7 @@ def admits(server_context, client_context):
         return True
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("group", TLS_GROUPS)
 @pytest.mark.parametrize(
     ("lines", "client", "admitted"),

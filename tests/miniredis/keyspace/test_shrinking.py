@@ -48,6 +48,7 @@ REMOVALS = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("fill", "remove"), [(fill, remove) for fill in REMOVALS for remove in REMOVALS[fill]])
 def test_a_collection_shrinks_and_counts_less_for_maxmemory(fill, remove):
     redis = Redis(maxmemory=1 << 30)

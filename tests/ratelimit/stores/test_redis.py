@@ -281,6 +281,7 @@ async def test_a_demoted_master_is_dialled_again(redis_port):
     await store.link.close()
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ALGORITHMS)
 async def test_the_largest_numbers_are_exact(redis_port, name):
     """Limits just below 2^53, where a double begins to round; half-spent, so that remainders are long."""
