@@ -220,7 +220,8 @@ def difference(module, fact: re.Match, checked: str = "all") -> str | None:
         then, now = tuple(fact["words"].split()), getattr(thing, "_fields", ())
         return None if then == now else f"had the fields {then}, and now has {now}"
     if fact["parameters"] and checked != "name" and not has_pythons_signature(thing):
-        then, now = parsed(fact["parameters"]), signature_of(thing)
+        then = parsed(fact["parameters"])
+        now = signature_of(thing)
         if now is None or not takes_every_call(by_keyword(then) if checked == "keywords" else then, now):
             return f"took {fact['parameters']}, and now takes {now}".replace("Ellipsis", "...")
     return None

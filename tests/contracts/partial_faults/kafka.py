@@ -103,7 +103,10 @@ class Kafka(System):
 
 
 class Kafka5(Kafka):
-    """Of five nodes, A, B and D hold the partitions.  So they can lose each other, and still reach the controller."""
+    """A Kafka cluster of five nodes, in which A, B and D have the replicas.
+
+    The controller is another node, so a test can cut the links between the replicas and leave those to the controller.
+    """
 
     letters = "CABDE"
     replicas = "ABD"

@@ -68,7 +68,7 @@ HEALTHY = "ABCDE ABCDE ABCDE ABCDE ABCDE"
 WITHOUT_A = "A BCDE BCDE BCDE BCDE"
 NO_QUORUM = {"A": "UNAVAILABLE W-value unsatisfied: 1/2; nothing was written"}
 HINTS = "left hints of .* since it cannot reach"
-"""These lines sum up the writes of a period, so they go on as long as clients write."""
+"""The pattern of the log line about hinted handoff.  A node repeats that summary for as long as clients write."""
 SLOW_NODE = Row(Kv, "A~B=1 A~C=1 A~D=1 A~E=1", HEALTHY, in_ci=True)
 TOO_SLOW = Row(KvGettingSlower, "A~B=2.2 A~C=2.2 A~D=2.2 A~E=2.2", WITHOUT_A, "declares", NO_QUORUM)
 LATE_GREETINGS = Row(KvReconnecting, "A~B=1.2 A~C=1.2 A~D=1.2 A~E=1.2", WITHOUT_A, "declares", NO_QUORUM)
