@@ -44,7 +44,7 @@ MATCHERS = {
     ),
     "a boundary": Matcher(content, filled(HEAD, b"multipart/mixed", b";" + b" " * 99 + b'boundary=""'), b"body"),
 }
-BY_RE_ALONE = Change(paths.Where.matches, "len(path) <= longest", "True")
+BY_RE_ALONE = Change(paths.Where.matches, "len(spelling) <= longest", "True")
 PLANTED_BUGS = {
     "stars in one segment": BY_RE_ALONE,
     "a star after a double star": Change(paths._choices_in, "len(whole_segments)", 'parts.count("*")'),
