@@ -91,8 +91,13 @@ class Start:
         """Give a further node of a cluster its ports and its folder, and return it.  It is not started yet."""
         first = self.lab.members_of(server.name)[0]
         step = server.number_of(name) - 1
-        port = self._free(name, first.port + step * server.ports_each, server.ports_each)
-        further = {purpose: self._free(name, wanted + step, 1) for purpose, wanted in first.further.items()}
+        # If the kernel has chosen the cluster's ports, nobody expects a certain one for this node.
+        is_expected = self.ports.get(server.name, server.port) != 0
+        port = self._free(name, first.port + step * server.ports_each, server.ports_each, is_main=is_expected)
+        further = {
+            purpose: self._free(name, wanted + step, 1, is_main=is_expected)
+            for purpose, wanted in first.further.items()
+        }
         member = self._place(server, name, port, further, first.links)
         self._give_command(member)
         return member
