@@ -27,6 +27,7 @@ class Follower:
         self._after_work = after_work
         self._jumps = jumps
         self._ahead_ms = jumps.ahead_ms()  # the sum of the jumps so far
+        engine.expiry._follow_jump = self._before_cycle
 
     async def catch_up(self) -> CaughtUp:
         """Do all that is due.  An expiry sets no further timer, so one pass is enough for a jump of any length."""
@@ -42,6 +43,13 @@ class Follower:
         self._after_work()
         await asyncio.sleep(0)  # the turn ends, so the log and the replicas get the changes
         return CaughtUp()
+
+    def _before_cycle(self) -> None:
+        """Get ahead of an expiry cycle that runs between a jump and `catch_up`.  It would remove the keys in any order."""
+        if self._jumps.ahead_ms() != self._ahead_ms:
+            self._engine.refresh_time()
+            self._keep_ages()
+            self._remove_expired()
 
     def _remove_expired(self) -> None:
         """Remove the expired keys and fields in the order of their deadlines, which is the order of their events."""
