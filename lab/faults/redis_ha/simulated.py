@@ -188,6 +188,22 @@ async def configured_sentinel(host: Host, started: Callable[[Server], object]) -
     await server.stop()
 
 
+async def _play_episode(stage: SimulatedStage, run: Run) -> None:
+    """Play the episode of a run, on disks that cause no failover of their own.
+
+    With `appendfsync always`, even a PING waits for the fsync.  After a long stall the sentinels would rightly replace the
+    master, and the episode would be blamed for the writes that this loses.  The long stalls return after the episode.
+    """
+    shape = stage.shape
+    disks = [stage.host(name).disk for name in stage.cluster.servers if shape.persistence == "always"]
+    drawn = [disk.options for disk in disks]
+    for disk in disks:
+        disk.options = replace(disk.options, stall_s=(0.1, shape.down_after_s / 4))
+    await Episodes(stage.world, run, stage.servers.newest, stage.groups).play(shape.episode)
+    for disk, options in zip(disks, drawn, strict=True):
+        disk.options = options
+
+
 async def judge_shape(world: World, shape: Shape) -> Report:
     """Run one seed in this shape.  Raises Violated."""
     world.note(f"shape {shape}")
@@ -201,7 +217,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         world.start(name, stage.sentinel)
     run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
     if shape.episode != "none":
-        run.opening = partial(Episodes(world, run, stage.servers.newest, stage.groups).play, shape.episode)
+        run.opening = partial(_play_episode, stage, run)
 
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
     clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()

@@ -70,6 +70,11 @@ def test_a_run_reports_its_faults_and_what_its_operator_did(name):
     assert result.met["operator"]
 
 
+@pytest.mark.slow
+def test_a_graceful_shutdown_is_not_blamed_for_a_failover_after_a_stalled_fsync():
+    assert run("redis-ha", 113031, twice=False).failure is None
+
+
 def test_every_simulation_has_seeds_here():
     assert {words.split()[0] for words in SEEDS} == set(simulate.commands)
 
