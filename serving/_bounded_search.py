@@ -4,17 +4,21 @@
 takes the syntax tree from the parser of `re`, and follows the paths through it.  A path is a position in the name, with
 the groups that it has captured.  Equal paths are merged, and the others keep the order in which `re` would try them.
 
-That is far slower than `re`.  So a pattern that has few ways to match is left to `re`.
+That is far slower than `re`.  So a pattern that has few ways to match is left to `re`.  Any other is tried with `re` too,
+under a limit of CPU time, since it is usually slow only on a few names.
 """
 
 import math
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
+from contextlib import suppress
+from functools import lru_cache, partial
 from itertools import islice
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
+
+from serving._cpu_limit import OutOfTime, can_interrupt, within
 
 STEPS_MAX = 500_000
 """The steps that one name may take.  They last about a second."""
@@ -22,8 +26,9 @@ NAME_LENGTH = 255
 """The longest name for which `_cost` holds.  AMQP allows no longer one."""
 QUICK_WORK_MAX = 1_000_000
 """A pattern whose `_cost` is at most this is left to `re`.  That allows two stars in a row, as in `.*mail.*`."""
-WIDE_RANGE = re.compile(r"-(?:\\[uUN]|\\?[^\x00-\u07ff])")
-WIDE_RANGES_MAX = 100
+FIRST_TRY_S = 0.1
+LAST_TRY_S = 0.5
+"""The CPU time that `re` gets for any other pattern: before the steps, and after they have run out."""
 REFERENCE = re.compile(r"\\[1-9]|\(\?P=|\(\?\(")
 
 Tree = Any
@@ -35,7 +40,7 @@ Rounds = set[tuple[Path, float]]
 
 
 class TooManySteps(Exception):
-    """A pattern has used up STEPS_MAX on one name."""
+    """A pattern has used up its steps or its time on one name."""
 
 
 class StepCounter:
@@ -51,18 +56,11 @@ class StepCounter:
             raise TooManySteps
 
 
-def check_ranges(pattern: str) -> None:
-    """Raise re.error if a pattern could take seconds to compile, because `re` visits every character of every range."""
-    _, _, from_first_class = pattern.partition("[")
-    if len(WIDE_RANGE.findall(from_first_class)) > WIDE_RANGES_MAX:
-        raise re.error(f"more than {WIDE_RANGES_MAX} ranges end beyond U+07FF")
-
-
 @lru_cache(maxsize=1_000)
 def searcher(pattern: re.Pattern[str]) -> Callable[[str], bool]:
     """Return a function that says whether the pattern is found in a name.  That function raises TooManySteps.
 
-    Both raise RecursionError if the pattern has hundreds of nested brackets.
+    Raises RecursionError if the pattern has hundreds of nested brackets.
     """
     tree = _parser.parse(pattern.pattern, pattern.flags)
     is_left_to_re = is_quick(pattern)
@@ -73,10 +71,22 @@ def searcher(pattern: re.Pattern[str]) -> Callable[[str], bool]:
     def is_found(name: str) -> bool:
         if is_left_to_re and len(name) <= NAME_LENGTH:
             return pattern.search(name) is not None
-        starts: list[Path] = [(position, groups) for position in range(len(name) + 1)]
-        return any(Search(name, atoms).follow(tree, starts, pattern.flags))
+        with suppress(TooManySteps):
+            return _is_found_in_time(pattern, name, FIRST_TRY_S)
+        with suppress(TooManySteps, RecursionError):
+            starts: list[Path] = [(position, groups) for position in range(len(name) + 1)]
+            return any(Search(name, atoms).follow(tree, starts, pattern.flags))
+        return _is_found_in_time(pattern, name, LAST_TRY_S)
 
     return is_found
+
+
+def _is_found_in_time(pattern: re.Pattern[str], name: str, seconds: float) -> bool:
+    """Search with `re`.  Raises TooManySteps if that needs more CPU time, or if it could not be interrupted."""
+    if can_interrupt():
+        with suppress(OutOfTime, MemoryError):
+            return within(seconds, partial(pattern.search, name)) is not None
+    raise TooManySteps
 
 
 def is_quick(pattern: re.Pattern[str]) -> bool:

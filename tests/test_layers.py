@@ -112,7 +112,7 @@ HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 HANDED_DOWN |= {"serving.absent_peers", "serving.advancing", "serving.patterns", "serving.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
-HANDED_DOWN |= {"serving._bounded_search"}
+HANDED_DOWN |= {"serving._bounded_search", "serving._cpu_limit"}
 ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
@@ -138,6 +138,7 @@ MEETS_THE_MACHINE = {
     "ratelimit/stores/redis_link.py",  # the same
     "ratelimit/idempotency/memory_store.py",  # the same
     "ratelimit/config/watched_file.py",  # the file of rules
+    "serving/_cpu_limit.py",  # only a signal can interrupt `re`
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket
     "serving/logs.py",  # the log file

@@ -10,6 +10,7 @@ from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, BadParame
 from minirabbit.definitions.policies import OPERATOR_POLICY, check_matchable
 from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
+from minirabbit.management._slow_patterns import check_policy
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.objects import DONE, answer_created, find_named
 from minirabbit.management.users import user_of
@@ -41,6 +42,8 @@ def store(call: Call, component: str, name: str, value: Any) -> int:
     if component not in COMPONENTS:
         raise BadParameter(f"component {component} not found")
     call.check_may_change(component)
+    if component == OPERATOR_POLICY:
+        check_policy(call, vhost, value)
     check_value = COMPONENTS[component]
     check_value(vhost, name, value)
     if component == OPERATOR_POLICY:

@@ -20,9 +20,10 @@ from typing import Any
 from aiohttp import web
 
 from mini_former import keep_former_names
+from minirabbit.management._slow_patterns import check_compiling
 from minirabbit.management.call import Refused, bad_request
 from minirabbit.management.views import View, as_json
-from serving._bounded_search import TooManySteps, check_ranges, searcher
+from serving._bounded_search import TooManySteps, searcher
 from serving.patterns import checked_compile
 
 SLICE_SECONDS = 0.002
@@ -54,6 +55,8 @@ async def answer_list(request: web.Request, views: Iterable[View]) -> web.Stream
     total = len(found)
     if name := query.get("name"):
         is_pattern = query.get("use_regex") == "true"
+        if is_pattern:
+            check_compiling(name, compiler=lambda pattern: checked_compile(pattern, re.IGNORECASE))
         found = [view async for view in paced(found) if is_named(view, name, is_pattern)]
     if column := query.get("sort"):
         reverse = query.get("sort_reverse") == "true"
@@ -122,7 +125,6 @@ def is_named(view: View, wanted: str, is_pattern: bool) -> bool:
     if not is_pattern:
         return wanted.lower() in name.lower()
     try:
-        check_ranges(wanted)
         is_found = searcher(checked_compile(wanted, re.IGNORECASE))
         return is_found(name)
     except (TooManySteps, RecursionError):

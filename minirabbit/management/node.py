@@ -12,6 +12,7 @@ from minirabbit.cluster.changes import pieces_of
 from minirabbit.cluster.log_format import BATCH_FORMAT, may_batch
 from minirabbit.definitions.document import items_of
 from minirabbit.definitions.transfer import export_definitions, global_parameter_entries, import_definitions
+from minirabbit.management._slow_patterns import check_import
 from minirabbit.management.call import Call, Needs, Refused, has_access
 from minirabbit.management.node_views import CHURN, TOTALS, contexts, exchange_types, listener_views, node_view
 from minirabbit.management.objects import DONE, find_named, missing
@@ -276,6 +277,8 @@ def put_definitions(call: Call) -> int:
     vhost = call.host.name if "vhost" in call.request.match_info else None
     for parameter in items_of({"parameters": call.body.get("parameters")}, vhost):
         call.check_may_change(parameter.value["component"])
+    items = items_of(call.body, vhost)
+    check_import(call, items)
 
     def log(lines: list[str]) -> None:
         for line in lines:
@@ -285,7 +288,6 @@ def put_definitions(call: Call) -> int:
         log(import_definitions(call.broker, call.body, vhost))
     else:
         # The definitions go through the Raft log, in pieces.  A member of an older release may not know "import_batch".
-        items = items_of(call.body, vhost)
         pieces = pieces_of(call.broker, items)
         is_batch = may_batch(call.broker, items, call.broker.cluster.members_before(BATCH_FORMAT))
         for piece in pieces:

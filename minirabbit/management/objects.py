@@ -16,6 +16,7 @@ from mini_former import keep_former_names
 from minirabbit.definitions.policies import check_matchable
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
+from minirabbit.management._slow_patterns import check_policy
 from minirabbit.management.call import Call, Refused, not_found, waits_in_a_cluster
 from minirabbit.management.reports import key_of
 from minirabbit.management.views import (
@@ -323,6 +324,7 @@ def put_policy(call: Call) -> int:
     was_there = any(each.name == name for each in call.broker.policies.of(host.name))
     priority = call.body.get("priority", 0)
     apply_to = call.body.get("apply-to", "all")
+    check_policy(call, host.name, call.body)
     check_matchable(pattern)
     call.change("put_policy", host.name, name, pattern, definition, priority, apply_to)
     return answer_created(was_there)

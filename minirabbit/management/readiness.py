@@ -12,10 +12,10 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from minirabbit.management._slow_patterns import check_compiling, check_matching
 from minirabbit.management.call import Call, Refused
 from minirabbit.management.node import Unhealthy, health, quorum_queues
 from minirabbit.management.views import View, online_of
-from serving._bounded_search import check_ranges
 from serving.patterns import finder
 
 if TYPE_CHECKING:
@@ -76,8 +76,8 @@ def has_leaders(call: Call) -> View:
     """503 during an election, if the path selects a quorum queue.  All quorum queues have the same leader."""
     path = call.request.match_info
     pattern = path.get("pattern", "")
+    check_compiling(pattern)
     try:
-        check_ranges(pattern)
         matches = finder(pattern)
     except re.error as error:
         raise Refused(400, "bad_request", f"the pattern is no regular expression: {error.msg}") from None
@@ -85,6 +85,7 @@ def has_leaders(call: Call) -> View:
     is_electing = member is not None and member.leader is None
     has_host = path.get("vhost") in (None, *call.broker.virtual_hosts)
     if is_electing and has_host:
+        check_matching(call, pattern, (queue["name"] for queue in quorum_queues(call)))
         queues = [queue for queue in quorum_queues(call) if matches(queue["name"])]
         if queues:
             raise Unhealthy("Detected quorum queues without an elected leader", queues=queues)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from minirabbit.cluster.changes import hashed
 from minirabbit.definitions.access import check_limits
+from minirabbit.management._slow_patterns import check_compiling
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.objects import DONE, answer_created, missing
 from minirabbit.management.views import View, user_view
@@ -136,6 +137,7 @@ def put_permission(call: Call) -> int:
     if call["user"] not in call.broker.users.by_name or call["vhost"] not in call.broker.virtual_hosts:
         raise bad_request("vhost_or_user_not_found")
     was_there = call["vhost"] in user_of(call).permissions
+    check_compiling(configure, write, read)
     call.change("put_permission", call["user"], call["vhost"], configure, write, read)
     return answer_created(was_there)
 
@@ -172,6 +174,7 @@ def put_topic_permission(call: Call) -> int:
     if call["user"] not in call.broker.users.by_name or call["vhost"] not in call.broker.virtual_hosts:
         raise bad_request("vhost_or_user_not_found")
     was_there = bool(topic_permissions(call))
+    check_compiling(write, read)
     call.change("put_topic_permission", call["user"], call["vhost"], exchange, write, read)
     return answer_created(was_there)
 

@@ -1,6 +1,7 @@
 """The search with a limit of steps, beside Python's own."""
 
 import re
+from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 
 import pytest
@@ -19,6 +20,7 @@ SYNTAX = [
 @pytest.mark.parametrize("text", SYNTAX)
 def test_the_same_names_are_found_as_by_re(text, monkeypatch):
     monkeypatch.setattr(_bounded_search, "QUICK_WORK_MAX", 0)
+    monkeypatch.setattr(_bounded_search, "can_interrupt", lambda: False)
     pattern = re.compile(text, re.IGNORECASE)
     assert list(filter(searcher.__wrapped__(pattern), NAMES)) == list(filter(pattern.search, NAMES))
 
@@ -38,9 +40,17 @@ def test_no_syntax_makes_a_permission_take_exponential_time(text):
 @pytest.mark.parametrize("text", ["(a+)+$", "(?i:(a+)+$)"])
 def test_a_name_that_takes_too_many_steps_does_not_match_and_the_next_one_does(text, monkeypatch, caplog):
     monkeypatch.setattr(_bounded_search, "STEPS_MAX", 100)
-    assert (is_found(text, "a" * 90), is_found(text, "a")) == (False, True)
+    monkeypatch.setattr(_bounded_search, "LAST_TRY_S", 0.01)
+    assert (is_found(text, "a" * 90 + "!a"), is_found(text, "a")) == (False, True)
     assert caplog.text.count("takes too many steps") == 1
 
 
-def test_the_first_match_ends_the_search():
-    assert is_found(r"(.*)(.*)(.*)\3", "a" * 255)
+def test_the_first_match_ends_the_search_also_in_a_thread_where_re_cannot_be_interrupted():
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(is_found, r"(.*)(.*)(.*)\3", "a" * 255).result()
+
+
+@pytest.mark.parametrize("text", [r"(.*)(.*)(.*)\1", r"(.+)a(.+)a\1$", "(?=.*a)(?=.*aa)(?=.*aaa)(?!.*b).{3}$"])
+def test_what_re_finds_promptly_is_found_however_many_steps_it_would_take(text, monkeypatch):
+    monkeypatch.setattr(_bounded_search, "STEPS_MAX", 100)
+    assert is_found(text, "a" * 255)

@@ -196,16 +196,48 @@ async def test_an_invalid_pattern_gets_400_wherever_it_is_sent(pattern):
 
 async def test_a_search_that_takes_too_many_steps_gets_400(monkeypatch):
     monkeypatch.setattr("serving._bounded_search.STEPS_MAX", 100)
+    monkeypatch.setattr("serving._bounded_search.LAST_TRY_S", 0.01)
     async with site() as (_, ask, _):
-        status, answer = await ask("GET", f"/exchanges?page=1&use_regex=true&name={quote('(.+)+!')}")
+        status, answer = await ask("GET", f"/exchanges?page=1&use_regex=true&name={quote('(((.+)+)+)+!')}")
     assert (status, answer["reason"]) == (400, "name is a regular expression that takes too many steps")
 
 
-async def test_a_pattern_that_is_slow_to_compile_gets_400():
-    pattern = quote("[a-\uffff]" * 101)
-    paths = [
-        "/exchanges?page=1&use_regex=true&name=",
-        "/health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/",
+def requests_with_a_policy(pattern):
+    policy = {"pattern": pattern, "definition": {"max-length": 1}}
+    parameter = {"component": "operator_policy", "value": policy}
+    return [
+        ("PUT", "/policies/%2F/p", policy),
+        ("PUT", "/operator-policies/%2F/p", policy),
+        ("POST", "/definitions", {"policies": [{"vhost": "/", "name": "p", **policy}]}),
+        ("POST", "/definitions", {"parameters": [{"vhost": "/", "name": "p", **parameter}]}),
+    ]
+
+
+async def test_a_pattern_that_is_slow_to_compile_gets_400(monkeypatch):
+    monkeypatch.setattr("minirabbit.management._slow_patterns.COMPILING_S", 0.01)
+    pattern = "[a-\uffff]" * 300
+    rights = {"configure": "", "write": "", "read": pattern}
+    requests = [
+        *requests_with_a_policy(pattern),
+        ("PUT", "/permissions/%2F/guest", rights),
+        ("PUT", "/topic-permissions/%2F/guest", {"exchange": "amq.topic", **rights}),
+        ("POST", "/definitions", {"permissions": [{"vhost": "/", "user": "guest", **rights}]}),
+        ("GET", f"/exchanges?page=1&use_regex=true&name={quote(pattern)}"),
+        ("GET", f"/health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/{quote(pattern)}"),
     ]
     async with site() as (_, ask, _):
-        assert [(await ask("GET", path + pattern))[0] for path in paths] == [400, 400]
+        for request in requests:
+            status, answer = await ask(*request)
+            assert (status, answer["reason"]) == (400, "the regular expression takes too long to compile")
+
+
+async def test_a_policy_that_is_slow_on_the_existing_names_gets_400(monkeypatch):
+    monkeypatch.setattr("minirabbit.management._slow_patterns.MATCHING_US", -1_000_000)
+    async with site() as (_, ask, _):
+        for request in requests_with_a_policy(r"(.+)+\1!"):
+            status, answer = await ask(*request)
+            assert status == 400 and "too long to match" in answer["reason"]
+        assert await ask("GET", "/policies") == (200, [])
+        for request in requests_with_a_policy("^jobs"):
+            status, _ = await ask(*request)
+            assert status in (201, 204)

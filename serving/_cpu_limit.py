@@ -1,0 +1,39 @@
+"""Interrupts a computation that has used too much CPU time.  It is meant for `re`, which has no limit of its own.
+
+A timer of the kernel sends a signal.  `re` looks for signals while it matches, so the handler's exception ends the match.
+The timer counts CPU time, so a process that waits for a core loses none of its allowance.
+"""
+
+import signal
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+Result = TypeVar("Result")
+
+
+class OutOfTime(Exception):
+    """A computation has used up its CPU time."""
+
+
+def can_interrupt() -> bool:
+    """Return whether `within` may be called.  Python handles signals only in its main thread."""
+    return threading.current_thread() is threading.main_thread()
+
+
+def within(seconds: float, compute: Callable[[], Result]) -> Result:
+    """Return the result of `compute`, which must be safe to abandon at any moment.  Raises OutOfTime."""
+    previous = signal.signal(signal.SIGVTALRM, _interrupt)
+    try:
+        try:
+            signal.setitimer(signal.ITIMER_VIRTUAL, seconds)
+            return compute()
+        finally:
+            signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+            signal.signal(signal.SIGVTALRM, signal.SIG_IGN)  # this discards a late signal, which would end the process
+    finally:  # the signal may have interrupted the two lines above
+        signal.signal(signal.SIGVTALRM, previous)
+
+
+def _interrupt(*_: object) -> None:
+    raise OutOfTime
