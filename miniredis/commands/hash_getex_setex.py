@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, FAST, WRITE, command
+from miniredis.commands._reply_limits import check_repeats
 from miniredis.commands.hash_expiry import FIELDS, parse_deadline
 from miniredis.commands.options import EXPIRY_UNITS
 from miniredis.errors import RedisError, printed_whole
@@ -96,6 +97,7 @@ def hgetex(db: Database, key: bytes, *words: bytes) -> list[bytes | None]:
     if at_ms is not None:
         stored.make_room_for_deadlines()
     values = live_values(db, key, stored, fields)
+    check_repeats(fields, values)
     found = [field for field, value in zip(fields, values, strict=True) if value is not None]
     if at_ms is not None and _is_over(db, at_ms):
         # A field that is named twice is removed only once, and gets nil the second time.

@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, DENYOOM, READONLY, WRITE, command
+from miniredis.commands import _reply_limits
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.keyspace.field_expiry import live_value
 from miniredis.keyspace.slots import hash_tag, key_slot
@@ -176,18 +177,19 @@ def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> l
         by = None
 
     elements = _elements(value)
+    lookups = _Lookups(db)
     if leave_order:
         if options.descending and type(value) is not Set:
             elements.reverse()
     else:
         binary = options.destination is not None
-        rank = _Alphabetic(db, by, binary=binary) if alpha else _Numeric(db, by)
+        rank = _Alphabetic(lookups, by, binary=binary) if alpha else _Numeric(lookups, by)
         elements.sort(key=rank, reverse=options.descending)
 
     chosen = elements[options.part(len(elements))]
     if not options.get:
         return [*chosen]
-    return [look_up(db, pattern, element) for element in chosen for pattern in options.get]
+    return lookups.values(options.get, chosen)
 
 
 def _elements(value: Any) -> list[bytes]:
@@ -203,15 +205,39 @@ def _elements(value: Any) -> list[bytes]:
     raise WrongType
 
 
+class _Lookups:
+    """Reads the values that BY and GET name.  Each element may name the same long string, so there are limits."""
+
+    def __init__(self, db: Database) -> None:
+        self.db = db
+        self.is_limited = not db.engine.replaying  # a command in the log was allowed when it was written
+        self.bytes_read = 0
+
+    def values(self, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
+        """Return the value of each pattern for each element.  Raises RedisError."""
+        has_many_patterns = len(patterns) > _reply_limits.FEW_NAMES
+        if self.is_limited and has_many_patterns and len(patterns) * len(elements) > _reply_limits.PICKS_MAX:
+            raise RedisError(f"ERR SORT would look up more than {_reply_limits.PICKS_MAX} values")
+        return [self.value(pattern, element) for element in elements for pattern in patterns]
+
+    def value(self, pattern: bytes, element: bytes) -> bytes | None:
+        """Return the value of one pattern for one element.  Raises RedisError."""
+        value = look_up(self.db, pattern, element)
+        self.bytes_read += len(value or b"")
+        if self.is_limited and self.bytes_read > _reply_limits.PICKED_BYTES_MAX:
+            raise RedisError(f"ERR SORT would look up more than {_reply_limits.PICKED_BYTES_MAX} bytes")
+        return value
+
+
 class _Numeric:
     """The numeric sort key: the element, or the value that BY names.  A missing value counts as 0."""
 
-    def __init__(self, db: Database, by: bytes | None) -> None:
-        self.db = db
+    def __init__(self, lookups: _Lookups, by: bytes | None) -> None:
+        self.lookups = lookups
         self.by = by
 
     def __call__(self, element: bytes) -> tuple[float, bytes]:
-        text = element if self.by is None else look_up(self.db, self.by, element)
+        text = element if self.by is None else self.lookups.value(self.by, element)
         number = 0.0 if text is None else score(text)
         return number, element
 
@@ -219,13 +245,13 @@ class _Numeric:
 class _Alphabetic:
     """The alphabetic sort key: the element, or the value that BY names.  A missing value comes first."""
 
-    def __init__(self, db: Database, by: bytes | None, *, binary: bool) -> None:
-        self.db = db
+    def __init__(self, lookups: _Lookups, by: bytes | None, *, binary: bool) -> None:
+        self.lookups = lookups
         self.by = by
         self.binary = binary
 
     def __call__(self, element: bytes) -> tuple[bool, bytes]:
-        text = element if self.by is None else look_up(self.db, self.by, element)
+        text = element if self.by is None else self.lookups.value(self.by, element)
         if text is None:
             return False, b""
         if not self.binary:

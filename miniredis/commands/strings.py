@@ -16,6 +16,7 @@ from xxhash import xxh3_64_hexdigest
 
 from mini_former import keep_former_names
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
+from miniredis.commands._reply_limits import check_repeats
 from miniredis.commands.options import EXPIRY_UNITS, expiry_at_ms
 from miniredis.errors import NotAnInteger, RedisError, StringTooLong, SyntaxFault, WrongType, wrong_arity
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer, parse_integer
@@ -219,7 +220,9 @@ def msetnx(db: Database, *pairs: bytes) -> int:
 def mget(db: Database, *keys: bytes) -> list[bytes | bytearray | None]:
     """Return the strings at several keys, with nil for each key that holds no string.  O(N) in the keys."""
     values = map(db.find, keys)
-    return [value if isinstance(value, (bytes, bytearray)) else None for value in values]
+    strings = [value if isinstance(value, (bytes, bytearray)) else None for value in values]
+    check_repeats(keys, strings)
+    return strings
 
 
 @command("GETSET key value", WRITE | DENYOOM | FAST)

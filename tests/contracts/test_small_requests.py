@@ -60,9 +60,13 @@ def test_redis_builds_no_reply_beyond_its_limits():
         "SADD s a": ":1",
         "SETRANGE k 900000 x": ":900001",
         "SRANDMEMBER s -30000000": "-ERR value is out of range, a negative count must be at least -4000000",
+        "MGET" + " k" * 2000: "-ERR the reply would repeat more than 536870912 bytes",
+        "RPUSH l" + " 1" * 3000: ":3000",
+        "SORT l" + " GET #" * 9000: "-ERR SORT would look up more than 4000000 values",
+        "BITOP OR to" + " k" * 300: ":900001",
         'CONFIG SET client-output-buffer-limit "normal 1mb 0 0"': "+OK",
         "SRANDMEMBER s -20000000": disconnected,
-        "MGET" + " k" * 1000: disconnected,
+        "MGET" + " k" * 500: disconnected,
     }
     with Redis() as server:
         cap(server)

@@ -1,11 +1,11 @@
-"""The limits of SRANDMEMBER, HRANDFIELD and ZRANDMEMBER with a negative count.
+"""The limits of the commands whose reply can repeat a value, and so can be far larger than the request and the data.
 
-Such picks may repeat, so the client's number decides the size of the reply, however small the collection is.
+A negative count lets SRANDMEMBER, HRANDFIELD and ZRANDMEMBER repeat their picks.  MGET may name one key many times.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from miniredis.errors import RedisError
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 PICKS_MAX = 4_000_000
 """This many picks block the server for a second or more."""
 PICKED_BYTES_MAX = 512 * 1024 * 1024
+FEW_NAMES = 16
+"""A request with at most this many keys, fields or patterns cannot repeat much, so it is spared the check."""
 SHORTEST_ELEMENT = b"$0\r\n\r\n"
 
 
@@ -33,3 +35,18 @@ def check_size(picked: Iterable[bytes]) -> None:
     """Raise RedisError if the picks are too long.  They are only references so far, but the reply would copy each."""
     if sum(map(len, picked)) > PICKED_BYTES_MAX:
         raise RedisError(f"ERR value is out of range, the reply would exceed {PICKED_BYTES_MAX} bytes")
+
+
+def check_repeats(names: Sequence[bytes], values: Sequence[bytes | bytearray | None]) -> None:
+    """Raise RedisError if the values of the keys or fields that a request names again are too long."""
+    if len(names) <= FEW_NAMES:
+        return
+    all_bytes = _bytes_in(values)
+    if all_bytes > PICKED_BYTES_MAX:
+        each_once = dict(zip(names, values, strict=True)).values()
+        if all_bytes - _bytes_in(each_once) > PICKED_BYTES_MAX:
+            raise RedisError(f"ERR the reply would repeat more than {PICKED_BYTES_MAX} bytes")
+
+
+def _bytes_in(values: Iterable[bytes | bytearray | None]) -> int:
+    return sum(map(len, filter(None, values)))

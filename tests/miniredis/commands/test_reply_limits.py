@@ -1,0 +1,34 @@
+"""A reply may be as large as the data, but may not repeat a value without limit."""
+
+import pytest
+
+from miniredis.commands import _reply_limits
+from tests.miniredis.engine_fixtures import Redis
+
+VALUE = "x" * 100
+
+
+@pytest.fixture
+def redis(monkeypatch):
+    monkeypatch.setattr(_reply_limits, "PICKED_BYTES_MAX", 1000)
+    redis = Redis(redis_version="8.8")
+    for number in range(20):
+        redis("SET", number, VALUE)
+        redis("HSET", "h", number, VALUE)
+        redis("RPUSH", "ones", 1)
+    return redis
+
+
+@pytest.mark.parametrize("command", ["MGET", "HMGET h", "HGETEX h FIELDS 20"])
+def test_only_repeated_values_count(redis, command):
+    assert redis(*command.split(), *range(20)).count(VALUE.encode()) == 20
+    assert redis(*command.split(), *[1] * 20).startswith(b"-ERR the reply would repeat")
+
+
+@pytest.mark.parametrize("options", ["GET *", "BY * ALPHA"])
+def test_sort_has_a_limit_unless_it_comes_from_the_log(redis, options, monkeypatch):
+    request = f"SORT ones {options} STORE sorted".split()
+    assert redis(*request).startswith(b"-ERR SORT would look up")
+    assert redis.ask("EXISTS sorted") == 0
+    monkeypatch.setattr(type(redis.engine), "replaying", True)
+    assert redis(*request) == b":20\r\n"
