@@ -7,6 +7,7 @@ So an engine starts, pauses and ends as one of our servers does (launcher.py).  
 temporary folder.  Nothing here connects to a server that somebody else has started.
 """
 
+import json
 import os
 import shutil
 import socket
@@ -24,6 +25,8 @@ from lab.processes import kafka, rabbit, redis
 from lab.processes.child import POLL_S
 from lab.processes.peer import PeerMissing
 from mini_infra.testing.launcher import Launcher, launch
+from miniredis.settings import options as _redis_options
+from serving import words as _words
 
 Pairs = list[tuple[str, str]]
 """The names and values of settings.  A name may occur several times."""
@@ -36,13 +39,26 @@ def find_redis() -> str:
     )
 
 
+def _unnamed_file(text: str) -> str:
+    """Return a path at which the next program of this process can read a secret.  An argument would be public."""
+    with tempfile.TemporaryFile() as file:
+        file.write(os.fsencode(text))
+        file.seek(0)
+        descriptor = os.dup(file.fileno())
+    os.set_inheritable(descriptor, True)
+    return f"/dev/fd/{descriptor}"
+
+
 def become_redis(settings: Pairs, *mode: str) -> NoReturn:
+    secret_names = {option.name for option in _redis_options.OPTIONS.options if option.secret}
     words = []
     for name, value in settings:  # a configuration file comes first, and has no name
         if name == "file":
             words.append(value)
-        elif name == "user":
-            words += ["--user", *value.split()]
+        elif name in secret_names:
+            values = value.split() if name == "user" else [value]
+            line = " ".join([name, *map(_words.quote, values)])
+            words += ["--include", _unnamed_file(line)]
         else:
             words += [f"--{name}", value]
     os.execv(find_redis(), ["redis-server", *words, *mode])
@@ -66,7 +82,9 @@ def become_kafka(settings: Pairs) -> NoReturn:
     if not (data / "meta.properties").exists():
         words: tuple[str, ...] = ("format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
         words += tuple(f"--add-scram={user}" for user in given.get("mini.add.scram", "").split())
-        subprocess.run(kafka.java_command("kafka.tools.StorageTool", *words), check=True)
+        java, *arguments = kafka.java_command("kafka.tools.StorageTool", *words)
+        quoted = " ".join(json.dumps(argument, ensure_ascii=False) for argument in arguments)
+        subprocess.run([java, f"@{_unnamed_file(quoted)}"], check=True, close_fds=False)  # they may have passwords
     os.execv(kafka.java(), kafka.java_command("kafka.Kafka", file.name, log_level="INFO"))
 
 

@@ -25,7 +25,7 @@ from mini_infra.learn.trace.masking import passwords_in_setting
 from mini_infra.testing import Redis
 from tests.contracts.access_control.cases import CANARY
 from tests.contracts.access_control.planted import planting
-from tests.contracts.each_server import ROWS, each_server
+from tests.contracts.each_server import ROWS, each_server, started
 from tests.contracts.settings.tables import options_of
 from tests.contracts.test_access_control import files_with
 from tests.contracts.test_access_control import usual_umask as usual_umask
@@ -180,8 +180,7 @@ def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini)
 
 @pytest.mark.slow
 def test_mini_run_keeps_the_secrets(mini, tmp_path, monkeypatch):
-    """A run has the supervisor of a lab, so two servers stand for all."""
-    write_project({"redis": tables_with_secrets()["redis"], "cache": WITH_USERS})
+    write_project({name: table for name, table in tables_with_secrets().items() if not name.startswith("own-")})
     command = our_program("cli.main", "run", "--", "sh", "-c", 'echo "$MINI_DATA"; cat')
     variables = environment() | {"TMPDIR": str(tmp_path)}
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
@@ -202,6 +201,24 @@ def test_a_fixture_keeps_its_secrets_out_of_its_arguments_and_its_log(may_fork, 
         server.restart()
         assert "role:master" in ask(server.address, ["INFO"], TIMEOUT_S, CANARY)
         assert not shows_a_secret(server.pid) and CANARY not in server.log
+
+
+@pytest.mark.slow
+@each_server
+def test_each_fixture_keeps_each_secret_out_of_its_arguments_and_its_log(row):
+    with started(row, secrets_of(options_of(row))) as server:
+        server.kill()
+        server.restart()
+        assert not shows_a_secret(server.pid) and CANARY not in server.log
+
+
+@pytest.mark.slow
+def test_the_real_redis_of_a_fixture_gets_no_secret_as_an_argument():
+    """By default, redis-server would hide its arguments soon after its start."""
+    with Redis({"requirepass": CANARY, "user": FORMS["user"], "set-proc-title": False}, real=True) as server:
+        assert not shows_a_secret(server.pid)
+        with redis.Redis(server.host, server.port, username="ann", password=CANARY) as client:
+            assert client.config_get("requirepass") == {"requirepass": CANARY}
 
 
 # Traces
