@@ -45,9 +45,10 @@ class Links:
             return self._ports.get(target, {}).get(port_name, 0)
         link = source, target, port_name
         if link not in self._relays:
-            self._relays[link] = Relay(0)
-            self._relays[link].on_lack_of_files = self._on_lack_of_files
-            self._relays[link].bind()
+            relay = Relay(0)
+            relay.on_lack_of_files = self._on_lack_of_files
+            relay.bind()
+            self._relays[link] = relay
             self._adjust(*link)
         return self._relays[link].port
 

@@ -24,11 +24,12 @@ from typing import Any
 
 from lab.processes.child import POLL_S, ChildError
 from lab.processes.forker import forking
+from lab.processes.relays import OUT_OF_FILES
 from lab.terminal import mini
 from lab.up import _copies, control, log_files
 from lab.up.actions import Refused
 from lab.up.events import SUPERVISOR, Logs
-from lab.up.members import Lab, Member, ending
+from lab.up.members import LACK_OF_FILES, Lab, Member, ending
 from lab.up.named import KINDS
 from lab.up.overview import summary
 from lab.up.page.address import announcement, serving_page
@@ -109,6 +110,11 @@ class Supervisor:
                 return 0
             except ChildError as error:
                 self.say(f"{error}\nThe logs: {self.data / 'logs'}")
+                return 1
+            except OSError as error:
+                if error.errno not in OUT_OF_FILES:
+                    raise
+                self.say(LACK_OF_FILES)
                 return 1
             finally:
                 self.lab.ending.set()
