@@ -70,7 +70,11 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         # Run the command.  CPython calls a function much faster if the arguments are spelled out.
         dirty = engine.dirty  # the number of changes so far
         handler: Any = command.handler
-        target = session if command.takes_session else session.database
+        if command.takes_session:
+            session.last_command = command.name  # ACL LOG shows it if a script is denied something
+            target: object = session
+        else:
+            target = session.database
         try:
             if count == 2:
                 reply = handler(target, request[1])

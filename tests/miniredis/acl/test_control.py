@@ -189,3 +189,11 @@ def test_the_slow_log_shows_no_password():
 
 def test_generated_passwords_do_not_follow_from_the_seed_of_the_engine():
     assert Redis().ask("ACL GENPASS") != Redis().ask("ACL GENPASS")
+
+
+def test_the_acl_log_names_the_command_that_started_a_denied_script():
+    redis = Redis()
+    redis.ask("ACL SETUSER default resetkeys ~app:*")
+    redis.ask("PING")
+    redis("EVAL", "return redis.call('GET', 'other')", 0)
+    assert b" cmd=eval " in redis("ACL", "LOG")
