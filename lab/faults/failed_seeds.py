@@ -44,7 +44,8 @@ def report_lines(failures: Sequence[SeedResult]) -> list[str]:
     """Return the lines for some failed seeds.  A traceback is long, so nothing but the count follows the first one."""
     lines = []
     not_shown = list(failures)
-    for result in failures[:SEEDS_SHOWN]:
+    crashes_last = sorted(failures[:SEEDS_SHOWN], key=lambda result: not violation_in(result.failure or ""))
+    for result in crashes_last:
         not_shown.remove(result)
         failure = result.failure or ""
         if violation_in(failure):
