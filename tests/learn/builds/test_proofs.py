@@ -30,7 +30,8 @@ def test_a_planted_bug_fails_its_stage(bug, tmp_path, monkeypatch):
     factor = 5 if bug.stage in (1, 2) or bug.is_quick else 1  # a later stage may have a name such as "5a"
     code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=factor)
     print(output)
-    assert code == 1 and bug.rule in " ".join(output.splitlines()[1:3]), output
+    broken = " ".join(output.splitlines()[1:3])
+    assert code == 1 and any(rule in broken for rule in (bug.rule, bug.other_rule) if rule), output
 
 
 def test_a_kafka_leader_may_hear_late_of_its_successor(tmp_path):

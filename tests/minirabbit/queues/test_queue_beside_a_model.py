@@ -8,6 +8,7 @@ count the same messages, so none is lost and none appears twice.
 from __future__ import annotations
 
 from array import array
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -131,6 +132,12 @@ class QueueMachine(RuleBasedStateMachine):
         record.redelivered = True
         self.model.waiting[body] = record
 
+    def requeue(self, in_the_queue: Callable[[], None]) -> None:
+        """The length limit drops messages before the returned ones are delivered again."""
+        self.model.tidy(self.host.now_ms)
+        in_the_queue()
+        self.model.drop_expired(self.host.now_ms)
+
     # -- calls --------------------------------------------------------------------------------------------------------
 
     @rule(
@@ -175,9 +182,7 @@ class QueueMachine(RuleBasedStateMachine):
         consumer = self.consumers.pop(data.draw(st.integers(0, len(self.consumers) - 1)))
         for body in consumer.entries:
             self.returns(body, lost=True)
-        self.model.tidy(self.host.now_ms)
-        end_subscriptions([consumer], list(consumer.entries.values()))
-        self.model.drop_expired(self.host.now_ms)
+        self.requeue(lambda: end_subscriptions([consumer], list(consumer.entries.values())))
 
     @precondition(lambda self: any(consumer.entries for consumer in self.consumers))
     @rule(data=st.data(), answer=ANSWERS)
@@ -194,9 +199,7 @@ class QueueMachine(RuleBasedStateMachine):
         if answer == "nack":
             for body in bodies:
                 self.returns(body, lost=False)
-            self.model.tidy(self.host.now_ms)
-            self.queue.requeue(entries)
-            self.model.drop_expired(self.host.now_ms)
+            self.requeue(lambda: self.queue.requeue(entries))
             return
         for body, entry in zip(bodies, entries, strict=True):
             del self.model.held[body]
@@ -333,6 +336,26 @@ class QuorumQueueMachine(QueueMachine):
         if self.returned[body] > 1:
             del self.model.waiting[body]
             self.model.dead.append((body, "delivery_limit"))
+
+    def requeue(self, in_the_queue: Callable[[], None]) -> None:
+        """The length limit drops only what no consumer has room for."""
+        in_the_queue()
+        self.model.drop_expired(self.host.now_ms)
+        self.model.tidy(self.host.now_ms)
+
+
+def test_the_model_knows_that_a_quorum_queue_delivers_a_returned_message_before_its_limit_drops_it():
+    machine = QuorumQueueMachine()
+    try:
+        machine.begin()
+        machine.consume(prefetch=1, no_ack=False, priority=0)
+        machine.publish(persistent=False, priority=0, expiration=None, times=1)
+        machine.change_the_policy(max_length=0, rejects=False)
+        machine.settle("nack", ["m1"], [machine.consumers[0].entries.pop("m1")])
+        machine.both_hold_the_same_messages()
+        assert list(machine.model.held) == ["m1"]
+    finally:
+        machine.teardown()
 
 
 TestQueueBesideAModel = RestartedQueueMachine.TestCase
