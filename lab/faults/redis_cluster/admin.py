@@ -137,7 +137,7 @@ class Admin:
 
     async def fix(self, slots: Collection[int]) -> None:
         """Close those of `slots` that are open, and bring their keys together.  Of two copies, the owner's is kept."""
-        own = {node: (await self.layout(node))[node] for node in self.members}
+        own = await self._own_lines()
         masters = [node for node, line in own.items() if not line.master]
         for slot in slots:
             counts = {node: await self.ask(node, "CLUSTER", "COUNTKEYSINSLOT", slot) for node in masters}
@@ -146,6 +146,10 @@ class Admin:
                 raise ValueError(f"{owners} claim slot {slot}")
             owner = owners[0] if owners else max(masters, key=counts.__getitem__)
             if not owners:
+                # If a failover came between two questions, both its nodes may have answered as replicas.  Giving their
+                # slot away would delete its keys.
+                if await self._own_lines() != own:
+                    raise ValueError("the roles or the slots have changed meanwhile")
                 await self.ask(owner, "CLUSTER", "SETSLOT", slot, "NODE", self.ids[owner])
                 await self.ask(owner, "CLUSTER", "BUMPEPOCH")
             for node in masters:
@@ -158,6 +162,10 @@ class Admin:
             for node in masters:
                 if node != owner and counts[node]:
                     await self._return_keys(slot, node, owner)
+
+    async def _own_lines(self) -> Layout:
+        """Ask each node in turn what it says of itself."""
+        return {node: (await self.layout(node))[node] for node in self.members}
 
     async def _return_keys(self, slot: int, node: str, owner: str) -> None:
         await self.ask(node, "CLUSTER", "SETSLOT", slot, "IMPORTING", self.ids[owner])

@@ -6,8 +6,8 @@ and the storm.
 
 import asyncio
 import signal
-from collections.abc import Callable, Collection
-from contextlib import nullcontext
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -188,20 +188,25 @@ async def configured_sentinel(host: Host, started: Callable[[Server], object]) -
     await server.stop()
 
 
-async def _play_episode(stage: SimulatedStage, run: Run) -> None:
-    """Play the episode of a run, on disks that cause no failover of their own.
+def _keep_long_stalls_for_the_storm(stage: SimulatedStage, run: Run) -> None:
+    """Let the servers' disks stall only briefly until the storm begins.
 
     With `appendfsync always`, even a PING waits for the fsync.  After a long stall the sentinels would rightly replace the
-    master, and the episode would be blamed for the writes that this loses.  The long stalls return after the episode.
+    master, and an episode or an outage would be blamed for the writes that this loses.
     """
-    shape = stage.shape
-    disks = [stage.host(name).disk for name in stage.cluster.servers if shape.persistence == "always"]
+    disks = [stage.host(name).disk for name in stage.cluster.servers]
     drawn = [disk.options for disk in disks]
     for disk in disks:
-        disk.options = replace(disk.options, stall_s=(0.1, shape.down_after_s / 4))
-    await Episodes(stage.world, run, stage.servers.newest, stage.groups).play(shape.episode)
-    for disk, options in zip(disks, drawn, strict=True):
-        disk.options = options
+        disk.options = replace(disk.options, stall_s=(0.1, stage.shape.down_after_s / 4))
+
+    @contextmanager
+    def with_long_stalls(other_faults: AbstractContextManager[None]) -> Iterator[None]:
+        for disk, options in zip(disks, drawn, strict=True):
+            disk.options = options
+        with other_faults:
+            yield
+
+    run.during_storm = with_long_stalls(run.during_storm)
 
 
 async def judge_shape(world: World, shape: Shape) -> Report:
@@ -217,12 +222,14 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         world.start(name, stage.sentinel)
     run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
     if shape.episode != "none":
-        run.opening = partial(_play_episode, stage, run)
+        run.opening = partial(Episodes(world, run, stage.servers.newest, stage.groups).play, shape.episode)
 
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
     clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()
     if sleeps := shape.clocks in ("sleep", "night"):
         run.during_storm = clocks
+    if shape.persistence == "always":
+        _keep_long_stalls_for_the_storm(stage, run)
     with nullcontext() if sleeps else clocks:
         await run.run()
     meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)

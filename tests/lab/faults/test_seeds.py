@@ -71,8 +71,14 @@ def test_a_run_reports_its_faults_and_what_its_operator_did(name):
 
 
 @pytest.mark.slow
-def test_a_graceful_shutdown_is_not_blamed_for_a_failover_after_a_stalled_fsync():
-    assert run("redis-ha", 113031, twice=False).failure is None
+@pytest.mark.parametrize("seed", [9, 113031])
+def test_no_other_event_is_blamed_for_a_failover_after_a_stalled_fsync(seed):
+    assert run("redis-ha", seed, twice=False).failure is None
+
+
+@pytest.mark.slow
+def test_the_operator_gives_no_slot_away_during_a_failover():
+    assert run("redis-cluster", 34, twice=False).failure is None
 
 
 def test_every_simulation_has_seeds_here():
