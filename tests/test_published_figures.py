@@ -24,7 +24,7 @@ PAGES = {
     "kafka.md": (["kafka"], ("With one broker", "1 KB, produced and consumed by librdkafka"), ("a flood", "p50")),
     "rabbit.md": (["RabbitMQ"], ("Messages", "a work queue with pika, 1 KB"), ("a flood", "p50")),
     "lb.md": (
-        ["haproxy", "plain haproxy", "nginx", "tuned nginx"],
+        ["plain haproxy", "haproxy", "nginx", "tuned nginx"],
         ("Requests", "browsers, no two heads alike"),
         ("Requests", "small responses over HTTP/2"),
     ),
