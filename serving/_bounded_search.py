@@ -71,6 +71,8 @@ def searcher(pattern: re.Pattern[str]) -> Callable[[str], bool]:
     def is_found(name: str) -> bool:
         if is_left_to_re and len(name) <= NAME_LENGTH:
             return pattern.search(name) is not None
+
+        # Try `re` briefly, then our own search, and then `re` for longer.  Each is quick on some names that stall the other.
         with suppress(TooManySteps):
             return _is_found_in_time(pattern, name, FIRST_TRY_S)
         with suppress(TooManySteps, RecursionError):

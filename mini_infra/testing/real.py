@@ -82,9 +82,10 @@ def become_kafka(settings: Pairs) -> NoReturn:
     if not (data / "meta.properties").exists():
         words: tuple[str, ...] = ("format", "--cluster-id", kafka.CLUSTER_ID, "--config", file.name)
         words += tuple(f"--add-scram={user}" for user in given.get("mini.add.scram", "").split())
+        # The arguments may have passwords, so Java reads them from a file.
         java, *arguments = kafka.java_command("kafka.tools.StorageTool", *words)
         quoted = " ".join(json.dumps(argument, ensure_ascii=False) for argument in arguments)
-        subprocess.run([java, f"@{_unnamed_file(quoted)}"], check=True, close_fds=False)  # they may have passwords
+        subprocess.run([java, f"@{_unnamed_file(quoted)}"], check=True, close_fds=False)
     os.execv(kafka.java(), kafka.java_command("kafka.Kafka", file.name, log_level="INFO"))
 
 

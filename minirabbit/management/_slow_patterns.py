@@ -1,6 +1,6 @@
 """Refuses a request whose regular expressions would stall the broker.
 
-Only the node that gets the request checks this.  What is stored, or in a cluster's log, is applied however long it takes.
+Only the node that gets the request checks this.  What is stored, or in a cluster's log, is never refused.
 """
 
 import re
