@@ -128,7 +128,8 @@ def _conflicts(item: pytest.Item, values: dict[str, Any]) -> Iterator[str]:
             if values.get(fixture) is made and source in values and requested != first_requested[source]:
                 yield (
                     f"{fixture} was started for an earlier test, whose {source} differs from this test's.  "
-                    f"Override {source} once, in the top conftest.py, or use {fixture.removesuffix('_session')}"
+                    f"Override {source} once, in the top conftest.py, "
+                    f"or use {fixture.removesuffix('_session')} and override {source.removesuffix('_session')}"
                 )
 
 

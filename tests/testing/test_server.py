@@ -117,6 +117,8 @@ def test_a_session_server_has_the_settings_of_the_test_or_says_why_not(tmp_path)
         ("mini_redis_session", "mini_settings_session"),
         ("mini_ratelimit_session", "ratelimit_rules_session"),
     ]
+    assert "or use mini_redis and override mini_settings\n" in said
+    assert "or use mini_ratelimit and override ratelimit_rules\n" in said
 
 
 def test_session_settings_that_an_override_changes_in_place_are_refused(tmp_path):
