@@ -20,6 +20,7 @@ COMMITS = {
     "0.7.0": "83a59e2b",
     "0.8.0": "c2b1cf31",
     "0.9.0": "abc408fd",
+    "0.10.0": "be702212",
 }
 """All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
 
