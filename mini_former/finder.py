@@ -59,6 +59,15 @@ class FormerNames:
         return compile(f"from mini_former.finder import run; run({name!r})", name, "exec")
 
 
+def former_package(name: str, folder_of_data: ModuleSpec | None) -> ModuleSpec | None:
+    """Return the spec of a former top package.  If the project has a folder of data with that name, it is that folder's."""
+    if folder_of_data is None:
+        return FormerNames().find_spec(name)
+    FormerNames.install()
+    folder_of_data.loader_state = FormerNames  # the mark by which `_is_ours` lets former modules be imported below it
+    return folder_of_data
+
+
 class SplitModule(ModuleType):
     """A former module whose names lie in several modules today.  Reading and patching a name reach its module."""
 
@@ -105,7 +114,8 @@ def _is_ours(package: str) -> bool:
     module = sys.modules.get(package)
     if module is None or isinstance(module.__loader__, FormerNames):
         return True
-    return module in _our_packages
+    is_folder_of_data = getattr(module.__spec__, "loader_state", None) is FormerNames
+    return is_folder_of_data or module in _our_packages
 
 
 def import_present(former: str, present: str) -> ModuleType:

@@ -9,6 +9,7 @@ So Python's search of the path is made blind for `parts`.  A finder of ours asks
 package if they have found no Python code.  `parts` stays on the path, because type checkers look there.
 
 The same finder offers the packages that have only former names (see mini_former), in an editable installation too.
+Those are empty, so a project's folder of data can take their place, and our former modules still import below it.
 
 An installation has this file as `mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
 imports as little as it can.  PYTEST_DONT_REWRITE keeps pytest from warning that it was imported so early.
@@ -52,22 +53,27 @@ class BareNames:
         self._names = names
         self._ours = FileFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
 
-    def find_spec(self, name: str, path: object = None, target: ModuleType | None = None) -> ModuleSpec | None:
+    def find_spec(
+        self, name: str, path: list[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
         """Return the project's package of that name if it holds Python, and otherwise ours."""
-        if name not in FORMER_PACKAGES and (name not in self._names or PARTS not in sys.path or is_put_first()):
+        is_former = name.partition(".")[0] in FORMER_PACKAGES
+        if not is_former and (name not in self._names or PARTS not in sys.path or is_put_first()):
             return None
+        folder_of_data = None
         for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
-            spec = finder.find_spec(name, None, target) if hasattr(finder, "find_spec") else None
+            spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
             if spec is None:
                 continue
             is_only_folders = spec.origin in (None, "namespace") and spec.submodule_search_locations is not None
             if not is_only_folders or any(map(holds_python, spec.submodule_search_locations or ())):
                 return spec
+            folder_of_data = folder_of_data or spec
         if name in FORMER_PACKAGES:
-            from mini_former.finder import FormerNames
+            from mini_former.finder import former_package
 
-            return FormerNames().find_spec(name)
-        return self._ours.find_spec(name, target)
+            return former_package(name, folder_of_data)
+        return folder_of_data if is_former else self._ours.find_spec(name, target)
 
 
 def install(editable: bool = False) -> None:

@@ -3,7 +3,9 @@
 The middleware and the Redis stores are imported at first use, since a plain `Limiter` needs none of their dependencies.
 """
 
+import sys
 from importlib import import_module
+from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from mini_former import former, keep_former_modules
@@ -44,3 +46,6 @@ def _import_lazily(name: str) -> Any:
 
 if not TYPE_CHECKING:  # a type checker would accept any misspelled name
     __getattr__ = _import_lazily
+    if "starlette" not in sys.modules and find_spec("starlette") is None:
+        # `from ratelimit import *` imports every name of `__all__`, and routes.py needs Starlette.
+        __all__ = [name for name in __all__ if LATER.get(name) != ".routes"]

@@ -165,6 +165,35 @@ def test_a_folder_of_data_does_not_hide_our_package(from_git, tmp_path):
     assert (ran.returncode, ran.stderr) == (0, "")
 
 
+@pytest.mark.parametrize("former", ["scenarios.kafka", "testbeds.lessons.hashing_stage"])
+def test_a_folder_of_data_with_a_former_name_keeps_its_files_and_our_former_modules(former, from_git, tmp_path):
+    package, below, *_ = former.split(".")
+    (tmp_path / package / below).mkdir(parents=True)
+    (tmp_path / package / "a.json").touch()
+    program = f"""
+from importlib.resources import files
+print(sorted(each.name for each in files("{package}").iterdir()))
+import {former}
+print("mini_infra" in {former}.__file__)
+"""
+    ran = run(from_git, tmp_path, program)
+    assert ran.stdout == f"['a.json', '{below}']\nTrue\n", ran.stderr
+
+
+def test_a_star_import_of_the_limiter_has_the_route_limits_only_beside_starlette(from_git, environment, tmp_path):
+    program = "from mini_infra.ratelimit import *; print(Limiter.__name__, 'RouteLimit' in dir())"
+    assert run(from_git, tmp_path, program.replace("mini_infra.", "")).stdout == "Limiter False\n"
+    assert run(environment, tmp_path, program).stdout == "Limiter True\n"
+
+
+def test_an_installation_with_target_works_as_a_site_folder(wheel, tmp_path):
+    succeed(sys.executable, "-m", "pip", "install", "--no-deps", "--no-compile", "--target", tmp_path / "libs", wheel)
+    program = "import site; site.addsitedir('libs'); import ratelimit, mini_infra.raft.node; print(ratelimit.__file__)"
+    libraries = f"import sys; sys.path.append({sysconfig.get_path('purelib')!r})"  # without their `.pth` files
+    printed = succeed(sys.executable, "-I", "-S", "-c", f"{libraries}; {program}", cwd=tmp_path)
+    assert "libs/mini_infra/parts/ratelimit" in printed
+
+
 def test_all_that_the_releases_offered_is_in_the_wheel(environment, tmp_path):
     """PyPI's `ratelimit` is installed here, so ours is put first, as the command `mini` does."""
     released = ROOT / "tests/released"

@@ -16,4 +16,5 @@ NAMES: dict[str, dict[str, str]] = {
         "mini_infra.testing.remote": "OWNER_POLL_S",
         "serving.system": "PR_SET_PDEATHSIG",
     },
+    "mini_infra.testing.plugin": {"mini_infra.testing.chaos.chaos": "Chaos"},
 }

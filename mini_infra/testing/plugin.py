@@ -10,15 +10,15 @@ import shlex
 import sys
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack, closing, nullcontext
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from unittest import SkipTest
 
 import pytest
 
+from mini_former import keep_former_names
 from mini_infra.our_packages import our_module
 from mini_infra.prefixed_names import PrefixedNames
 from mini_infra.servers import FIXTURES
-from mini_infra.testing.chaos.chaos import Chaos
 from mini_infra.testing.clock import Advancing
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.clusters import KafkaCluster, KeyValueCluster, RabbitCluster
@@ -28,10 +28,13 @@ from mini_infra.testing.server import Server, ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 from mini_infra.testing.simulating.runs import Run, name_to_type, seeds_in
 
+if TYPE_CHECKING:
+    from mini_infra.testing.chaos.chaos import Chaos
+
 PrefixedNames.install()  # again, in case pytest has since put its own finder first
 
 STARTED = pytest.StashKey[list[Server | Cluster[Any]]]()
-_CHAOS = pytest.StashKey[Chaos]()
+_CHAOS = pytest.StashKey["Chaos"]()
 _MADE = pytest.StashKey[dict[str, tuple[object, dict[str, object]]]]()
 """The value of each session fixture, and the settings with which it was made."""
 _AT_START = pytest.StashKey[tuple[dict[str, str], list[str]]]()
@@ -394,8 +397,10 @@ def ratelimit_url(mini_ratelimit: RateLimiter) -> str:
 
 
 @pytest.fixture
-def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[Chaos]:
+def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator["Chaos"]:
     """The workers end before the servers.  A project's own fixture named mini_chaos does not ask for this one."""
+    from mini_infra.testing.chaos.chaos import Chaos  # only now, because every run of pytest loads this file
+
     capture = request.config.pluginmanager.getplugin("capturemanager")
 
     def say(line: str) -> None:
@@ -413,7 +418,7 @@ def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[
 
 
 @pytest.fixture
-def mini_chaos(_mini_chaos: Chaos) -> Iterator[Chaos]:
+def mini_chaos(_mini_chaos: "Chaos") -> Iterator["Chaos"]:
     """Runs your own processes, and breaks them at each step of a job: via(), start(), explore() and faults()."""
     yield _mini_chaos
     _mini_chaos.kill_workers()  # before the fixtures that the test names earlier end, such as its database
@@ -455,3 +460,6 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
         terminalreporter.line(f"{report.nodeid}: {summary}")
         for doubt in doubts:
             terminalreporter.line(f"  NO EVIDENCE: {doubt}", red=True, bold=True)
+
+
+keep_former_names(globals())
