@@ -171,7 +171,7 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     return [f"127.0.0.1:{number}" for number in numbers]
 
 
-def _mention_stopped_nodes(server: str, argv: Sequence[str]) -> None:
+def mention_stopped_nodes(server: str, argv: Sequence[str]) -> None:
     """Tell a user at a terminal who types `mini redis start` that they may have meant `mini start redis`.
 
     The lab's own servers write to log files, so they say nothing.

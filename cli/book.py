@@ -10,7 +10,7 @@ import click
 
 from cli.open import open_in_browser
 from cli.words import suggestion
-from lab.mechanisms import _section_about
+from lab.mechanisms import section_about
 from lab.terminal import mini
 from lab.up.page.address import listen
 from lab.up.page.book import Book
@@ -81,7 +81,7 @@ def book(page: str | None, port: int | None, no_browser: bool, as_text: bool) ->
     """
     files = readable_files()
     if page:
-        page = _section_about(page) or present_address(page)
+        page = section_about(page) or present_address(page)
     name = (page or "README.md").partition("#")[0]
     if name not in files:
         near = pages_with(name)

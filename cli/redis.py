@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from cli.addresses import _mention_stopped_nodes, address_option, json_option, password_option
+from cli.addresses import address_option, json_option, mention_stopped_nodes, password_option
 from cli.status import PATIENCE_S, report
 from cli.words import PASS_ALL, Group, import_server
 
@@ -28,7 +28,7 @@ def redis() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:
     """Start the server in the foreground, with the directives of redis-server."""
-    _mention_stopped_nodes("redis", argv)
+    mention_stopped_nodes("redis", argv)
     server, words = server_of(argv)
     sys.exit(server.main(words))
 

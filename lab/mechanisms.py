@@ -91,7 +91,7 @@ _SECTIONS = {
 """Where the book explains a word.  A word that is missing here has the section of the first word in its row above."""
 
 
-def _section_about(typed: str) -> str | None:
+def section_about(typed: str) -> str | None:
     """Return the path and the anchor of the section that explains a word of the textbook."""
     first_words = [words.partition(", ")[0] for words in MECHANISMS if is_among(typed, words)]
     for word in (typed, *first_words):

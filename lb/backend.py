@@ -64,7 +64,7 @@ class Backend:
 
         # Its connections.  A dict whose values are None is a set that keeps its order.
         self.active = 0  # requests in flight, or connections at L4
-        self._unanswered = 0  # those of them whose response has not begun
+        self.unanswered = 0  # those of them whose response has not begun
         self.idle: dict[IdleConnection, None] = {}  # unused connections, the most recently used one last
         self.private: dict[Hashable, IdleConnection] = {}  # those on which a client has logged in, by that client
         self.sessions: dict[IdleConnection, None] = {}  # all connections in HTTP/2

@@ -22,7 +22,7 @@ from math import inf
 from typing import Generic, TypeVar
 
 from ratelimit.timeout import PauseAwareTimeout
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 from .backend import OUT_OF_RESOURCES, Backend, reason_of
 from .config.values import KeySource
@@ -138,7 +138,7 @@ class Dispatch(ABC, Generic[Connection]):
             self.pool.retries += 1
         self.tried += (backend,)
         backend.active += 1
-        backend._unanswered += 1
+        backend.unanswered += 1
         self._is_unanswered = True
         backend.requests += 1
         if backend.breaker is not None:
@@ -169,7 +169,7 @@ class Dispatch(ABC, Generic[Connection]):
             with PauseAwareTimeout(min(self.settings.timeouts.connect, time_left)):
                 connection = await self.open(backend)
         except OSError as error:
-            _without_traceback(error)  # the failed connection may keep it, and must not hold this request
+            without_traceback(error)  # the failed connection may keep it, and must not hold this request
             self._pending = None
             now = self.frontend.now()
             reason = f"cannot connect: {reason_of(error)}"
@@ -196,7 +196,7 @@ class Dispatch(ABC, Generic[Connection]):
         backend.times.add(now - self.began, now, failed)
         if self._is_unanswered:
             self._is_unanswered = False
-            backend._unanswered -= 1
+            backend.unanswered -= 1
         backend.ejection.answered_at = now
         backend.ejection.confirmed = False
 
@@ -261,12 +261,12 @@ class Dispatch(ABC, Generic[Connection]):
     def _abandon(self, backend: Backend) -> None:
         """Note that the attempt ends without an answer.  Its wait counts, or a frozen backend would never look slow."""
         self._is_unanswered = False
-        backend._unanswered -= 1
-        if self._is_answer_due():
+        backend.unanswered -= 1
+        if self.is_answer_due():
             now = self.frontend.now()
-            backend.times._add_abandoned(now - self.began, now)
+            backend.times.add_abandoned(now - self.began, now)
 
-    def _is_answer_due(self) -> bool:
+    def is_answer_due(self) -> bool:
         """Return whether the backend has all that it needs to answer, so that a wait says something about its speed."""
         return True
 

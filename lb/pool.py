@@ -143,7 +143,7 @@ class Pool:
 
         # The algorithm chooses among them.
         if seeker.tried:
-            backend = self.algorithm._choose_for_retry(tier, key, now)
+            backend = self.algorithm.choose_for_retry(tier, key, now)
         else:
             backend = self.algorithm.choose(tier, key, now)
         return self._remember_session(session_id, backend, now) if session_id else backend

@@ -134,7 +134,7 @@ class Broker(Catalog):
             self._page_out_soon()
         self.timers.work_left = TURN_WORK
 
-    def _forward(self, held: HeldLetters) -> None:
+    def forward_letters(self, held: HeldLetters) -> None:
         """Let one queue forward its held letters.  If that fails, it tries again later, and the other queues go on."""
         held.forward(isolate=True)
 

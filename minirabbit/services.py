@@ -121,7 +121,7 @@ class Services:
             due = self.to_forward
             self.to_forward = {}
             for held in due:
-                self._forward(held)
+                self.forward_letters(held)
             for _ in range(len(letters)):
                 host, queue, message, reason = letters.popleft()
                 host.publish_dead_letter(queue, message, reason)
@@ -130,7 +130,7 @@ class Services:
         for held in self.to_forward:  # the timer makes sure that there is a next turn
             self.timers.at(self.now_ms, held, HeldLetters.forward_soon)
 
-    def _forward(self, held: HeldLetters) -> None:
+    def forward_letters(self, held: HeldLetters) -> None:
         """Let one queue forward its held letters.  In a replica, a failure ends the whole batch, as in all releases."""
         held.forward()
 

@@ -103,7 +103,7 @@ class VirtualHost:
             raise NotFound(f"no exchange '{name}' in vhost '{self.name}'")
         return exchange
 
-    def _has_declared(self, method: object) -> bool:
+    def has_declared(self, method: object) -> bool:
         """Return whether an AMQP method declares a queue or exchange that exists already."""
         if isinstance(method, QueueDeclare):
             return without_line_ends(method.queue) in self.queues

@@ -53,7 +53,7 @@ from miniredis.settings.typed_settings import RedisSettings
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from miniredis.scripting.scripts import Scripts
@@ -128,7 +128,7 @@ class Engine(Modes):
             target = session if command.takes_session else database
             reply = command.handler(target, *request[name_words:])  # type: ignore[misc]
         except RedisError as error:
-            reply = _without_traceback(error)
+            reply = without_traceback(error)
         except Exception as error:
             reply = self.fault(command, error)
         self.session = outer_session
@@ -196,7 +196,7 @@ class Engine(Modes):
         if self.replicate_to is not None and replicated:
             self.replicate_to(replicated)
 
-    def _keep_pending_from_log(self) -> None:
+    def keep_pending_from_log(self) -> None:
         """Send a transaction's changes so far only to the replicas, because the base of a new log has them."""
         for place in range(len(self.pending)):
             self.restricted[place] = self.restricted.get(place, TO_REPLICAS) & TO_REPLICAS
@@ -377,7 +377,7 @@ class Engine(Modes):
         # A real server replaces these four.
         self.persistence: Persistence = NoPersistence(self.now_ms)
         self.host: Host = NoHost()
-        self._data_folder = DataFolder(self.settings)
+        self.data_folder = DataFolder(self.settings)
         self.serve_while_busy: Callable[[], None] = lambda: None  # replies to others while a script runs
 
         # Statistics.
@@ -433,12 +433,12 @@ class Engine(Modes):
 
     # Without slots, CPython reads the attributes of an object more slowly once it has more than 30.
     __slots__ = (
-        "__dict__", "__weakref__", "_data_folder",
-        "acl", "bucket_seed", "call_later", "clock", "commands", "databases", "dirty", "eviction",
-        "expiry", "functions", "host", "latency", "lazy_free", "monitors", "next_session_id", "notifications",
-        "now_ms", "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates", "ready", "replaced",
-        "replicate_to", "replication", "request", "restricted", "run_id", "secret_random", "serve_while_busy", "session",
-        "sessions", "settings", "shutdown", "slowlog", "started_ms", "stats", "to_flush", "tracking", "waiting",
+        "__dict__", "__weakref__", "acl", "bucket_seed", "call_later", "clock", "commands", "data_folder", "databases",
+        "dirty", "eviction", "expiry", "functions", "host", "latency", "lazy_free", "monitors", "next_session_id",
+        "notifications", "now_ms", "pause", "pending", "persistence", "propagate_to", "pubsub", "random", "rates",
+        "ready", "replaced", "replicate_to", "replication", "request", "restricted", "run_id", "secret_random",
+        "serve_while_busy", "session", "sessions", "settings", "shutdown", "slowlog", "started_ms", "stats", "to_flush",
+        "tracking", "waiting",
     )  # fmt: skip
 
     # Former names

@@ -14,7 +14,7 @@ from durable.real_disk import RealDisk
 from miniredis import REDIS_VERSION
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
 from miniredis.process._working_folder import WorkingFolder
-from miniredis.process.file_claims import _extend_claims, claim_files, is_claimed
+from miniredis.process.file_claims import claim_files, extend_claims, is_claimed
 from miniredis.process.host import ShutdownOptions
 from miniredis.process.jumps import Follower
 from miniredis.process.machine import (
@@ -126,8 +126,8 @@ def follow_settings(process: Process[RedisSettings], server: Server) -> None:
     """
     settings = process.settings
     follow(server.listener, settings)
-    server.engine._data_folder = WorkingFolder(settings)
-    settings.on_change(_extend_claims, "dir", "appendonly")
+    server.engine.data_folder = WorkingFolder(settings)
+    settings.on_change(extend_claims, "dir", "appendonly")
     settings.on_change(refuse_too_many_clients, "maxclients")
     settings.on_change(lambda changed: logging.getLogger().setLevel(LEVELS[changed.loglevel]), "loglevel")
     process.stop_on = partial(_handle_stop_signal, process, server)

@@ -57,7 +57,7 @@ def count_ended() -> None:
         _least_blocks = sys.getallocatedblocks()
 
 
-def _without_traceback(error: _Error) -> _Error:
+def without_traceback(error: _Error) -> _Error:
     """Return an expected error so that it can be kept as a value, such as a reply.  A bug must keep its traceback.
 
     A traceback refers to the running functions, with all their variables.  If one of those holds the error, that is a

@@ -46,7 +46,7 @@ class SeedResult:
     virtual_s: float
     trace_hash: str
     met: Met = field(default_factory=dict, compare=False)
-    _story: tuple[str, ...] = field(
+    story: tuple[str, ...] = field(
         default=(), compare=False, repr=False
     )  # the failure in sentences, if its error has any
 
@@ -120,7 +120,7 @@ def run_world(world: World, scenario: Scenario[object], until: float) -> SeedRes
     except Exception as error:
         last = "\n".join(f"    {line}" for line in world.trace.lines)
         failure = f"{''.join(traceback.format_exception(error))}{TRACE_HEADING}\n{last}"
-        story = tuple(getattr(str(error), "_story", ()))  # a checker's text may be a subclass of str with a story
+        story = tuple(getattr(str(error), "story", ()))  # a checker's text may be a subclass of str with a story
     return SeedResult(world.seed, failure, world.loop.events, world.loop.time(), world.trace.hash(), world.met, story)
 
 

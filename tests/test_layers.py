@@ -9,6 +9,7 @@ simulation touch the real disk.  These tests find both mistakes.
 import ast
 import subprocess
 import sys
+from fnmatch import fnmatch
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
@@ -247,6 +248,55 @@ def test_a_layer_imports_only_lower_layers(package):
         assert imported - MAY_IMPORT[layer] - {layer, "mini_former"} == ({"cli"} if file == ENTRY_POINT else set()), (
             file
         )
+
+
+MAY_IMPORT_PRIVATE_NAMES = ("lab/faults/*/planted_bugs.py", "learn/exercises/*", "mini_infra/former/*", "mini_former/*")
+"""Planted bugs and exercises replace private functions, and the adapters for former names call them."""
+
+
+def private_imports(path: Path) -> list[str]:
+    """Return the `_names` that a file imports from our modules.  The name of a `_module` is not among them."""
+    found = []
+    for node in import_statements(path):
+        if isinstance(node, ast.Import) or (node.level == 0 and node.module.partition(".")[0] not in PACKAGES):
+            continue
+        base = path.parents[node.level - 1] if node.level else ROOT
+        folder = base.joinpath(*(node.module or "").split("."))
+        for alias in node.names:
+            is_module = (folder / f"{alias.name}.py").exists() or (folder / alias.name).is_dir()
+            if alias.name.startswith("_") and not alias.name.endswith("__") and not is_module:
+                found.append(alias.name)
+    return found
+
+
+def test_no_file_imports_a_private_name_of_another():
+    wrong = [
+        f"{name_of(path)} imports {name}"
+        for path in sources(*PACKAGES)
+        if not any(fnmatch(name_of(path), pattern) for pattern in MAY_IMPORT_PRIVATE_NAMES)
+        for name in private_imports(path)
+    ]
+    assert wrong == []
+
+
+def test_a_private_name_is_told_from_a_private_module(tmp_path):
+    (tmp_path / "_shared.py").touch()
+    (tmp_path / "sample.py").write_text(
+        "from . import _shared\n"
+        "from ._shared import plain, _relative\n"
+        "from serving import _cpu_limit\n"
+        "from re import _parser\n"
+        "def late():\n"
+        "    from serving.garbage import _absolute as renamed\n"
+    )
+    assert private_imports(tmp_path / "sample.py") == ["_relative", "_absolute"]
+
+
+@pytest.mark.smoke
+def test_the_pytest_plugin_loads_no_chaos_tools():
+    code = "import sys, mini_infra.testing.plugin; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+    assert [name for name in loaded if name.startswith("mini_infra.testing.chaos")] == []
 
 
 @pytest.mark.smoke

@@ -7,7 +7,7 @@ import sys
 
 import click
 
-from cli.addresses import _mention_stopped_nodes
+from cli.addresses import mention_stopped_nodes
 from cli.kafka.script_arguments import ScriptWords
 from cli.words import PASS_ALL, Word, import_server
 
@@ -58,6 +58,6 @@ def start(argv: tuple[str, ...]) -> None:
 
     The arguments follow kafka-server-start, so minikafka reads them itself, including `--help`.
     """
-    _mention_stopped_nodes("kafka", argv)
+    mention_stopped_nodes("kafka", argv)
     node = import_server("minikafka")
     sys.exit(node.main(list(argv)))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from cli.addresses import _mention_stopped_nodes
+from cli.addresses import mention_stopped_nodes
 from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
@@ -43,7 +43,7 @@ def kv() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED)
 def start(argv: tuple[str, ...]) -> None:
     """Run one node.  Its own table of options reads what follows, `--help` included."""
-    _mention_stopped_nodes("kv", argv)
+    mention_stopped_nodes("kv", argv)
     sys.exit(import_module("kvstore.main").main(list(argv)))
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from cli.addresses import _mention_stopped_nodes
+from cli.addresses import mention_stopped_nodes
 from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
@@ -53,7 +53,7 @@ def lb() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED)
 def start(argv: tuple[str, ...]) -> None:
     """Run the balancer.  Its own table of options reads what follows, `--help` included."""
-    _mention_stopped_nodes("lb", argv)
+    mention_stopped_nodes("lb", argv)
     words = ["--listen" if word == "--port" else word for word in argv]  # the other servers say --port
     sys.exit(import_module("lb.main").main(words))
 

@@ -4,7 +4,7 @@ import sys
 
 import click
 
-from cli.addresses import _mention_stopped_nodes
+from cli.addresses import mention_stopped_nodes
 from cli.words import PASS_ALL, Word, Words, import_server
 
 EPILOG = """
@@ -57,6 +57,6 @@ def start(argv: tuple[str, ...]) -> None:
     The names in rabbitmq.conf have dots and variable parts, so minirabbit reads the arguments itself, including
     `--help`.
     """
-    _mention_stopped_nodes("rabbit", argv)
+    mention_stopped_nodes("rabbit", argv)
     server = import_server("minirabbit")  # only now: `mini --help` need not wait for it
     sys.exit(server.main(list(argv)))

@@ -5,7 +5,7 @@ from importlib import import_module, resources
 
 import click
 
-from cli.addresses import _mention_stopped_nodes
+from cli.addresses import mention_stopped_nodes
 from cli.words import PASS_ALL, Word, Words
 
 EPILOG = """
@@ -46,7 +46,7 @@ def ratelimit() -> None:
 @click.argument("argv", nargs=-1, type=click.UNPROCESSED, metavar="")
 def start(argv: tuple[str, ...]) -> None:
     """Start the service in the foreground.  It reads its arguments itself, including `--help`."""
-    _mention_stopped_nodes("ratelimit", argv)
+    mention_stopped_nodes("ratelimit", argv)
     service = import_module("ratelimit.main")  # only now: `mini --help` need not wait for it
     sys.exit(service.main(list(argv)))
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 from ..cluster.buckets import Quorum, quorum_of
 from ..errors import BadRequest, KvError, NoAnswer, TooLarge
@@ -157,7 +157,7 @@ class Session:
             try:
                 result = convert(await work)
             except KvError as error:
-                self.reply(_without_traceback(error))
+                self.reply(without_traceback(error))
             except Exception:  # a bug: the client must not wait forever, and `background` reports it
                 self.reply(NoAnswer("internal error: the command may have been carried out in part"))
                 raise

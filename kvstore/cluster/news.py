@@ -35,6 +35,6 @@ def catalog_in(news: Sequence[Any]) -> Sequence[Row]:
     return rows
 
 
-def _without_rumours(news: Sequence[Any]) -> Any:
+def without_rumours(news: Sequence[Any]) -> Any:
     """Return the same state with an empty membership list."""
     return (news[RING_AT], {}, *news[CATALOG_AT:])

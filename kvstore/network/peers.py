@@ -21,13 +21,13 @@ from typing import Any, TypeVar
 from mini_former import keep_former_names
 from serving.background import Background
 from serving.clock import uptime_s
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 from serving.open_connections import OpenConnections
 from serving.resolver import create_connection
 
 from ..cluster.identity import folder_objection, generation_in, lineage_in
 from ..cluster.membership import Address, address_text
-from ..cluster.news import _without_rumours, catalog_in, ring_in
+from ..cluster.news import catalog_in, ring_in, without_rumours
 from ..cluster.ring import NO_RING
 from ..cluster.view import View
 from ..errors import BadRequest, KvError, StaleRing, Unavailable
@@ -73,7 +73,7 @@ async def result_of(begin: Callable[[Reply], None]) -> Any:
     result = await future
     if isinstance(result, KvError):
         # The future keeps `result`.  With a traceback, the two would form a cycle that holds the request.
-        raise copy(_without_traceback(result))
+        raise copy(without_traceback(result))
     return result
 
 
@@ -211,7 +211,7 @@ class Peers:
             else:
                 raise BadRequest(f"{self.name} does not know the message {message!r}")
         except KvError as error:
-            result = _without_traceback(error)
+            result = without_traceback(error)
         callback(label, result)
 
     # Greetings
@@ -271,7 +271,7 @@ class Peers:
 
         # Over a link that is too slow, greetings still arrive.  Their rumours would revive the dead again and again.
         if other.name in self._too_slow:
-            other = other._replace(news=_without_rumours(other.news))
+            other = other._replace(news=without_rumours(other.news))
         rejection = self._learn_from(other)
         if not rejection:
             if other.name in self.down:  # it is back

@@ -93,7 +93,7 @@ def run(
         _print_guarantees(name)
         subject = name.split()[0]
         other_commands = [wrapped(line, indent=4) for line in mechanisms.untested_by("simulate", subject)]
-        for line in other_commands + mechanisms._test_hint(subject):
+        for line in other_commands + mechanisms.hint_at_tests(subject):
             print(line, file=sys.stderr)
         print(f"To read one seed: {mini()} simulate {name} --replay {first_seed} --story", file=sys.stderr)
     return 0
@@ -116,7 +116,7 @@ def _print_guarantees(name: str) -> None:
 
 def _error_lines(result: SeedResult) -> list[str]:
     """Return the story of a failed seed, as indented lines."""
-    lines = failed_seeds._story_lines(result)[:ERROR_LINES]
+    lines = failed_seeds.story_lines(result)[:ERROR_LINES]
     return [wrapped(f"    {line[:ERROR_WIDTH]}", indent=4) for line in lines]
 
 

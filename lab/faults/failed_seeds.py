@@ -49,7 +49,7 @@ def report_lines(failures: Sequence[SeedResult]) -> list[str]:
         not_shown.remove(result)
         failure = result.failure or ""
         if violation_in(failure):
-            title, *further = _story_lines(result)
+            title, *further = story_lines(result)
             lines += [wrapped(line, indent=4) for line in (f"Seed {result.seed}, violation: {title}", *further)]
         else:
             lines += [f"Seed {result.seed} ends with an error:", failure.partition(TRACE_HEADING)[0].rstrip()]
@@ -68,13 +68,13 @@ def violation_in(failure: str) -> str:
     return error[exception.end() :]
 
 
-def _story_lines(result: SeedResult) -> list[str]:
+def story_lines(result: SeedResult) -> list[str]:
     """Return the sentences that tell a failed seed: its story, or else the first lines of its error."""
     error = error_of(result.failure or "")
     lines = _MODULE_AND_EXCEPTION.sub("", error).splitlines()
-    if result._story:
+    if result.story:
         crashes = [line for line in lines if line.startswith(UNHANDLED)]
-        lines = "\n".join([*result._story, *crashes[:1]]).splitlines()
+        lines = "\n".join([*result.story, *crashes[:1]]).splitlines()
     elif len(lines) > LINES_SHOWN:
         lines = [*lines[:LINES_SHOWN], "..."]
     return [_shortened(printable(_in_plain_notation(line))) for line in lines]

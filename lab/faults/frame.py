@@ -14,7 +14,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol, Self
 from lab.faults.losses import Losses
 from lab.faults.summary import Summary
 from lab.faults.timeline import Moment
-from lab.faults.violations import _joined
+from lab.faults.violations import join_violations
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 Note = Callable[[str], None]
@@ -50,7 +50,7 @@ class Report:
     def verify(self) -> Self:
         """Return the report itself.  Raises Violated if a guarantee was violated."""
         if self.violations:
-            raise Violated(_joined(self.violations))
+            raise Violated(join_violations(self.violations))
         return self
 
     def losses(self) -> Losses | None:

@@ -156,7 +156,7 @@ def untested_by(verb: str, subject: str) -> list[str]:
     return ["Not tested here, or only in part:", *lines] if lines else []
 
 
-def _test_hint(subject: str) -> list[str]:
+def hint_at_tests(subject: str) -> list[str]:
     """Return the lines with which a pass of `subject` names the command that tests its server's mechanisms.
 
     The command is `make`, because that also installs pytest.  An installed mini has no tests, and gets no lines.

@@ -77,7 +77,7 @@ def untested(blind_spot: str, server: str, is_short: bool) -> list[str]:
     if blind_spot and not any(f" simulate {server} " in line for line in lines):
         lines.insert(0, blind_spot)
     lines = [wrapped(line, indent=4 if line.startswith(" ") else 0) for line in lines]
-    return lines + mechanisms._test_hint(server)
+    return lines + mechanisms.hint_at_tests(server)
 
 
 def untested_by_all(servers: Collection[str]) -> str:

@@ -41,7 +41,7 @@ class Violation(str):
         return self
 
     @property
-    def _story(self) -> list[str]:
+    def story(self) -> list[str]:
         """The lines of the story, without faults.  The runner of a simulation keeps them in the result of the seed."""
         return story_of([self], faults_by_round=())
 
@@ -68,7 +68,7 @@ def found_now(text: str, gravity: Gravity, title: str, found: str) -> Violation:
     return with_story(text, gravity, title, *timeline.present(found))
 
 
-def _joined(violations: Sequence[str], *details: str) -> Violation:
+def join_violations(violations: Sequence[str], *details: str) -> Violation:
     """Return one text with a line for each violation and each detail.  Its story is that of the gravest violation."""
     text = "\n".join([*violations, *details])
     gravest = min(violations, key=gravity_of)

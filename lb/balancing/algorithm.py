@@ -75,7 +75,7 @@ class Algorithm(ABC):
         self.turn = least_busy(scores, self.turn)
         return candidates[self.turn]
 
-    def _choose_for_retry(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
+    def choose_for_retry(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Return one of the `candidates` that a request has not tried yet, and leave the turn where it is.
 
         The turn is a position in the full list.  In this shorter list it would favour the same backend after each
@@ -87,7 +87,7 @@ class Algorithm(ABC):
         self.turn = turn
         return backend
 
-    def _draw_two(self, candidates: Sequence[Backend]) -> list[Backend]:
+    def draw_two(self, candidates: Sequence[Backend]) -> list[Backend]:
         """Return two different candidates, drawn at random by their weights, or else the only one."""
         if len(candidates) == 1 or not self._weights_differ:
             return self.random.sample(candidates, min(2, len(candidates)))

@@ -28,9 +28,9 @@ class LeastResponseTime(Algorithm):
         best_mean = min(backend.times.mean for backend in candidates)
 
         def score(backend: Backend) -> float:
-            if backend.times._is_stale(now):
+            if backend.times.is_stale(now):
                 return backend.active * best_mean
-            if backend.times._last_has_failed:
+            if backend.times.last_has_failed:
                 return (backend.active + 1) * backend.times.mean
             return backend.active * backend.times.mean
 

@@ -22,14 +22,14 @@ class PeakEwma(Algorithm):
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Draw two candidates, and return the one with the lower cost."""
-        drawn = self._draw_two(candidates)
+        drawn = self.draw_two(candidates)
 
         def cost(backend: Backend) -> float:
             if backend.active and not backend.times.measured:  # further requests wait for its first measurement
                 return inf
             peak = backend.times.peak(now)
-            if backend._unanswered and backend.times._is_stale(now):  # it may be frozen
-                unfaded_peak = max(peak, backend.times._peak)
+            if backend.unanswered and backend.times.is_stale(now):  # it may be frozen
+                unfaded_peak = max(peak, backend.times.unfaded_peak)
                 highest_peak = max(each.times.peak(now) for each in drawn)
                 peak = min(unfaded_peak, highest_peak)
             return peak * (backend.active + 1) / backend.weight

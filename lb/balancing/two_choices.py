@@ -19,5 +19,5 @@ class TwoChoices(Algorithm):
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Draw two candidates, and return the one with fewer active requests for its weight."""
-        drawn = self._draw_two(candidates)
+        drawn = self.draw_two(candidates)
         return min(drawn, key=lambda backend: backend.active / backend.weight)

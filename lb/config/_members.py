@@ -15,7 +15,7 @@ def members_of(settings: PoolSettings, discovered: Sequence[BackendSettings]) ->
     members = {each.address: each for each in settings.backends}
     positive_weights = {each.address: each.weight for each in settings.backends if each.weight}
     for found in discovered:
-        if found._inherits_weight and found.address in positive_weights:
+        if found.inherits_weight and found.address in positive_weights:
             found = replace(found, weight=positive_weights[found.address])
         members[found.address] = found
     return list(members.values())

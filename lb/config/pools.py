@@ -51,7 +51,7 @@ class BackendSettings:
     address: Address = key(backend_address, REQUIRED, 'A port on loopback, "host:port", or "unix:/path".')
     weight: int = key(number(0, 256), 1, "The backend's relative share; 0 drains it.")
     standby: bool = key(truth, False, "A standby gets traffic only if no primary can.")
-    _inherits_weight: bool = field(default=False, compare=False, repr=False)  # it was discovered without a weight
+    inherits_weight: bool = field(default=False, compare=False, repr=False)  # it was discovered without a weight
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -28,7 +28,7 @@ class Entry(NamedTuple):
     lease_seconds: int
 
     def __str__(self) -> str:
-        has_no_weight = self.backend._inherits_weight and self.backend.weight == 1
+        has_no_weight = self.backend.inherits_weight and self.backend.weight == 1
         weight = "" if has_no_weight else f" weight={self.backend.weight}"
         standby = " standby" if self.backend.standby else ""
         return f"counter={self.counter} lease={self.lease_seconds}{weight}{standby}"

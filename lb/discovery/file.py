@@ -57,7 +57,7 @@ def read_backend(address: str, *options: str) -> BackendSettings:
         address=backend_address(address),
         weight=1 if weight is None else weight,
         standby="standby" in options,
-        _inherits_weight=weight is None,
+        inherits_weight=weight is None,
     )
 
 

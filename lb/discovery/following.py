@@ -88,7 +88,7 @@ class Discovery:
                 with isolated("following a registry"):
                     await self._poll(pool.name, registry)
                     backends = self._leases[pool.name].backends()
-                    listed = [(each, each._inherits_weight) for each in backends]  # `==` ignores that field
+                    listed = [(each, each.inherits_weight) for each in backends]  # `==` ignores that field
                     if listed != reported:
                         await self._found(pool, backends)
                         reported = listed

@@ -88,7 +88,7 @@ class Registry(ABC):
     async def _call_with_timeout(self, link: RedisLink, words: Sequence[str | bytes]) -> Any:
         """Send a command to one node.  A node that is slow but connected gets more time, or no reply would ever count."""
         is_slow = link in self._slow_links and link.connected
-        link._use_timeout(_SLOW_TIMEOUT_MS if is_slow else TIMEOUT_MS)
+        link.use_timeout(_SLOW_TIMEOUT_MS if is_slow else TIMEOUT_MS)
         loop = asyncio.get_running_loop()
         began = loop.time()
         try:

@@ -135,7 +135,7 @@ class Shortcut(Forward):
     def client_is_reading(self) -> bool:
         return self.exchange().client_is_reading()
 
-    def _is_answer_due(self) -> bool:
+    def is_answer_due(self) -> bool:
         return True  # the request has arrived whole
 
     def unavailable(self, reason: str) -> None:

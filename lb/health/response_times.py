@@ -28,19 +28,19 @@ class ResponseTimes:
     __slots__ = (
         "_abandoned_at",
         "_abandoned_wait",
-        "_last_has_failed",
-        "_peak",
         "_sampled_at",
         "counts",
+        "last_has_failed",
         "mean",
         "total",
+        "unfaded_peak",
     )
 
     def __init__(self) -> None:
         self.mean = PENALTY_SECONDS  # the first sample replaces it
-        self._peak = 0.0
+        self.unfaded_peak = 0.0
         self._sampled_at = -inf
-        self._last_has_failed = False
+        self.last_has_failed = False
         self._abandoned_wait = 0.0  # of the last attempt that has raised the peak without getting a response
         self._abandoned_at = -inf
         self.counts = [0] * len(BOUNDS)  # the samples in each bucket
@@ -56,7 +56,7 @@ class ResponseTimes:
         self.counts[bisect_left(BOUNDS, seconds)] += 1
         self.total += seconds
 
-        self._last_has_failed = failed
+        self.last_has_failed = failed
         if failed:
             seconds = max(seconds, PENALTY_SECONDS)
         age = now - self._sampled_at
@@ -64,25 +64,25 @@ class ResponseTimes:
 
         # Each average becomes the new sample, plus the part of its distance from that sample that has not faded.
         self.mean = seconds + (self.mean - seconds) * exp(-age / MEAN_SECONDS)
-        if seconds >= self._peak:
-            self._peak = seconds
+        if seconds >= self.unfaded_peak:
+            self.unfaded_peak = seconds
         else:
-            self._peak = seconds + (self._peak - seconds) * exp(-age / PEAK_SECONDS)
+            self.unfaded_peak = seconds + (self.unfaded_peak - seconds) * exp(-age / PEAK_SECONDS)
 
-    def _add_abandoned(self, seconds: float, now: float) -> None:
+    def add_abandoned(self, seconds: float, now: float) -> None:
         """Note that an attempt got no response in `seconds`.  As a lower bound, that can only raise the peak."""
         if seconds > self.peak(now):
             self._abandoned_wait = seconds
             self._abandoned_at = now
 
-    def _is_stale(self, now: float) -> bool:
+    def is_stale(self, now: float) -> bool:
         """Return whether there is no sample recent enough to say how fast the backend is now."""
         age = now - self._sampled_at
         return age > _FRESH_SECONDS_MIN + _FRESH_MEANS * self.mean or age > _FRESH_SECONDS_MAX
 
     def peak(self, now: float) -> float:
         """Return the average that follows a slow sample at once.  Without new samples it fades towards 0."""
-        answered = self._peak * exp((self._sampled_at - now) / PEAK_SECONDS)
+        answered = self.unfaded_peak * exp((self._sampled_at - now) / PEAK_SECONDS)
         abandoned = self._abandoned_wait * exp((self._abandoned_at - now) / PEAK_SECONDS)
         return max(answered, abandoned)
 

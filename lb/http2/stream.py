@@ -30,7 +30,7 @@ from h2.errors import ErrorCodes
 from h2.exceptions import StreamClosedError
 
 from mini_former import keep_former_names
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 from ..config.pools import Timeouts
 from ..fast.exchange import FastExchange
@@ -109,7 +109,7 @@ class Stream:
             self._head = request_head(block, has_body, self._frontend.settings, self._frontend.shared.fast_paths)
             self._session.admit(self._head)
         except BadMessage as error:
-            fault = _without_traceback(error)
+            fault = without_traceback(error)
         # With Content-Length: 0, the request is whole even if the end of the stream comes in a later frame.
         exchange = self._new_exchange(b"" if self._head.length == 0 else None)
         if fault is not None:

@@ -188,7 +188,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
-    def _is_answer_due(self) -> bool:
+    def is_answer_due(self) -> bool:
         """Return False, since many protocols over UDP have no replies."""
         return False
 

@@ -261,7 +261,7 @@ class Forward(Dispatch[Carrier]):
         else:
             self.asker.answer_abort(failure)
 
-    def _is_answer_due(self) -> bool:
+    def is_answer_due(self) -> bool:
         """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""
         return self._exchange.body is not None or self._trailers is not None
 

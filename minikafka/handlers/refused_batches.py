@@ -32,7 +32,7 @@ from minikafka.records.batch import BadBatch, Buffer, read_header
 from minikafka.replication.partition import Partition
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.produce import ProduceResponse
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -79,7 +79,7 @@ def refusal(broker: Broker, topic_id: bytes | None, topic: str, index: int, acks
     try:
         broker.partition(topic_id, index)
     except KafkaError as error:
-        why = _without_traceback(error)
+        why = without_traceback(error)
     if why.code in BEFORE_THE_FORM:
         return why
     if acks not in ACKS:
@@ -96,7 +96,7 @@ def first_reason(refused: KafkaError, records: Buffer, version: int) -> KafkaErr
             examine(records, "", LogSettings(), Origin.CLIENT)
         except KafkaError as error:
             if isinstance(error, NoBatch) or error.code is ErrorCode.UNSUPPORTED_COMPRESSION_TYPE:
-                return _without_traceback(error)
+                return without_traceback(error)
     return refused
 
 

@@ -51,7 +51,7 @@ from minikafka.log.timestamp_check import check_step
 from minikafka.log.transaction_index import AbortedTransaction
 from minikafka.log.validation import Origin
 from minikafka.records.batch import CONTROL, STAMP, BadBatch, Batch, Buffer, checksum_holds, walk
-from minikafka.records.compression import _OverLimit
+from minikafka.records.compression import DecompressionLimitError
 from minikafka.records.marker import read_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
 
@@ -309,7 +309,7 @@ class PartitionLog(SegmentedLog):
 
     def _corrupt(self, error: BadBatch) -> KafkaError:
         """Log that a reader has met a corrupt or oversized batch, and return the KafkaError to raise."""
-        if isinstance(error.__cause__, _OverLimit):
+        if isinstance(error.__cause__, DecompressionLimitError):
             text = f"The log of {self.name} has a batch over the broker's limit for searches: {error}"
             logger.warning("%s", text)
             return KafkaError(ErrorCode.CORRUPT_MESSAGE, text)

@@ -48,7 +48,7 @@ class CompressionError(ValueError):
     """Compressed bytes that are corrupt, of an unknown codec, or decompress to more than the limit."""
 
 
-class _OverLimit(CompressionError):
+class DecompressionLimitError(CompressionError):
     """Compressed bytes that decompress to more than the limit.  They may well be valid."""
 
 
@@ -107,7 +107,9 @@ def unpack(codec: int, data: Buffer, unpacked_max: int = UNPACKED_MAX) -> Buffer
                 if FULL not in str(error):
                     raise
                 if room == unpacked_max:
-                    raise _OverLimit(f"{Codec(codec).name.lower()}: unpacks to more than {room} bytes") from None
+                    raise DecompressionLimitError(
+                        f"{Codec(codec).name.lower()}: unpacks to more than {room} bytes"
+                    ) from None
                 room = min(room * GROWTH, unpacked_max)
             else:
                 del output[size:]
@@ -161,5 +163,5 @@ def _unpack_block(out: bytearray, block: memoryview, unpacked_max: int) -> None:
     """Unpack one raw snappy block into `out`.  It begins with its unpacked length, so the limit is checked first."""
     size = cramjam.snappy.decompress_raw_len(block)
     if len(out) + size > unpacked_max:
-        raise _OverLimit(f"snappy: unpacks to more than {unpacked_max} bytes")
+        raise DecompressionLimitError(f"snappy: unpacks to more than {unpacked_max} bytes")
     out += cramjam.snappy.decompress_raw(block)

@@ -79,9 +79,9 @@ class ServerLogin:
     def done(self) -> bool:
         return self._side is not None and self._side.done
 
-    def _claimed_user(self) -> str:
+    def claimed_user(self) -> str:
         """Return the name that the client has given, or an empty one if it has not come that far."""
-        return getattr(self._side, "_claimed_user", "")
+        return getattr(self._side, "claimed_user", "")
 
     def step(self, frame: bytes) -> bytes:
         """Return the answer to a frame of the client.  Raises Refused."""

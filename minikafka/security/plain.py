@@ -34,15 +34,15 @@ class PlainServer:
     def __init__(self, passwords: Mapping[str, str]) -> None:
         self.passwords = passwords
         self.done = False
-        self._claimed_user = ""
+        self.claimed_user = ""
 
     def step(self, token: bytes) -> bytes:
         """Check the client's only message: an authorization id, a user and a password.  Raises LoginFailed."""
         if token.count(b"\0") != 2:
             raise LoginFailed("Invalid SASL/PLAIN response: expected 3 tokens")
         acts_for, user, password = token.split(b"\0")
-        self._claimed_user = user.decode(errors="replace")
-        expected = self.passwords.get(self._claimed_user)
+        self.claimed_user = user.decode(errors="replace")
+        expected = self.passwords.get(self.claimed_user)
         # The time that `==` takes would tell how many bytes were right.
         if not user or not expected or not compare_digest(password, expected.encode()):
             raise LoginFailed(WRONG_LOGIN)

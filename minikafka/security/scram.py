@@ -104,7 +104,7 @@ class ScramServer:
         self.find = find
         self.nonce = nonce
         self.done = False
-        self._claimed_user = ""
+        self.claimed_user = ""
         self._credential: Credential | None = None
         self._messages = b""
 
@@ -115,8 +115,8 @@ class ScramServer:
         """Answer the client's first message with the joint nonce, the user's salt and the iteration count."""
         acts_for, message, name, nonce = parts(CLIENT_FIRST, token)
         user = name.replace(b"=2C", b",").replace(b"=3D", b"=")  # SCRAM escapes its two separators
-        self._claimed_user = user.decode(errors="replace")
-        self._credential = self.find(self._claimed_user)
+        self.claimed_user = user.decode(errors="replace")
+        self._credential = self.find(self.claimed_user)
         is_delegation_token = b",tokenauth=true" in message.lower()  # minikafka issues none
         if self._credential is None or acts_for not in (b"", name) or is_delegation_token:
             raise LoginFailed(WRONG_LOGIN)

@@ -157,7 +157,7 @@ class Authenticator:
                     socket.write(login.step(await socket.read()))
             socket.hand_over(self.inside)
         except Refused as refusal:
-            user = login._claimed_user()
+            user = login.claimed_user()
             who = f" (user {user[:100]!r})" if user else ""
             logger.info("Failed login from %s: %s%s", peer and peer[0], refusal, who)
             await asyncio.sleep(self.delay_s)

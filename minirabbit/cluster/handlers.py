@@ -88,7 +88,7 @@ def _may_only_redeclare(channel: Channel, asked: Method) -> bool:
     try:
         check(user, channel.vhost.name, asked)
     except AccessRefused:
-        if not channel.vhost._has_declared(asked):
+        if not channel.vhost.has_declared(asked):
             raise
         return True
     return False

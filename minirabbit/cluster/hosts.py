@@ -20,7 +20,7 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast
 
-from minirabbit.cluster.log_format import _SIZES_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.proxies import LOG, QueueProxy
 from minirabbit.lost_letters import warn_of_refusal
 from minirabbit.queues.arguments import QUORUM
@@ -120,9 +120,9 @@ class ReplicatedQueue(QuorumQueue):
     def spares_consumers(self) -> bool:
         return self.host.log_format >= SPARING_FORMAT
 
-    def _bytes_without(self, spared: int) -> int:
-        if self.host.log_format >= _SIZES_FORMAT:
-            return super()._bytes_without(spared)
+    def bytes_without(self, spared: int) -> int:
+        if self.host.log_format >= SIZES_FORMAT:
+            return super().bytes_without(spared)
         return self.ready_bytes * (self.ready - spared) // self.ready  # each message counts at the average size
 
 

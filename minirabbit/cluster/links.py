@@ -43,9 +43,9 @@ GUARDED_VERSION = 3
 """The same protocol.  0.4.0 and 0.5.0 refuse it, so they get no log that may follow RabbitMQ 4.2 (log_format.py)."""
 UPGRADED_VERSION = 4
 """The same protocol.  All releases up to 0.8.0 refuse it, so they get no snapshot of an upgraded log (log_format.py)."""
-_SIZES_VERSION = 5
-"""The same again, which 0.9.0 refuses too.  It follows an UPGRADE to _SIZES_FORMAT."""
-VERSIONS = (VERSION, GUARDED_VERSION, UPGRADED_VERSION, _SIZES_VERSION)
+SIZES_VERSION = 5
+"""The same again, which 0.9.0 refuses too.  It follows an UPGRADE to SIZES_FORMAT."""
+VERSIONS = (VERSION, GUARDED_VERSION, UPGRADED_VERSION, SIZES_VERSION)
 HANDSHAKE_BYTES_MAX = 2048
 PAYLOAD_BYTES_MAX = 2**30
 CONNECT_S = 1.0

@@ -19,7 +19,7 @@ rules of 3.13, so they are kept away.  A member with that setting says GUARDED_V
 Both ends of such a link give their folders GUARDED_FORMAT, which they refuse too, and say that version from then on.
 
 A correction can change what the old entries do, too.  In SPARING_FORMAT, the length limit of a quorum queue spares the
-messages that its consumers have room for.  In _SIZES_FORMAT, it subtracts their real sizes instead of the average.  All
+messages that its consumers have room for.  In SIZES_FORMAT, it subtracts their real sizes instead of the average.  All
 replicas must drop the same messages, also when they replay an old log.  So the log has a format of its own,
 `Replica.log_format`.  The leader raises it with an UPGRADE when all members know it.
 
@@ -42,8 +42,8 @@ OLDEST_FORMAT = 2
 BATCH_FORMAT = 3
 REJOIN_FORMAT = 4
 SPARING_FORMAT = 5
-_SIZES_FORMAT = 6
-LOG_FORMAT = _SIZES_FORMAT
+SIZES_FORMAT = 6
+LOG_FORMAT = SIZES_FORMAT
 """The latest format that this version can apply."""
 
 

@@ -33,7 +33,7 @@ from minirabbit.cluster.changes import first_changes
 from minirabbit.cluster.commands import Event, NodeDown, batches, pack, unpack
 from minirabbit.cluster.forwarding import Forwarder
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.log_format import _SIZES_FORMAT, BATCH_FORMAT, REJOIN_FORMAT, SPARING_FORMAT, may_batch
+from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, SIZES_FORMAT, SPARING_FORMAT, may_batch
 from minirabbit.cluster.log_time import DIFFERENCE_MIN_MS, LogTime
 from minirabbit.cluster.proposals import SENDER, Proposals
 from minirabbit.cluster.proxies import LOG
@@ -102,7 +102,7 @@ class Peer:
     alarms: tuple[str, ...] = ()
     serves_until_ms: int = 0
     may_vote: bool = True
-    _is_paused: bool = False  # it serves no clients, as its last status says
+    is_paused: bool = False  # it serves no clients, as its last status says
 
 
 class _SpreadingChange(NamedTuple):
@@ -268,7 +268,7 @@ class Member:
 
         A leader that has not joined yet may still be replaying old joins, which say nothing about today's members.
         """
-        for log_format in (_SIZES_FORMAT, SPARING_FORMAT):
+        for log_format in (SIZES_FORMAT, SPARING_FORMAT):
             is_due = self.leader == self.id and self.has_joined and self.replica.log_format < log_format
             if is_due and not self.members_before(log_format):
                 self.log.propose(SENDER.pack(LEADER, 0, UPGRADE) + pack(log_format))
@@ -457,7 +457,7 @@ class Member:
         kind = payload[:1]
         if kind == STATUS:
             peer.term, peer.applied, peer.alarms, peer.may_vote, *remarks = unpack(payload[1:])
-            peer._is_paused = "paused" in remarks
+            peer.is_paused = "paused" in remarks
             if node in self._lost_links:  # only a status shows that both ends have accepted the new link
                 self._lost_links.remove(node)
                 logger.info("%s has a link with %s again", self.name, self.names[node])
@@ -470,7 +470,7 @@ class Member:
     def send_status(self) -> None:
         """Tell the other members this one's term, progress and alarms, and whether it is paused."""
         fields = [self.log.term, self.replica.applied, self.broker.alarms.local, self.log.may_vote]
-        if not self.serving and self.replica.log_format >= _SIZES_FORMAT:  # earlier releases expect exactly four fields
+        if not self.serving and self.replica.log_format >= SIZES_FORMAT:  # earlier releases expect exactly four fields
             fields.append("paused")
         status = STATUS + pack(fields)
         for node in self.peers:

@@ -102,7 +102,7 @@ class ConsumerStandIn(Consumer):
         channel.events.append(("deliver", self.number, delivery, redelivered, message.address, header, body))
         self.credit -= len(header) + len(body) + DELIVERY_BYTES
         if self.credit <= 0:
-            self._set_paused(True)
+            self.set_paused(True)
 
     def cancelled(self) -> None:
         del self._channel.consumers[self.number]
@@ -202,13 +202,13 @@ class QueueServer:
         consumer = None if owner is None else owner.consumers.get(number)
         if consumer is not None and consumer.queue is not None:
             consumer.credit += size_bytes
-            consumer._set_paused(consumer.credit <= 0)
+            consumer.set_paused(consumer.credit <= 0)
             consumer.queue.wake(consumer)
 
     def pause(self, origin: Origin, channel: int) -> None:
         """Send nothing more to the consumers of a channel, which is about to close."""
         for consumer in origin.channel(channel).consumers.values():
-            consumer._begin_to_close()
+            consumer.begin_to_close()
 
     # -- messages go ------------------------------------------------------------------------------------------------
 

@@ -238,7 +238,7 @@ class Replica(QueueServer):
             raise UnknownEntry(f"the log format {log_format}")
         self.log_format = log_format
         for queue in self.queues.values():
-            queue._room = None  # that sum was counted under the earlier rules
+            queue.spared = None  # that sum was counted under the earlier rules
 
     # -- members come and go ----------------------------------------------------------------------------------------
 

@@ -23,10 +23,10 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import _LATEST_FORMAT, FORMAT, GUARDED_FORMAT, UPGRADED_FORMAT, MemberFile
+from minirabbit.cluster.folder import FORMAT, GUARDED_FORMAT, SIZES_FOLDER_FORMAT, UPGRADED_FORMAT, MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import _SIZES_VERSION, GUARDED_VERSION, UPGRADED_VERSION, VERSION, Links
-from minirabbit.cluster.log_format import _SIZES_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.links import GUARDED_VERSION, SIZES_VERSION, UPGRADED_VERSION, VERSION, Links
+from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.port import Port
@@ -58,11 +58,11 @@ FOLDER_FORMATS = {
     VERSION: FORMAT,
     GUARDED_VERSION: GUARDED_FORMAT,
     UPGRADED_VERSION: UPGRADED_FORMAT,
-    _SIZES_VERSION: _LATEST_FORMAT,
+    SIZES_VERSION: SIZES_FOLDER_FORMAT,
 }
 """For each version of the links, the format of the folder that keeps the same releases away."""
 LINK_VERSIONS = {format: version for version, format in FOLDER_FORMATS.items()}
-_UPGRADES = {SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"), _SIZES_FORMAT: (_SIZES_VERSION, "0.9.0")}
+_UPGRADES = {SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"), SIZES_FORMAT: (SIZES_VERSION, "0.9.0")}
 """For each format that an UPGRADE may name: the version of the later links, and the last release that refuses it."""
 
 

@@ -123,7 +123,7 @@ def log_in(session: Session, given: ConnectionStartOk) -> ConnectionTune:
     name, password = read(given.response)
     session.user = session.broker.users.log_in(name, password, session.is_local)
     if session.user is None:
-        reason = session.broker.users._refusal_reason(name, session.is_local)
+        reason = session.broker.users.refusal_reason(name, session.is_local)
         _logger.warning("%s: %s login refused for user %.100r: %s", session.name, given.mechanism, name, reason)
         raise LoginRefused(
             f"Login was refused using authentication mechanism {given.mechanism}. For details see the broker logfile."

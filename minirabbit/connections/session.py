@@ -55,7 +55,7 @@ from minirabbit.wire.methods import (
     ConnectionUnblocked,
 )
 from minirabbit.wire.reader import PROTOCOL_HEADER, Item, Reader
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -426,7 +426,7 @@ class Session:
     def _pause_consumers(self, paused: bool) -> None:
         for channel in self.channels.values():
             for subscription in channel.subscriptions.values():
-                subscription._set_paused(paused)
+                subscription.set_paused(paused)
             if not paused:
                 channel.wake_all()
 
@@ -461,8 +461,8 @@ class Session:
                 try:
                     check_right(self.user, "read", channel.vhost.name, "queue", consumer.queue.name)
                 except AccessRefused as error:
-                    consumer._begin_to_close()
-                    refusals[channel.number] = _without_traceback(error)
+                    consumer.begin_to_close()
+                    refusals[channel.number] = without_traceback(error)
         return refusals
 
     def end_channels(self, *channels: Channel) -> None:
@@ -486,7 +486,7 @@ class Session:
 
         # The consumers are removed last, so that a single active consumer's successor gets the returned messages first.
         for consumer in consumers:
-            consumer._begin_to_close()
+            consumer.begin_to_close()
         self.in_pieces(entries, REQUEUE_WORK, partial(end_subscriptions, ()))  # only requeues
         self.in_pieces(consumers, METHOD_WORK, partial(end_subscriptions, entries=()))  # only removes consumers
         if forwarder is not None:

@@ -79,7 +79,7 @@ class Subscription(Consumer):
         if unsent_bytes > TURN_BYTES or (
             queue is not None and queue.ready and (unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES)
         ):
-            self._set_paused(True)
+            self.set_paused(True)
             session.throttle()
 
     def cancelled(self) -> None:

@@ -311,7 +311,7 @@ class Users:
             return None
         return user
 
-    def _refusal_reason(self, name: str, from_loopback: bool) -> str:
+    def refusal_reason(self, name: str, from_loopback: bool) -> str:
         """Return why `log_in` has refused a name.  This is for the log, and the client must not learn it."""
         if name in self.loopback_only and not from_loopback:
             return "it may connect only from loopback"

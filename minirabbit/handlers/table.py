@@ -83,7 +83,7 @@ def carry_out(channel: Channel, payload: bytes, too_large: bytes = b"") -> None:
     assert session.user is not None
     needs_name = getattr(method, "queue", None) == ""
     new_name = session.broker.make_name("amq.gen") if needs_name else ""
-    check(session.user, channel.vhost.name, method, new_name, exists=channel.vhost._has_declared(method))
+    check(session.user, channel.vhost.name, method, new_name, exists=channel.vhost.has_declared(method))
     check_binding(session.user, channel.vhost, method)
 
     # Run the handler, and reply.  In a cluster, the forwarder does both for the methods that must wait for other nodes.

@@ -25,7 +25,7 @@ from minirabbit.wire.methods import (
     QueuePurge,
     QueueUnbind,
 )
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
@@ -84,5 +84,5 @@ def _write(broker: Broker) -> OSError | None:
     try:
         broker.store.flush_or_raise()
     except OSError as error:
-        return _without_traceback(error)
+        return without_traceback(error)
     return None

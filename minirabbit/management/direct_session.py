@@ -18,7 +18,7 @@ from minirabbit.errors import AmqpError, ConnectionForced, PreconditionFailed
 from minirabbit.wire.content import with_content
 from minirabbit.wire.declaring import METHODS, Method
 from minirabbit.wire.reader import Reader
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from minirabbit.definitions.access import User
@@ -101,4 +101,4 @@ class DirectSession(Session):
 
     def refuse(self, number: int, payload: bytes, error: AmqpError) -> None:
         """Keep the error for the caller, instead of sending it as a Channel.Close."""
-        self._error = _without_traceback(error)
+        self._error = without_traceback(error)

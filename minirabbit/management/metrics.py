@@ -23,7 +23,7 @@ from prometheus_client.metrics_core import Metric as Family
 
 from minirabbit import PRODUCT
 from minirabbit.management.call import Needs, Refused
-from minirabbit.management.site import _log_refusal, authorised_user
+from minirabbit.management.site import authorised_user, log_refusal
 from minirabbit.management.views import depth_of, online_of
 from minirabbit.resources.machine import open_files_max, resident_octets
 from minirabbit.store.housekeeping import octets_alive
@@ -218,7 +218,7 @@ def login_check(server: Server) -> Middleware:
         except Refused as error:
             if error.status != 401:
                 return web.Response(status=error.status, text=str(error.reason))
-            _log_refusal(request, error.reason)
+            log_refusal(request, error.reason)
         return web.Response(status=401, headers={"WWW-Authenticate": 'Basic realm="RabbitMQ Prometheus"'})
 
     return check

@@ -40,7 +40,7 @@ from minirabbit.management.rates import Rates
 from minirabbit.management.reports import PATIENCE_SECONDS, gather, key_of
 from minirabbit.management.routes import REPORTS, ROUTES, Answer
 from minirabbit.management.views import as_json, cluster_view
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 from serving.site import Guard, Site
 
 if TYPE_CHECKING:
@@ -122,8 +122,8 @@ def handler(
                 raise
             reason = str(error.reason if isinstance(error, Refused) else error)
             if response.status == 401 or reason.startswith("403 ACCESS_REFUSED"):  # a refused publish gets a 400
-                _log_refusal(request, reason)
-            _without_traceback(error)  # a session or an answer of the cluster may have kept it
+                log_refusal(request, reason)
+            without_traceback(error)  # a session or an answer of the cluster may have kept it
             return response
 
     return handle
@@ -230,11 +230,11 @@ def authorised_user(server: Server, request: web.Request, needs: Needs) -> User 
         check_access(user, needs)
     elif login is not None:
         name, _ = login
-        _log_refusal(request, server.broker.users._refusal_reason(name, is_local(request)))
+        log_refusal(request, server.broker.users.refusal_reason(name, is_local(request)))
     return user
 
 
-def _log_refusal(request: web.Request, reason: object) -> None:
+def log_refusal(request: web.Request, reason: object) -> None:
     """Log who was refused, and why.  The path is left out, because it may hold a password."""
     name, _ = login_of(request) or ("", "")
     # Each caller has its own limit of lines, so a flood of logins does not hide a refused permission.

@@ -199,7 +199,7 @@ def online_of(broker: Broker) -> dict[str, bool]:
 
 def cluster_view(member: Member) -> View:
     """The cluster as one member sees it, for the summary.  A node that is online, but serves no clients, has `paused`."""
-    paused = {member.names[node] for node, peer in member.peers.items() if peer._is_paused}
+    paused = {member.names[node] for node, peer in member.peers.items() if peer.is_paused}
     nodes: list[View] = [{"name": name, "online": is_online} for name, is_online in online_of(member.broker).items()]
     for node in nodes:
         if node["online"] and node["name"] in paused:

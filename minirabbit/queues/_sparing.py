@@ -61,30 +61,30 @@ class SizedLine(Protocol):
     """The messages of one priority, without those that were returned to its head (ready_messages.py)."""
 
     @property
-    def _length(self) -> int: ...
-    def _bytes_behind(self, count: int) -> int: ...
+    def length(self) -> int: ...
+    def bytes_behind(self, count: int) -> int: ...
 
 
 def counted_bytes(lines: Iterable[SizedLine], ready: int, ready_bytes: int, spared: int) -> int:
     """Return the bytes of a queue's ready messages, without `spared` of them."""
-    filled = [line for line in lines if line._length]
+    filled = [line for line in lines if line.length]
 
     # Returned messages leave first.  If only some of them are spared, these count at the average size of all returned ones.
-    returned = ready - sum(line._length for line in filled)
+    returned = ready - sum(line.length for line in filled)
     if spared <= returned:
-        returned_bytes = ready_bytes - sum(line._bytes_behind(0) for line in filled)
+        returned_bytes = ready_bytes - sum(line.bytes_behind(0) for line in filled)
         return ready_bytes - returned_bytes * spared // returned
     spared -= returned
 
     def average_at_head(line: SizedLine) -> float:
-        count = min(spared, line._length)
-        return (line._bytes_behind(0) - line._bytes_behind(count)) / count
+        count = min(spared, line.length)
+        return (line.bytes_behind(0) - line.bytes_behind(count)) / count
 
     # RabbitMQ would have sent each message on arrival, whatever its priority.  The lines do not record that order.  So the
     # line with the largest messages is spared first, which drops the fewest.
     counted = 0
     for line in sorted(filled, key=average_at_head, reverse=True):
-        spared_here = min(spared, line._length)
-        counted += line._bytes_behind(spared_here)
+        spared_here = min(spared, line.length)
+        counted += line.bytes_behind(spared_here)
         spared -= spared_here
     return counted

@@ -61,10 +61,10 @@ class Consumer:
     """
 
     __slots__ = (
-        "_is_closing",
         "arguments",
         "budget",
         "exclusive",
+        "is_closing",
         "no_ack",
         "paused",
         "prefetch",
@@ -99,7 +99,7 @@ class Consumer:
         self.unacked = 0
         self.stalled = False
         self.stall_number = 0
-        self._is_closing = False
+        self.is_closing = False
 
     def has_room(self) -> bool:
         """Return whether one more message may be delivered now.
@@ -115,16 +115,16 @@ class Consumer:
                 return False
         return self.no_ack or not self.prefetch or self.unacked < self.prefetch
 
-    def _set_paused(self, paused: bool) -> None:
+    def set_paused(self, paused: bool) -> None:
         """Pause or resume deliveries.  The queue must know, because its length limit spares messages meanwhile."""
         self.paused = paused
         if self.queue is not None:
-            self.queue._recount(self)
+            self.queue.recount_spared(self)
 
-    def _begin_to_close(self) -> None:
+    def begin_to_close(self) -> None:
         """Pause deliveries for good, because the consumer is about to be removed."""
-        self._is_closing = True
-        self._set_paused(True)
+        self.is_closing = True
+        self.set_paused(True)
 
     def deliver(self, message: Message, redelivered: bool, entry: Entry | None) -> None:
         """Send a message to the client.  `entry` is None if no acknowledgement is expected.
@@ -297,7 +297,7 @@ def end_subscriptions(consumers: Collection[Consumer], entries: Iterable[Entry])
     the successor gets the requeued messages before any later ones.
     """
     for consumer in consumers:
-        consumer._begin_to_close()
+        consumer.begin_to_close()
     by_queue: dict[Queue, list[Entry]] = {}
     for entry in entries:
         by_queue.setdefault(entry.queue, []).append(entry)

@@ -54,13 +54,13 @@ def _count_spared(queue: Queue) -> int:
     if active is not None:
         if subscribers.is_yielding and not active.paused:
             return 0  # it gets nothing, and neither does another
-        return queue._spared_for(active)
+        return queue.spared_for(active)
 
-    if queue._room is None:  # the queue is full for the first time.  From now on, it keeps this sum up to date
-        queue._room = Room()
+    if queue.spared is None:  # the queue is full for the first time.  From now on, it keeps this sum up to date
+        queue.spared = Room()
         for consumer in subscribers.consumers:
-            queue._recount(consumer)
-    return queue._room.total
+            queue.recount_spared(consumer)
+    return queue.spared.total
 
 
 def _is_too_long(queue: Queue, spared: int) -> bool:
@@ -68,7 +68,7 @@ def _is_too_long(queue: Queue, spared: int) -> bool:
     size_bytes = queue.ready_bytes
     max_bytes = queue.rules.max_bytes
     if spared and max_bytes is not None and size_bytes > max_bytes:
-        size_bytes = queue._bytes_without(spared)
+        size_bytes = queue.bytes_without(spared)
     return queue.rules.exceeded_by(queue.ready - spared, size_bytes)
 
 

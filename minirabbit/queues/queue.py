@@ -72,8 +72,8 @@ class Queue(DeclaredQueue):
     """
 
     __slots__ = (
-        "_last_position", "_room", "expiry_at_ms", "far_bytes", "held_letters", "host", "logged_unacked", "may_expire",
-        "ready", "ready_bytes", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at", "waiting",
+        "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "logged_unacked", "may_expire", "ready",
+        "ready_bytes", "spared", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -105,7 +105,7 @@ class Queue(DeclaredQueue):
         self.unacked_bytes = 0
         self.logged_unacked: dict[int, Entry] = {}  # those that the log holds, by their numbers
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
-        self._room: Room | None = None  # what the length limit spares for them; None until the queue has been full
+        self.spared: Room | None = None  # what the length limit spares for them; None until the queue has been full
 
         # Time limits, and dead letters.
         self.may_expire = False  # whether a ready message may have a time to live
@@ -223,8 +223,8 @@ class Queue(DeclaredQueue):
             consumer.unacked += 1
             if consumer.budget is not None:  # the prefetch limit that all consumers of its channel share
                 consumer.budget.unacked += 1
-            if self._room is not None:
-                self._recount(consumer)
+            if self.spared is not None:
+                self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 
     def get(self, no_ack: bool) -> Entry | None:
@@ -262,8 +262,8 @@ class Queue(DeclaredQueue):
             consumer.unacked -= 1
             if consumer.budget is not None:
                 consumer.budget.unacked -= 1
-            if self._room is not None:
-                self._recount(consumer)
+            if self.spared is not None:
+                self.recount_spared(consumer)
         if entry.number:  # the message is logged
             del self.logged_unacked[entry.number]
 
@@ -366,9 +366,9 @@ class Queue(DeclaredQueue):
         """Whether the length limit spares all messages that consumers have room for.  A hook: only a quorum queue does."""
         return False
 
-    def _spared_for(self, consumer: Consumer) -> int:
+    def spared_for(self, consumer: Consumer) -> int:
         """Return how many ready messages the length limit spares for a consumer (_sparing.py).  A hook."""
-        if not consumer.paused or consumer._is_closing:
+        if not consumer.paused or consumer.is_closing:
             return 0
         if consumer.no_ack:
             return UNSENT_MAX
@@ -376,15 +376,15 @@ class Queue(DeclaredQueue):
         free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
         return min([UNSENT_MAX, *free_places])
 
-    def _recount(self, consumer: Consumer) -> None:
+    def recount_spared(self, consumer: Consumer) -> None:
         """Update the sum of the spared messages, because a consumer has come, changed or gone."""
-        if self._room is not None:
-            spared = self._spared_for(consumer) if consumer.queue is self else 0
-            self._room.set(consumer, spared)
+        if self.spared is not None:
+            spared = self.spared_for(consumer) if consumer.queue is self else 0
+            self.spared.set(consumer, spared)
 
-    def _bytes_without(self, spared: int) -> int:
+    def bytes_without(self, spared: int) -> int:
         """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
-        return counted_bytes(self.waiting._all_lines(), self.ready, self.ready_bytes, spared)
+        return counted_bytes(self.waiting.all_lines(), self.ready, self.ready_bytes, spared)
 
     def _choose_line(self, priority: int) -> int:
         """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
@@ -398,7 +398,7 @@ class Queue(DeclaredQueue):
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
         self.subscribers.add(consumer)
-        self._recount(consumer)
+        self.recount_spared(consumer)
         self.deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
@@ -407,7 +407,7 @@ class Queue(DeclaredQueue):
             return
         consumer.queue = None
         self.subscribers.remove(consumer)
-        self._recount(consumer)
+        self.recount_spared(consumer)
         self.deliver_ready()  # another one may have become the single active consumer
         if self.kind == CLASSIC and self.rules.exceeded_by(self.ready, self.ready_bytes):
             limits.enforce(self)  # the messages that were spared for this consumer count again
@@ -487,7 +487,7 @@ class Queue(DeclaredQueue):
 
         consumers = self.consumers
         self.subscribers = Subscribers()
-        self._room = None
+        self.spared = None
         for consumer in consumers:
             consumer.queue = None
             consumer.cancelled()

@@ -146,7 +146,7 @@ class QuorumQueue(Queue):
         """Whether the length limit spares the messages that consumers have room for (limits.py)."""
         return True
 
-    def _spared_for(self, consumer: Consumer) -> int:
+    def spared_for(self, consumer: Consumer) -> int:
         """Return a consumer's free prefetch.  A closing one counts too, so what it returns is kept until it goes."""
         return consumer.prefetch - consumer.unacked if self.spares_consumers else 0
 

@@ -127,7 +127,7 @@ class Line:
         number in the log is kept (`far`).
         """
         if self._sizes is not None:
-            self._sizes.add(len(entry.message.body), self._length)
+            self._sizes.add(len(entry.message.body), self.length)
 
         near = len(self.near)
         far = self.far
@@ -252,16 +252,16 @@ class Line:
         """How many messages wait as numbers."""
         return self.far.count + len(self.returned_far)
 
-    def _all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[Line]:
         """Return the line of each priority."""
         return [self]
 
     @property
-    def _length(self) -> int:
+    def length(self) -> int:
         """The number of messages, without the returned ones."""
         return len(self.near) + self.far.count
 
-    def _bytes_behind(self, count: int) -> int:
+    def bytes_behind(self, count: int) -> int:
         """Return the bytes of the messages behind the first `count`, without the returned ones.
 
         Messages that only the log holds at the first call are assumed to have their average size.
@@ -271,7 +271,7 @@ class Line:
             far_size = queue.far_bytes // max(1, queue.waiting.count_far())
             near_sizes = (len(entry.message.body) for entry in self.near)
             self._sizes = Sizes(chain(near_sizes, repeat(far_size, self.far.count)))
-        return self._sizes.of_last(self._length - count)
+        return self._sizes.of_last(self.length - count)
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
@@ -355,7 +355,7 @@ class PriorityLines:
         """How many messages wait as numbers."""
         return sum(line.count_far() for line in self.lines.values())
 
-    def _all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[Line]:
         """Return the line of each priority."""
         return list(self.lines.values())
 

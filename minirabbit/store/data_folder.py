@@ -26,7 +26,7 @@ from minirabbit.store.message_log import MessageLog, Timer
 from minirabbit.store.recovery import Recovery
 from minirabbit.store.salvage import salvage
 from minirabbit.store.stamps import Positions, Stamps
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 logger = logging.getLogger("minirabbit")
 
@@ -171,7 +171,7 @@ class DataFolder:
             self.log.flush_or_raise()
         except OSError as error:
             if self.definitions.waiting:
-                return _without_traceback(error)
+                return without_traceback(error)
         return None
 
     def pair(self, random: Random) -> None:

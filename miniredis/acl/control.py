@@ -83,7 +83,7 @@ class AccessControl:
             self._tables[user.name] = table
         return self._tables[user.name]
 
-    def _permitted_command(self, user: User, request: Request) -> Command | None:
+    def permitted_command(self, user: User, request: Request) -> Command | None:
         """Return the command of `request` if `user` may run it with these arguments.  Otherwise return None.
 
         On a replica, the same commands are left out as in `unchecked_commands`.  Scripts are always left out: ACL LOG

@@ -24,7 +24,7 @@ from miniredis.errors import RedisError
 from miniredis.wire.replies import BULK_FORMATS, NO_REPLY, OK, SMALL_INTEGERS, STATUS_LINES, Encoded, Status
 from miniredis.wire.requests import Request
 from serving.clock import Clock, SystemClock
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from miniredis.session import Session
@@ -54,7 +54,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
         count = len(request)
         command = session.fast_commands.get(request[0])  # only those that need no check for this client
         if command is None and not session.careful:  # the user may be limited to some keys or channels
-            command = engine.acl._permitted_command(session.account, request)
+            command = engine.acl.permitted_command(session.account, request)
         if (
             (engine.guards and not engine.eviction.may_skip_checks())
             or command is None
@@ -87,7 +87,7 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             else:
                 reply = handler(target, *request[1:])
         except RedisError as error:
-            reply = _without_traceback(error)
+            reply = without_traceback(error)
         except Exception as error:
             reply = engine.fault(command, error)
 

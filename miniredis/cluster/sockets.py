@@ -102,7 +102,7 @@ class Bus:
             stopping.fail(self.server, f"cannot write the cluster config file {self.path} ({error})")
 
     def _path_in_data_folder(self) -> str:
-        return join(self.server.engine._data_folder.path, self.settings.cluster_config_file)
+        return join(self.server.engine.data_folder.path, self.settings.cluster_config_file)
 
     def _follow_dir(self) -> None:
         """Write nodes.conf in the new `dir`, so that a start there keeps this node's id.  Raises ValueError."""

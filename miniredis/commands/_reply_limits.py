@@ -25,7 +25,7 @@ def check_count(db: Database, count: int) -> None:
     """Raise RedisError if `count` picks are too many.  If they exceed the client's output limit, it is closed too."""
     session = db.engine.session
     is_for_script = db.engine.scripts.running is not None  # a script's reply may be far shorter
-    if session is not None and not is_for_script and session._close_if_too_long(count * len(SHORTEST_ELEMENT)):
+    if session is not None and not is_for_script and session.close_if_too_long(count * len(SHORTEST_ELEMENT)):
         raise RedisError("ERR the reply exceeds client-output-buffer-limit")
     if count > PICKS_MAX:
         raise RedisError(f"ERR value is out of range, a negative count must be at least {-PICKS_MAX}")

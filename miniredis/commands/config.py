@@ -42,7 +42,7 @@ def without_secrets(request: Request) -> Request:
 @command("CONFIG GET parameter [parameter ...]", ADMINISTRATION, since="2.0.0", group="server")
 def config_get(session: Session, *patterns: bytes) -> dict[bytes, bytes]:
     """Return the directives that match any of the glob patterns, with their values.  O(N) in the directives."""
-    session.engine._data_folder.refresh_name()
+    session.engine.data_folder.refresh_name()
     found = session.engine.settings.get(*(pattern.decode("utf-8", "surrogateescape") for pattern in patterns))
     return {name.encode(): text.encode("utf-8", "surrogateescape") for name, text in found}
 
@@ -66,7 +66,7 @@ def config_set(session: Session, *words: bytes) -> Status:
 
     protected = session.engine.settings.enable_protected_configs
     allowed = protected == "yes" or (protected == "local" and session.is_local)
-    session.engine._data_folder.refresh_name()
+    session.engine.data_folder.refresh_name()
     default_user = session.engine.acl.default
     try:
         session.engine.settings.set(zip(names, values, strict=True), protected=allowed)
@@ -99,7 +99,7 @@ def config_rewrite(session: Session) -> Status:
     host = session.engine.host
     if not host.facts.config_file:
         raise RedisError("ERR The server is running without a config file")
-    session.engine._data_folder.refresh_name()
+    session.engine.data_folder.refresh_name()
     session.engine.acl.update_settings()
     try:
         host.rewrite_config()

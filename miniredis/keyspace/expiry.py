@@ -40,7 +40,7 @@ class ExpiryCycle:
         self.enabled = True  # DEBUG SET-ACTIVE-EXPIRE
         self.next_database = 0
         self.next_for_fields = 0  # the next database in which expired fields are removed
-        self._follow_jump: Callable[[], None] = lambda: None  # for a test that moves the clock (process/jumps.py)
+        self.follow_jump: Callable[[], None] = lambda: None  # for a test that moves the clock (process/jumps.py)
 
     def run(self, period_ms: int) -> None:
         """Look for expired keys that no client has touched, and remove them.  `period_ms` is the time between two cycles."""
@@ -50,7 +50,7 @@ class ExpiryCycle:
             return
 
         engine.refresh_time()
-        self._follow_jump()
+        self.follow_jump()
         started_us = engine.clock.monotonic_us()
         seen, expired = self._walk(period_ms)
         self._remove_fields(period_ms)

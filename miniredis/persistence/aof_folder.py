@@ -62,9 +62,9 @@ class LogFolder:
         self._orphans: dict[str, int] = {}  # the files with data that no manifest names, and their numbers
         self._unsure = False  # the manifest is in place, but an older one may be what the disk holds
         self._name = folder
-        self._is_written = False  # whether this process has written to the log in this folder
+        self.is_written = False  # whether this process has written to the log in this folder
 
-    def _reach_through(self, directory: str) -> None:
+    def reach_through(self, directory: str) -> None:
         """Use another path for the same `dir`."""
         self.directory = directory
         self.path = join(directory, self._name)
@@ -276,7 +276,7 @@ class LogFolder:
                 with suppress(OSError):
                     self.disk.unlink(path)
             raise
-        self._is_written = True
+        self.is_written = True
         self._delete_history()
 
     def _replace(self, manifest: Manifest) -> None:

@@ -107,7 +107,7 @@ class FilePersistence:
 
     def _new_folder(self) -> LogFolder:
         settings = self.settings
-        return LogFolder(self.disk, self.engine._data_folder.path, settings.appenddirname, settings.appendfilename)
+        return LogFolder(self.disk, self.engine.data_folder.path, settings.appenddirname, settings.appendfilename)
 
     @property
     def snapshot_path(self) -> str:
@@ -160,7 +160,7 @@ class FilePersistence:
         except UNREADABLE as error:
             raise LoadFailed(f"cannot read {restore.reading or 'the data'}: {error}") from error
 
-        self.folder._reach_through(engine._data_folder.path)  # only now, so that the errors above show whole paths
+        self.folder.reach_through(engine.data_folder.path)  # only now, so that the errors above show whole paths
         engine.loading = False
         engine.guards.discard("loading")
         engine.dirty = 0
@@ -189,7 +189,7 @@ class FilePersistence:
                 logger.warning("appendonly is on and there is no log: %s is not read", self.snapshot_path)
             file = self.folder.begin(snapshot_bytes(self.engine, Progress(), base=True))
         self.log.open(file)
-        self.folder._is_written = True
+        self.folder.is_written = True
         self.folder.delete_unfinished_bases()
         self.engine.propagate_to = self.log.append
         base = self.folder.manifest.base
@@ -412,7 +412,7 @@ class FilePersistence:
             self.state.rewrite_scheduled = False
             raise ValueError("Unable to turn on AOF. Check server logs.") from None
         self.engine.propagate_to = self.log.append
-        self.engine._keep_pending_from_log()
+        self.engine.keep_pending_from_log()
         if not self._child.running and not self.begin_rewrite():
             self.state.rewrite_scheduled = False
             self._close_log()
@@ -434,7 +434,7 @@ class FilePersistence:
 
     def _follow_dir(self, settings: RedisSettings) -> None:
         """Apply CONFIG SET dir.  Raises ValueError with the text for the client."""
-        data_folder = self.engine._data_folder
+        data_folder = self.engine.data_folder
         try:
             if data_folder.is_at(settings.dir):
                 data_folder.refresh_name()
@@ -460,9 +460,9 @@ class FilePersistence:
         elif self.state.child == "aof":
             self._child.cancel("aof")
             self.state.rewrite_scheduled = True
-        if self.folder._is_written:
+        if self.folder.is_written:
             with suppress(OSError):  # a failing disk may be the reason for the move
-                self._logs_left[self.engine._data_folder.identity] = self.folder.manifest, self.folder.size()
+                self._logs_left[self.engine.data_folder.identity] = self.folder.manifest, self.folder.size()
 
     def _take_log_along(self, identity: Hashable) -> None:
         """Use the log's folder in the new `dir`, and write all data there if the log is on.  Raises OSError, ValueError.
@@ -479,8 +479,8 @@ class FilePersistence:
         if self.log.is_open:
             if is_foreign:
                 raise ValueError("that folder has an append-only file which this server did not write")
-            self._rewriter._rewrite_into(folder)
-            self.engine._keep_pending_from_log()
+            self._rewriter.rewrite_into(folder)
+            self.engine.keep_pending_from_log()
         self.folder = folder
         self._rewriter.folder = folder
 

@@ -110,7 +110,7 @@ class Rewriter:
         with self._new_base(self.folder) as path:
             self.adopt(path)
 
-    def _rewrite_into(self, folder: LogFolder) -> None:
+    def rewrite_into(self, folder: LogFolder) -> None:
         """Begin a new log in another folder, while all clients wait.  After an OSError, the old log is still in use."""
         with self._new_base(folder) as path:
             increment = folder.open_waiting()

@@ -47,11 +47,11 @@ class Saver:
 
     @property
     def path(self) -> str:
-        return join(self.engine._data_folder.refresh_name(), self.settings.dbfilename)
+        return join(self.engine.data_folder.refresh_name(), self.settings.dbfilename)
 
     @property
     def _folder(self) -> str:
-        return self.engine._data_folder.path
+        return self.engine.data_folder.path
 
     def warn_of_unfinished(self) -> None:
         """Name the files of saves that a crash may have ended.  They stay, because other servers may share the folder."""
@@ -110,7 +110,7 @@ class Saver:
 
     def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None) -> bool:
         """Start a child that writes a snapshot for replicas.  The file has no name any more while it is sent."""
-        folder = self.engine._data_folder.refresh_name()  # by its name, since this child goes on if `dir` changes
+        folder = self.engine.data_folder.refresh_name()  # by its name, since this child goes on if `dir` changes
         path = join(folder, temporary_name(self.engine, UNFINISHED_COPY))
 
         def ended(error: str | None) -> None:

@@ -15,28 +15,28 @@ class DataFolder:
     """The folder that the server is in.  `identity` stays the same if that folder gets another name."""
 
     def __init__(self, settings: RedisSettings) -> None:
-        self._settings = settings
-        self.identity = self._identity_of(settings.dir)
+        self.settings = settings
+        self.identity = self.identity_of(settings.dir)
 
     @property
     def path(self) -> str:
         """How the paths of the data files begin.  Such a path holds until the server enters another folder."""
-        return self._settings.dir
+        return self.settings.dir
 
     def refresh_name(self) -> str:
         """Set `dir` to the folder's present name, and return it.  It holds until the folder is renamed."""
-        return self._settings.dir
+        return self.settings.dir
 
     def is_at(self, path: str) -> bool:
         """Return whether `path` names this folder.  Raises OSError."""
-        return self._identity_of(path) == self.identity
+        return self.identity_of(path) == self.identity
 
     @contextmanager
     def entering(self) -> Iterator[Hashable]:
         """Enter the folder that `dir` names, and yield its identity.  If the block raises, go back."""
-        identity = self._identity_of(self._settings.dir)
+        identity = self.identity_of(self.settings.dir)
         yield identity
         self.identity = identity
 
-    def _identity_of(self, path: str) -> Hashable:
+    def identity_of(self, path: str) -> Hashable:
         return normpath(path)

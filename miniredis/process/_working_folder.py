@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 
 from durable.real_disk import identity
 from miniredis.process._data_folder import DataFolder
-from miniredis.process.file_claims import _moving_claims
+from miniredis.process.file_claims import moving_claims
 from miniredis.process.machine import change_folder
 
 
@@ -22,16 +22,16 @@ class WorkingFolder(DataFolder):
 
     def refresh_name(self) -> str:
         with suppress(OSError):  # a folder that was removed keeps its last name
-            self._settings.dir = os.getcwd()
-        return self._settings.dir
+            self.settings.dir = os.getcwd()
+        return self.settings.dir
 
     @contextmanager
     def entering(self) -> Iterator[Hashable]:
         """Change the working directory, and claim the files there.  Raises OSError, or ValueError with a reason."""
         former = os.open(os.curdir, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            change_folder(self._settings)
-            with _moving_claims(self._settings), super().entering() as entered:
+            change_folder(self.settings)
+            with moving_claims(self.settings), super().entering() as entered:
                 yield entered
         except BaseException:
             os.fchdir(former)
@@ -39,5 +39,5 @@ class WorkingFolder(DataFolder):
         finally:
             os.close(former)
 
-    def _identity_of(self, path: str) -> Hashable:
+    def identity_of(self, path: str) -> Hashable:
         return identity(os.stat(path))

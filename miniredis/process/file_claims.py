@@ -53,14 +53,14 @@ def _lock_names(settings: RedisSettings) -> list[str]:
     return taken
 
 
-def _extend_claims(settings: RedisSettings) -> None:
+def extend_claims(settings: RedisSettings) -> None:
     """Claim the files that a change of the settings has added, and warn of those that another server writes."""
     for name in _lock_names(settings):
         _logger.warning("another miniredis writes %s in %s too", name, settings.dir)
 
 
 @contextmanager
-def _moving_claims(settings: RedisSettings) -> Iterator[None]:
+def moving_claims(settings: RedisSettings) -> Iterator[None]:
     """Claim the files in a new `dir`.  Release the former claims after the block, or the new ones if it raises.
 
     Raises OSError, or ValueError if the move would replace a file of a running server.  A move writes no snapshot.

@@ -44,7 +44,7 @@ class FullResync:
         self.loading = False
         self._reader: RdbReader | None = None
         self.stream_database = 0  # the database that is selected where the stream continues
-        folder = engine._data_folder.refresh_name()  # by its name, since the transfer goes on if `dir` changes
+        folder = engine.data_folder.refresh_name()  # by its name, since the transfer goes on if `dir` changes
         self._path = join(folder, temporary_name(engine, UNFINISHED))
         self._file = files.disk.open(self._path, "w")
         self._databases = [Database(engine, index) for index in range(len(engine.databases))]

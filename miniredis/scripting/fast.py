@@ -23,7 +23,7 @@ from miniredis.scripting.arguments import request_of
 from miniredis.wire.replies import OK
 from miniredis.wire.requests import Request
 from serving.clock import SystemClock
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 if TYPE_CHECKING:
     from miniredis.scripting.scripts import Scripts
@@ -106,7 +106,7 @@ class FastCalls:
             else:
                 reply = handler(database, *request[1:])
         except RedisError as error:
-            reply = _without_traceback(error)
+            reply = without_traceback(error)
         except Exception as error:
             reply = engine.fault(command, error)
         spent_us = (now_ns() - started) // 1000

@@ -18,7 +18,7 @@ from miniredis.sentinel.options import digest
 from miniredis.sentinel.sentinel import Sentinel
 from miniredis.wire.replies import OK, Encoded, Push, Status, encode2, encode3
 from miniredis.wire.requests import Request
-from serving.garbage import _without_traceback
+from serving.garbage import without_traceback
 
 Handler = TypeVar("Handler", bound=Callable[..., Any])
 COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
@@ -83,7 +83,7 @@ class Session:
                 raise unknown_subcommand(request) if has_subcommand else unknown_command(request)
             reply = self._call(name, arguments)
         except RedisError as error:
-            reply = _without_traceback(error)
+            reply = without_traceback(error)
 
         # CLIENT REPLY ON takes effect at once, so it gets its OK even directly after a SKIP.
         silent = self.reply_mode != "on" or (skipped and name != "client|reply")

@@ -11,7 +11,7 @@ from threading import RLock
 
 from . import record as states
 from .record import Claim, Outcome, Record, State
-from .store import _unavailable
+from .store import unavailable_error
 
 SWEPT_AT_ONCE = 64
 """One operation drops at most this many expired records of each kind, so that it never takes long."""
@@ -106,7 +106,7 @@ class MemoryStore:
         oldest = next(iter(self._held))
         record, expires_ms = self._held[oldest]
         if expires_ms > now_ms and (not takeover or record.until_ms > now_ms):
-            raise _unavailable(f"{self.keys_max} keys are held, and no more fit", sent=False, cause="own limit")
+            raise unavailable_error(f"{self.keys_max} keys are held, and no more fit", sent=False, cause="own limit")
         self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 
     def _sweep(self, now_ms: int) -> None:

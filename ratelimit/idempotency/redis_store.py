@@ -18,7 +18,7 @@ from ..stores.outage import Cause
 from ..stores.redis_cluster import Nodes
 from ..stores.redis_link import RedisLink
 from .record import Claim, Outcome, Verdict
-from .store import StoreUnavailable, _unavailable
+from .store import StoreUnavailable, unavailable_error
 
 SCRIPT = files(__package__).joinpath("record.lua").read_bytes()
 DIGEST = sha1(SCRIPT, usedforsecurity=False).hexdigest().encode()
@@ -95,4 +95,4 @@ class RedisStore:
             text = str(error) or type(error).__name__
             sent = getattr(error, "sent", True)
             cause: Cause = getattr(error, "cause", "store")
-            raise _unavailable(text, sent, cause) from error
+            raise unavailable_error(text, sent, cause) from error

@@ -14,7 +14,7 @@ class StoreUnavailable(Exception):
     cause: Cause = "store"
 
 
-def _unavailable(text: str, sent: bool, cause: Cause) -> StoreUnavailable:
+def unavailable_error(text: str, sent: bool, cause: Cause) -> StoreUnavailable:
     """Return an error to raise at once.  In a variable, it would form a cycle with its traceback, and hold the request."""
     error = StoreUnavailable(text)
     error.sent = sent

@@ -74,7 +74,7 @@ class RedisAddress:
             if unix and not parts.path:
                 raise ValueError("the socket's path is missing")
         except ValueError as error:
-            raise _address_error(url, error) from None
+            raise address_error(url, error) from None
         return cls(
             host=parts.hostname or "127.0.0.1",
             port=port,
@@ -141,7 +141,7 @@ def _is_on(options: dict[str, str], name: str, on: tuple[str, ...], off: tuple[s
     return value in on
 
 
-def _address_error(url: str, reason: Exception) -> AddressError:
+def address_error(url: str, reason: Exception) -> AddressError:
     """Return the error for an invalid URL.  It leaves out a `reason` that may quote a part of the password."""
     _scheme, _, rest = url.partition("://")
     credentials, _, _server = rest.rpartition("@")

@@ -211,7 +211,7 @@ class RedisLink:
             dial=self._create_connection,
         )
 
-    def _use_timeout(self, timeout_ms: int) -> None:
+    def use_timeout(self, timeout_ms: int) -> None:
         """Change the timeout, while no caller waits.  A silent connection is replaced as soon as before."""
         self.timeout_ms = timeout_ms
         self._timeout_s = timeout_ms / 1000

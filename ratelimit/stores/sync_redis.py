@@ -27,7 +27,7 @@ from mini_former import keep_former_names
 from ..decision import Ask, Decision
 from ..limit import Limit
 from .call_queue import Call, CallQueue
-from .redis_address import REDIS_PY_NAMES, AddressError, RedisAddress, _address_error, without_password
+from .redis_address import REDIS_PY_NAMES, AddressError, RedisAddress, address_error, without_password
 from .redis_link import FIRST_S, StoreUnavailable
 from .redis_script import (
     ALONE,
@@ -323,7 +323,7 @@ def _url_for_redis_py(url: str) -> str:
         parts = urlsplit(url)
         port = None if parts.scheme == "unix" else parts.port
     except ValueError as error:  # redis-py would raise it too, perhaps with a part of the password
-        raise _address_error(url, error) from None
+        raise address_error(url, error) from None
     server, _, query = url.partition("?")
     given = dict(parse_qsl(query))
     options = {REDIS_PY_NAMES.get(name, name): value for name, value in given.items()}

@@ -13,7 +13,7 @@ from cli import chaos
 from cli.main import main
 from lab.faults import frame, real, timeline
 from lab.faults.losses import Harm, Losses, percent
-from lab.faults.mechanisms import _test_hint
+from lab.faults.mechanisms import hint_at_tests
 from lab.faults.summary import Summary
 from lab.faults.timeline import Moment
 from lab.faults.violations import Gravity, with_story
@@ -128,7 +128,7 @@ def test_the_headline_counts_what_had_to_survive_and_the_permitted_losses_follow
 )
 def test_a_pass_names_the_other_commands_for_its_server(name, last_lines, ends_with):
     ends_with(name, Report())
-    hint = _test_hint(name.partition("-")[0])
+    hint = hint_at_tests(name.partition("-")[0])
     assert mini_chaos(name).output.endswith("\n".join([*last_lines, *hint, "all guarantees held\n"]))
 
 

@@ -12,7 +12,7 @@ from lab.faults.frame import Violated
 from lab.faults.planted import bugs_of
 from lab.faults.promises import PROMISES
 from lab.faults.timeline import Moment
-from lab.faults.violations import Gravity, _joined, with_story
+from lab.faults.violations import Gravity, join_violations, with_story
 from simulation import runner
 
 BUG = bugs_of("redis")["reply-before-fsync"]
@@ -149,7 +149,7 @@ def test_failed_seeds_are_told_in_the_words_of_the_checker_and_lead_to_a_story(m
 
 def test_a_failed_seed_tells_the_story_of_its_gravest_violation_and_keeps_the_exact_text(monkeypatch):
     lost = with_story("lost Write(value=b'v')", Gravity.LOST, "A write is lost.", Moment(4, "it is acknowledged"))
-    result = failed_seed(1, Violated(_joined(["timed out", lost], "with Plan()")))
+    result = failed_seed(1, Violated(join_violations(["timed out", lost], "with Plan()")))
     assert "Violated: timed out\nlost Write(value=b'v')\nwith Plan()\n" in result.failure
     assert printed_for([result], monkeypatch)[1:-1] == [
         "Seed 1, violation: A write is lost.",

@@ -6,7 +6,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.mechanisms import _SECTIONS, MECHANISMS, _section_about, mechanism_called
+from lab.mechanisms import _SECTIONS, MECHANISMS, mechanism_called, section_about
 from lab.up.page.book import Book
 from mini_infra.learn.lessons import LESSONS
 from mini_infra.learn.trace.catalogue import TRACES
@@ -48,7 +48,7 @@ def test_a_word_of_the_textbook_is_refused_with_the_right_command(typed, named, 
 
 def test_each_word_has_a_section_of_the_book():
     for word in ", ".join([*MECHANISMS, *_SECTIONS]).split(", "):
-        assert broken(ROOT / "README.md", "", _section_about(word)) is None
+        assert broken(ROOT / "README.md", "", section_about(word)) is None
 
 
 @pytest.mark.parametrize(("word", "ending"), [("merkle", "merkle-trees"), ("dlq", "dead-letters"), ("GCRA", "gcra")])

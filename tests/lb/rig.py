@@ -49,7 +49,7 @@ def _with_rig(test, run):
                 await rig.stop()
             assert errors == []
             backends = [each for pool in rig.server.pools.values() for each in pool.backends.values()]
-            assert not any(each.active or each._unanswered for each in backends)
+            assert not any(each.active or each.unanswered for each in backends)
 
         with tempfile.TemporaryDirectory() as folder:
             run(play)

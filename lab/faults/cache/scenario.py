@@ -16,7 +16,7 @@ from lab.faults.cache import checker, clients
 from lab.faults.cache.site import KINDS, POLL, POLL_S, Kind, Page, Site
 from lab.faults.clocks import DRIFT_MAX
 from lab.faults.frame import LOST, Note, Streams, Violated, cancel, fork
-from lab.faults.violations import _joined
+from lab.faults.violations import join_violations
 
 SITE = "site"
 FAULTS = ("kill site", "kill cache", "slow", "errors", "break_off", "clock back", "clock ahead")
@@ -96,7 +96,7 @@ class Run:
         await cancel([load])
         await asyncio.gather(*self._visiting)
         if found := list(checker.violations(self._history, self._site, self._plan.tiers)):
-            raise Violated(_joined(found[:10]))
+            raise Violated(join_violations(found[:10]))
         if self._plan.size is None:
             await self._share_one_fetch()
         await asyncio.gather(self._poll({}), self._poll({"cookie": "user=ann"}))

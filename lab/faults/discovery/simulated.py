@@ -21,7 +21,7 @@ from lab.faults.lb.wire import BROKEN, message, read_head
 from lab.faults.redis.host import PORT, miniredis
 from lab.faults.restarts import draw_stops, groups_of, restart_in_order, until_sigterm
 from lab.faults.simulated import STORE, Stage, meet_all
-from lab.faults.violations import _joined
+from lab.faults.violations import join_violations
 from lb.admin.status import status_of
 from lb.config.values import registry_url
 from lb.discovery.entries import LEASE_SECONDS, LEASE_SECONDS_MIN, registered_backend
@@ -175,7 +175,7 @@ async def discovery_run(world: World, plan: Plan, persistence: str = "none") -> 
     for what, kinds in ("fault", FAULTS), ("operator", OPERATIONS):
         meet_all(world, what, [kind for kind in report.happened if kind in kinds], kinds)
     if report.violations:
-        raise Violated(_joined(report.violations, f"with {plan}"))
+        raise Violated(join_violations(report.violations, f"with {plan}"))
 
 
 async def judge_discovery(world: World) -> None:

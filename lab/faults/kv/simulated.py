@@ -18,7 +18,7 @@ from lab.faults.kv.nemesis import FAULTS, OF_OPERATORS, RESTARTS
 from lab.faults.kv.outage import OUTAGES
 from lab.faults.kv.scenario import Plan, Run
 from lab.faults.kv.simulated_cluster import SimulatedCluster
-from lab.faults.violations import _joined
+from lab.faults.violations import join_violations
 from simulation.world import World
 
 UNTIL_S = 900.0
@@ -95,7 +95,7 @@ async def kv_run(world: World, plan: Plan) -> None:
     if not any(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes):
         violations.append("no write was acknowledged")
     if violations:
-        raise Violated(_joined(violations, f"with {plan}", f"and {report.faults}"))
+        raise Violated(join_violations(violations, f"with {plan}", f"and {report.faults}"))
 
 
 async def judge_kv(world: World) -> None:

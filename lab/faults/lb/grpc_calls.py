@@ -16,7 +16,7 @@ from h2.errors import ErrorCodes
 from lab.faults.frame import Violated
 from lab.faults.lb import grpc_peers
 from lab.faults.restarts import restart_in_order, until_sigterm
-from lab.faults.violations import Gravity, _joined, with_story
+from lab.faults.violations import Gravity, join_violations, with_story
 from simulation.world import Host, World
 
 BACKENDS = ("grpc-a", "grpc-b", "grpc-c")
@@ -64,7 +64,7 @@ class GrpcRun:
             self._check_end()
         await channel.reading
         if self._violations:
-            raise Violated(_joined(self._violations[:10]))
+            raise Violated(join_violations(self._violations[:10]))
 
     async def _serve(self, host: Host) -> None:
         server = grpc_peers.Server(self._handle, streams_max=self._random.choice((1, 3, 100)))

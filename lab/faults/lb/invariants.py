@@ -54,7 +54,7 @@ class Watcher:
         if not usable or pool.settings.slow_start or pool.settings.breaker:  # those hold candidates back for a moment
             return None
         if name == "least_response_time":  # its formula holds among the backends whose last sample is recent and good
-            candidates = [each for each in candidates if not (each.times._is_stale(now) or each.times._last_has_failed)]
+            candidates = [each for each in candidates if not (each.times.is_stale(now) or each.times.last_has_failed)]
         if name in SCORES and choice in candidates and SCORES[name](choice) > min(map(SCORES[name], candidates)):
             return "does not have the lowest score"
         if name == "round_robin" and len(candidates) > 1 and last == (situation, choice):

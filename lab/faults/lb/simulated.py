@@ -21,7 +21,7 @@ from lab.faults.lb.grpc_calls import LB_TOML, GrpcRun
 from lab.faults.lb.invariants import Watcher
 from lab.faults.restarts import draw_stops, groups_of, stop_in_order, until_sigterm
 from lab.faults.simulated import Stage, meet_all
-from lab.faults.violations import _joined
+from lab.faults.violations import join_violations
 from lb.admin.site import MODES
 from lb.admin.status import status_of
 from lb.backend import Backend
@@ -234,7 +234,7 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
     meet_all(world, "fault", faults, [kind for kind in scenario.FAULTS if kind not in OPERATIONS])
     meet_all(world, "operator", report.operations, OPERATIONS)
     if violations := stage.violations[:3] + report.violations[:10]:
-        raise Violated(_joined(violations))
+        raise Violated(join_violations(violations))
 
 
 async def grpc_run(world: World) -> None:

@@ -87,5 +87,5 @@ PLANTED_BUGS = [
         Change(RedisConnection._drop_input, "self._reader = RequestReader()", "pass"),
     ),
     ("kv", "clients, reply", "buffers wait", Change(Site._serve, "if _has_large_body(response):", "if False:")),
-    ("kv", "clients, refused", "buffers wait", Change(result_of, "copy(_without_traceback(result))", "result")),
+    ("kv", "clients, refused", "buffers wait", Change(result_of, "copy(without_traceback(result))", "result")),
 ]

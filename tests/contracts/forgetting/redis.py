@@ -128,7 +128,7 @@ CYCLE = Change(client_module.Client.lost, "session.connection = _ENDED", "pass")
 UNGUARDED = Change(
     main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(*GARBAGE_THRESHOLDS)"
 )
-KEPT_TRACEBACK = Change(garbage._without_traceback, "error.with_traceback(None)", "error")
+KEPT_TRACEBACK = Change(garbage.without_traceback, "error.with_traceback(None)", "error")
 PLANTED_BUGS = [
     ("redis", "clients, refused", "buffers wait", KEPT_TRACEBACK),
     ("redis", "clients, request", "buffers wait", CYCLE),

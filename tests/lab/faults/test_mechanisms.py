@@ -45,7 +45,7 @@ def test_a_row_has_a_plain_command_and_its_bug_or_a_test_file(row):
 
 @pytest.mark.parametrize("row", WITH_A_BUG, ids=lambda row: row.mechanism)
 def test_a_pass_names_a_command_that_runs_the_test_files_of_its_row(row):
-    subject = re.search(r" test ONLY=(\S+)`", mechanisms._test_hint(row.subject)[-1])[1]
+    subject = re.search(r" test ONLY=(\S+)`", mechanisms.hint_at_tests(row.subject)[-1])[1]
     for file in row._test_files:
         text = (ROOT / file).read_text()
         assert may_have_tier("quick", file, text)
@@ -55,13 +55,13 @@ def test_a_pass_names_a_command_that_runs_the_test_files_of_its_row(row):
 
 def test_the_named_command_works_from_another_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    command = mechanisms._test_hint("cache")[-1].strip(" `")
+    command = mechanisms.hint_at_tests("cache")[-1].strip(" `")
     assert shlex.split(command) == ["make", "-C", str(ROOT.resolve()), "test", "ONLY=lb-mechanisms"]
 
 
 def test_a_mini_without_tests_names_none(tmp_path, monkeypatch):
     monkeypatch.setattr(mechanisms, "_ROOT", tmp_path)
-    assert mechanisms._test_hint("redis") == []
+    assert mechanisms.hint_at_tests("redis") == []
 
 
 @pytest.mark.slow

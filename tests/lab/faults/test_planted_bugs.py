@@ -9,7 +9,7 @@ from types import FunctionType
 import pytest
 
 from cli.simulate import simulate
-from lab.faults.failed_seeds import _story_lines
+from lab.faults.failed_seeds import story_lines
 from lab.faults.planted import bugs_of, error_of, search_from
 from simulation.runner import run_seed
 
@@ -49,7 +49,7 @@ def test_a_seed_fails_with_the_verdict_of_the_bug_and_passes_without_the_bug(ser
         failure = result.failure
         if bug.caught_in(failure):
             request.node.user_properties.append(("seed", seed))
-            story = "\n".join(_story_lines(result))
+            story = "\n".join(story_lines(result))
             assert story
             assert not PYTHON_VALUE.search(story), "give this violation a story, by `with_story`"
             assert failure_without_bug(bug.needs, seed, until) is None

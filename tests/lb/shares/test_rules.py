@@ -39,7 +39,7 @@ def test_a_peak_fades_beside_an_open_stream_but_not_beside_an_unanswered_request
     silent.times.add(0.05, now=0)
     other.times.add(0.05, now=60)
     silent.active = 1
-    silent._unanswered = unanswered
+    silent.unanswered = unanswered
     assert (PeakEwma(members, Random(1)).choose(members, b"", now=60) is silent) == is_chosen
 
 

@@ -25,16 +25,16 @@ BUGS = {
     "quiet_streams http round_robin": Change(BackendConnection.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
     "quiet_streams grpc round_robin": Change(BackendStream.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
     "one_retried http_serial round_robin": Change(Pool.choose, "if seeker.tried:", "if False:"),
-    "two_retried http round_robin": Change(Algorithm._choose_for_retry, "self.random.randrange(len(candidates))", "1"),
+    "two_retried http round_robin": Change(Algorithm.choose_for_retry, "self.random.randrange(len(candidates))", "1"),
     "one_error_beside_streams http least_response_time": Change(
         LeastResponseTime.choose, "* best_mean", "* backend.times.mean"
     ),
     "failing http least_response_time": Change(LeastResponseTime.choose, "(backend.active + 1)", "backend.active"),
-    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self._is_answer_due()", "False"),
-    "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend._unanswered", "False"),
-    "weights http two_choices": Change(Algorithm._draw_two, "not self._weights_differ", "True"),
+    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_answer_due()", "False"),
+    "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered", "False"),
+    "weights http two_choices": Change(Algorithm.draw_two, "not self._weights_differ", "True"),
     "slow_start http least_connections": Change(Pool._apply_slow_start, "(key or has_room)", "True"),
-    "discovered_without_its_weight http weighted_round_robin": Change(members_of, "found._inherits_weight", "False"),
+    "discovered_without_its_weight http weighted_round_robin": Change(members_of, "found.inherits_weight", "False"),
 }
 ALL_CELLS = [
     f"{condition} {clients} {algorithm}"

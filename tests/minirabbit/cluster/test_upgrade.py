@@ -11,8 +11,8 @@ from unittest.mock import patch
 import pytest
 
 from minirabbit.cluster.commands import CREDIT_BYTES, pack
-from minirabbit.cluster.folder import _LATEST_FORMAT, FORMAT
-from minirabbit.cluster.links import _SIZES_VERSION, VERSION
+from minirabbit.cluster.folder import FORMAT, SIZES_FOLDER_FORMAT
+from minirabbit.cluster.links import SIZES_VERSION, VERSION
 from minirabbit.cluster.log_format import LOG_FORMAT, OLDEST_FORMAT, REJOIN_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.replica import LEADER, UPGRADE
@@ -168,7 +168,7 @@ def test_folders_and_links_refuse_earlier_releases_only_after_the_last_member_is
         await nodes.black_out()
         return [*seen, guards_of(nodes)]
 
-    assert play(Nodes, scenario) == [{(FORMAT, VERSION)}] * 2 + [{(_LATEST_FORMAT, _SIZES_VERSION)}] * 2
+    assert play(Nodes, scenario) == [{(FORMAT, VERSION)}] * 2 + [{(SIZES_FOLDER_FORMAT, SIZES_VERSION)}] * 2
 
 
 def test_only_a_link_from_before_the_upgrade_is_renewed():
@@ -183,4 +183,4 @@ def test_only_a_link_from_before_the_upgrade_is_renewed():
             seen.append(links.linked[2])
         return [link.version for link in seen], seen[1] is seen[2]
 
-    assert play(Nodes, scenario) == ([VERSION, _SIZES_VERSION, _SIZES_VERSION], True)
+    assert play(Nodes, scenario) == ([VERSION, SIZES_VERSION, SIZES_VERSION], True)

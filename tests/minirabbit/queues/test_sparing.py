@@ -76,7 +76,7 @@ def test_a_classic_queue_spares_nothing_for_a_closing_consumer():
     queue = Host().queue(max_length=1)
     closing = Client(prefetch=5)
     queue.add_consumer(closing)
-    closing._begin_to_close()
+    closing.begin_to_close()
     publish(queue, *"abc")
     assert queue.ready == 1
 
@@ -109,7 +109,7 @@ def test_a_publish_into_a_full_queue_visits_no_consumer(kind):
     for _ in range(5):
         queue.add_consumer(Client(prefetch=1))
     publish(queue, *"abcdefg")
-    with patch.object(type(queue), "_spared_for") as visit:
+    with patch.object(type(queue), "spared_for") as visit:
         publish(queue, "h")
     assert (queue.ready, visit.call_count) == (1, 0)
 
@@ -119,7 +119,7 @@ def test_the_running_totals_equal_a_new_count_also_while_messages_are_paged_out(
     monkeypatch.setattr(ready_messages, "NEAR_MAX", 3)
     random = Random(1)
     queue = Host().queue(durable=True, queue_type=kind, max_length_bytes=100)
-    queue.waiting._bytes_behind(0)  # the sizes are recorded from here on
+    queue.waiting.bytes_behind(0)  # the sizes are recorded from here on
     clients = [Client(prefetch=prefetch) for prefetch in (1, 2, 5)]
     sizes = []
     for number in range(1000):
@@ -130,14 +130,14 @@ def test_the_running_totals_equal_a_new_count_also_while_messages_are_paged_out(
             case 0:
                 queue.remove_consumer(client)
             case 1:
-                client._set_paused(not client.paused)
+                client.set_paused(not client.paused)
                 queue.wake(client)
             case 2:
                 client.ack()
             case _:
                 sizes.append(random.randint(3, 40))
                 publish(queue, str(number).zfill(sizes[-1]), persistent=True)
-        spared = sum(map(queue._spared_for, queue.consumers))
+        spared = sum(map(queue.spared_for, queue.consumers))
         assert limits._count_spared(queue) == spared
         if 0 < spared < queue.ready:
-            assert queue._bytes_without(spared) == sum(sizes[spared - queue.ready :]) <= 100
+            assert queue.bytes_without(spared) == sum(sizes[spared - queue.ready :]) <= 100
