@@ -20,6 +20,10 @@ import sys
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader, all_suffixes
 from types import ModuleType
 
+TYPE_CHECKING = False  # `typing` is slow to import
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
 PARTS = os.path.dirname(__file__)
 SITE_PACKAGES = os.path.dirname(os.path.dirname(PARTS))
 FORMER_PACKAGES = {"scenarios", "testbeds"}
@@ -54,7 +58,7 @@ class BareNames:
         self._ours = FileFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
 
     def find_spec(
-        self, name: str, path: list[str] | None = None, target: ModuleType | None = None
+        self, name: str, path: "Sequence[str] | None" = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return the project's package of that name if it holds Python, and otherwise ours."""
         is_former = name.partition(".")[0] in FORMER_PACKAGES
