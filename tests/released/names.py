@@ -164,6 +164,8 @@ def takes_every_call(then: inspect.Signature, now: inspect.Signature) -> bool:
     old, new = list(then.parameters.values()), list(now.parameters.values())
     partners = set()
     for position, each in enumerate(old):
+        if each.name.startswith("_") and each.default is ...:  # the private field of a dataclass
+            continue
         if each.kind in VARIADIC:
             partner = next((other for other in new if other.kind is each.kind), None)
         elif each.kind in POSITIONAL:

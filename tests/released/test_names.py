@@ -54,6 +54,7 @@ class Point(NamedTuple):
 @dataclass
 class Plan:
     rounds: list = field(init=False, default_factory=list)
+    _story: tuple = ()
 """
 
 
@@ -69,6 +70,7 @@ class Plan:
         ("rounds", "turns", "Plan.rounds is gone"),
         ("class Store", "class Shop", "Store is gone"),
         ("def _private(): ...", "", None),
+        ("_story", "story", None),
         ("self.size = 0", "pass\n    size = property(len)", None),
     ],
 )
