@@ -2,6 +2,7 @@
 
 import base64
 import json
+from collections.abc import Callable
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
@@ -16,11 +17,20 @@ class Refused(OSError):
         self.status = status
 
 
-def ask(address: str, path: str, patience_s: float, method: str = "GET", body: Any = None, login: str = "") -> Any:
+def ask(
+    address: str,
+    path: str,
+    patience_s: float,
+    method: str = "GET",
+    body: Any = None,
+    login: str = "",
+    on_connected: Callable[[], None] = lambda: None,
+) -> Any:
     """Send `body` as JSON, and return the JSON of the answer.  Raises Refused, or ConnectionError if there is no answer.
 
-    address   `host:port` or a URL, which may hold a user and a password
-    login     `user:password`, for an address that holds none
+    address        `host:port` or a URL, which may hold a user and a password
+    login          `user:password`, for an address that holds none
+    on_connected   is called just before the request is sent.  After that, the server may act on it without an answer
     """
     try:
         url = urlsplit(address if "://" in address else f"http://{address}")
@@ -30,6 +40,8 @@ def ask(address: str, path: str, patience_s: float, method: str = "GET", body: A
             headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
         kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
         with closing(kind(url.netloc.rpartition("@")[2], timeout=patience_s)) as connection:
+            connection.connect()
+            on_connected()
             connection.request(method, url.path.rstrip("/") + path, None if body is None else json.dumps(body), headers)
             answer = connection.getresponse()
             content = answer.read()

@@ -1,0 +1,1 @@
+"""The rows of test_commands.py: a file for each server, and the lab in which they are played."""

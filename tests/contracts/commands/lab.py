@@ -1,0 +1,177 @@
+"""A real lab, and commands that are typed beside it as processes, so that they have pipes, signals and exit codes."""
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import tempfile
+from contextlib import contextmanager, suppress
+
+from cli._reporting import MAY_TAKE_EFFECT
+from lab.processes.child import environment, our_program
+from lab.up import control
+from tests.waiting import until
+
+DEADLINE_S = 120
+CTRL_C_DEADLINE_S = 20
+"""One Ctrl-C ends a command within seconds.  This allows for a busy machine, and is below the clients' own timeouts."""
+NOT_INHERITED = ("AMQP_URL", "RABBITMQ_API", "MINI_LB_ADMIN_PORT", "MINI_DATA", "PYTHONUNBUFFERED")
+
+
+class Command:
+    """A running or ended command.  `output` is a file or a descriptor in place of the one that `stdout` reads."""
+
+    def __init__(self, line, folder, output=None):
+        self._files = [tempfile.TemporaryFile(dir=folder) for _ in range(2)]  # noqa: SIM115  `close` closes them
+        self.line = line
+        self.process = subprocess.Popen(
+            our_program("cli.main", *shlex.split(line)),
+            cwd=folder,
+            env={name: value for name, value in environment().items() if name not in NOT_INHERITED},
+            stdin=subprocess.PIPE,
+            stdout=self._files[0] if output is None else output,
+            stderr=self._files[1],
+        )
+
+    def __repr__(self):
+        return (
+            f"<mini {self.line}: exit code {self.code}, stdout {self.stdout[-600:]!r}, stderr {self.stderr[-900:]!r}>"
+        )
+
+    def _text(self, file):
+        return os.pread(file.fileno(), os.fstat(file.fileno()).st_size, 0).decode(errors="replace")
+
+    @property
+    def stdout(self):
+        return self._text(self._files[0])
+
+    @property
+    def stderr(self):
+        return self._text(self._files[1])
+
+    @property
+    def code(self):
+        """The exit code, or None while the command runs."""
+        return self.process.poll()
+
+    @property
+    def says_unknown(self):
+        return MAY_TAKE_EFFECT in self.stderr
+
+    def type(self, text):
+        self.process.stdin.write(text.encode())
+        self.process.stdin.flush()
+
+    def until(self, condition):
+        """Wait until `condition()` is true.  Fail if the command ends before."""
+        until(lambda: condition() or self.code is not None, DEADLINE_S)
+        assert condition(), self
+
+    def until_it_explains_its_wait(self):
+        self.until(lambda: "Waiting: " in self.stderr)
+
+    def end(self, deadline_s=DEADLINE_S):
+        """End the input, and wait for the exit."""
+        with suppress(BrokenPipeError):
+            self.process.stdin.close()
+        return self.wait(deadline_s)
+
+    def wait(self, deadline_s=DEADLINE_S):
+        """Wait for the exit, while the input stays open."""
+        with suppress(subprocess.TimeoutExpired):
+            self.process.wait(deadline_s)
+        assert self.code is not None, self
+        assert "Traceback" not in self.stderr and "Exception ignored" not in self.stderr, self
+        return self
+
+    def interrupt(self):
+        """Press Ctrl-C once, and wait for the exit."""
+        self.process.send_signal(signal.SIGINT)
+        return self.wait(CTRL_C_DEADLINE_S)
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        for file in (self.process.stdin, *self._files):
+            with suppress(BrokenPipeError):
+                file.close()
+
+
+class Lab:
+    def __init__(self, folder):
+        self.folder = folder
+        self._commands = []
+
+    def start(self, line, output=None):
+        """Start `mini LINE`, and return it while it runs."""
+        self._commands.append(Command(line, self.folder, output))
+        return self._commands[-1]
+
+    def run(self, line, given=""):
+        """Return `mini LINE` after its end, whether it fails or not."""
+        command = self.start(line)
+        if given:
+            command.type(given)
+        return command.end()
+
+    def __call__(self, line, given=""):
+        """Return the output of a command that must succeed."""
+        command = self.run(line, given)
+        assert command.code == 0, command
+        return command.stdout
+
+    def into_full_output(self, line):
+        """Return a command that has written to a full disk, after its end."""
+        with open("/dev/full", "wb") as full:
+            return self.start(line, full).end()
+
+    def into_closed_output(self, line):
+        """Return a command whose reader had gone, after its end."""
+        reading, writing = os.pipe()
+        os.close(reading)
+        with open(writing, "wb") as pipe:
+            return self.start(line, pipe).end()
+
+    def nodes(self):
+        """Return the rows of `mini ps`, by name."""
+        return {row["name"]: row for row in control.ask(self.folder / "data", "ps")["servers"]}
+
+    def port(self, node, other=""):
+        row = self.nodes()[node]
+        return row["other_ports"][other] if other else row["port"]
+
+    def events(self, names=""):
+        return [json.loads(line) for line in self(f"events --json {names}").splitlines()]
+
+    def recover(self):
+        """End the commands of a row, and its faults."""
+        self.close_commands()
+        nodes = self.nodes()
+        if any(row.get("cut") or row.get("slow") for row in nodes.values()):
+            self("heal")
+        for state, verb in (("paused", "resume"), ("stopped", "start")):
+            if names := [name for name, row in nodes.items() if row["state"] == state]:
+                self(f"{verb} {' '.join(names)}")
+        if any(row["state"] != "running" for row in nodes.values()):
+            self("wait")
+
+    def close_commands(self):
+        while self._commands:
+            self._commands.pop().close()
+
+
+@contextmanager
+def running_lab(folder, servers, project=""):
+    """Run `mini up SERVERS` in `folder` on free ports, and yield it."""
+    lab = Lab(folder)
+    if project:
+        (folder / "mini.toml").write_text(project)
+    ports = " ".join(f"--port {name}=0" for name in (*servers, "page"))
+    try:
+        lab(f"up -d {ports} {' '.join(servers)}")
+        yield lab
+    finally:
+        lab.close_commands()
+        lab.run("down")
+        lab.close_commands()
