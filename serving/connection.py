@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 SLOW_READER = "slow reader"
 PARTNER_CROWDED = "partner crowded"
 TURN = "the turn of the others"
+_TURNS_SKIPPED = 2
+"""A connection that gives way skips so many turns of the loop: one reads the others' requests, and one writes the replies."""
 READ_AHEAD = 256 * 1024
 """Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
@@ -366,12 +368,19 @@ class Link(asyncio.BaseProtocol):
         self._worked = 0.0
 
     def give_way(self) -> None:
-        """Hold the connection, and stop reading, until the next turn of the loop."""
+        """Hold the connection, and stop reading, until the other connections have been read and answered."""
         self._worked = 0.0
         self._has_given_way = True
         if TURN not in self._holds:
             self.hold(TURN)
             self._stop_reading()
+            self._skip_turns(_TURNS_SKIPPED)
+
+    def _skip_turns(self, count: int) -> None:
+        """Let `count` turns of the loop pass, and go on in the one after them.  The loop does not sleep meanwhile."""
+        if count:
+            self.loop.call_soon(self._skip_turns, count - 1)
+        else:
             self.loop.call_soon(self._next_turn)
 
     def _next_turn(self) -> None:

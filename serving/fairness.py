@@ -5,9 +5,13 @@ pipelined requests, and all other clients would wait for seconds.  So a connecti
 
     one read ──▶ slice, slice, slice ──▶ TURN_SECONDS are used ──▶ the rest waits in the backlog, and reading pauses
                    ▲                                                        │
-                   └───────────── the next turn of the loop, after the other connections were served
+                   └───────────── after the other connections were read and answered
 
 A connection yields (`give_way`) only between two requests.  So a transaction or a script stays whole, however long it takes.
+
+The connection then skips two turns of the loop.  In the first, the loop reads the requests that have arrived meanwhile.
+In the second, the server writes their replies.  If the connection went on earlier, those replies would be ready, and still
+wait for all of its next TURN_SECONDS.  A turn in which nothing happens takes only microseconds.
 
 Yielding has one danger.  A client may send everything and close without reading its replies.  Then our first replies
 break the connection while requests still wait.  These requests were received, so they are still carried out: those in

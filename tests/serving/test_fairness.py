@@ -4,6 +4,7 @@ The loop's clock is replaced by one that advances with each request, so no test 
 """
 
 import asyncio
+import select
 import socket
 import ssl
 import struct
@@ -93,6 +94,74 @@ async def test_a_turn_of_the_loop_serves_only_a_part_of_a_flood(kind):
     assert served.numbers == list(range(100_000))
     most = max(after - before for before, after in zip(seen, seen[1:], strict=False))  # noqa: RUF007
     assert most <= 2 * (REQUESTS_PER_TURN + SLICE_BYTES // REQUEST.size)  # the backlog, and one read in the same turn
+
+
+@pytest.mark.parametrize("arrives_at", [500, 6000], ids=["while the flood is read", "in a later turn"])
+@both_kinds
+async def test_a_reply_that_is_ready_leaves_before_the_next_turn_of_a_flood(kind, arrives_at):
+    """The other client asks in the middle of a turn.  It has its reply when the flooder's next turn begins."""
+
+    class Watched(kind):
+        def give_way(self):
+            self.has_given_way = True
+            super().give_way()
+
+        def frame_received(self, frame):
+            if len(self.numbers) == arrives_at:
+                self.has_given_way = False
+                other.sendall(requests(0))
+            elif len(self.numbers) > arrives_at and self.has_given_way and not has_reply.done():
+                readable, _, _ = select.select([other], [], [], 0)
+                has_reply.set_result(bool(readable))
+            super().frame_received(frame)
+
+    has_reply = asyncio.get_running_loop().create_future()
+    async with Service(OpenConnections(), Watched) as service:
+        _, writer, _ = await service.dial()
+        with socket.create_connection(("127.0.0.1", service.listener.port)) as other:
+            await eventually(lambda: len(service.made) == 2 and service.made[1].ready.done())
+            writer.write(requests(*range(15_000)))
+            assert await within(has_reply)
+
+
+async def in_the_turn(number):
+    """Return in that turn of the loop, counted from the present one."""
+    for _ in range(number):
+        await asyncio.sleep(0)
+
+
+in_each_turn_of_the_wait = pytest.mark.parametrize("turn", range(4))
+
+
+@in_each_turn_of_the_wait
+@both_kinds
+async def test_a_hold_that_begins_while_a_connection_gives_way_outlasts_that_wait(kind, turn):
+    async with Service(OpenConnections(), kind) as service:
+        reader, writer, served = await service.dial()
+        served.give_way()
+        await in_the_turn(turn)
+        served.hold("blocked")
+        writer.write(requests(1, 2))
+        await in_the_turn(10)
+        assert served.numbers == []
+        served.resume("blocked")
+        await within(reader.readexactly(2))
+    assert served.numbers == [1, 2]
+
+
+@in_each_turn_of_the_wait
+@both_kinds
+async def test_a_connection_that_is_closed_while_it_gives_way_begins_no_further_request(kind, turn):
+    async with Service(OpenConnections(), kind) as service:
+        _, writer, served = await service.dial()
+        writer.write(requests(*range(12_000)))
+        await eventually(lambda: served.held, poll_s=0)
+        await in_the_turn(turn)
+        served.close()
+        carried_out = len(served.numbers)
+        await within(served.over)
+        await in_the_turn(10)
+    assert len(served.numbers) == carried_out < 12_000
 
 
 @both_kinds
