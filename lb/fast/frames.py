@@ -1,8 +1,12 @@
-"""A fast path for the frames of pools with `http2 = true`.  A reader may skip this file.
+"""A fast path for the frames of HTTP/2.  A reader may skip this file.
 
-A gRPC call passes ten frames through `h2`, which makes several objects and a line for its log of each.  Here a usual HEADERS
-or DATA frame of an open stream is packed and unpacked directly.  `h2` still keeps the states and the windows, and it handles
-all other frames.  This needs private parts of `h2`, so it is used only with the version that the tests compare it with.
+For each frame, `h2` makes several objects and a line for its log.  Here a usual HEADERS or DATA frame of an open stream is
+packed and unpacked directly.  `h2` still keeps the states and the windows, and it handles all other frames.  This needs
+private parts of `h2`, so it is used only with the version that the tests compare it with.
+
+Browsers put a priority before the header block of a request.  The balancer ignores priorities, so it makes no event here.
+
+Source: RFC 9113 §6.1 (DATA), §6.2 (HEADERS).
 """
 
 from struct import Struct
@@ -24,6 +28,9 @@ DATA = 0
 HEADERS = 1
 END_STREAM = 0x01
 END_HEADERS = 0x04
+_HAS_PRIORITY = 0x20
+_PRIORITY = Struct(">Ix")
+"""One bit and the id of the stream that this one depends on, and then a weight."""
 CONNECTED = (ConnectionState.CLIENT_OPEN, ConnectionState.SERVER_OPEN)
 RECEIVING = (StreamState.OPEN, StreamState.HALF_CLOSED_LOCAL)
 SENDING = (StreamState.OPEN, StreamState.HALF_CLOSED_REMOTE)
@@ -45,29 +52,45 @@ class FastCodec(Codec):
             return super()._feed(size)
 
         length, kind, flags, stream_id = HEADER.unpack_from(self.buffer)
-        other_flags = flags & ~END_STREAM  # a usual frame has no padding, no priority and no continuation
+        start = HEADER_BYTES
+        other_flags = flags & ~END_STREAM  # a usual frame has no padding and no continuation
+        if kind == HEADERS and flags & _HAS_PRIORITY and self._is_valid_priority(length, stream_id):
+            start += _PRIORITY.size
+            other_flags &= ~_HAS_PRIORITY
+
         is_head = kind == HEADERS and other_flags == END_HEADERS
         is_data = kind == DATA and other_flags == 0
         is_new = stream_id % 2 == ODD and self.highest_inbound_stream_id < stream_id <= self.HIGHEST_ALLOWED_STREAM_ID
+        is_request = is_head and is_new and not self.is_client
         stream = self.streams.get(stream_id)
-        if is_head and is_new and not self.is_client:
-            stream = self._new_stream(stream_id)
-        elif not (is_head or is_data) or stream is None or stream.state_machine.state not in RECEIVING:
+        is_open = stream is not None and stream.state_machine.state in RECEIVING
+        is_usual = is_request or (is_open and (is_head or is_data))
+        if not is_usual:
             return super()._feed(size)
 
-        payload = bytes(self.buffer[HEADER_BYTES:size])
+        payload = bytes(self.buffer[start:size])
         del self.buffer[:size]
         is_last = bool(flags & END_STREAM)
         try:
             if is_head:
-                _, found = stream.receive_headers(self.decoder.decode(payload), is_last, None)
+                fields = self.decoder.decode(payload)  # first, since a block that cannot be decoded begins no stream
+                if stream is None:
+                    stream = self._new_stream(stream_id)
+                _, found = stream.receive_headers(fields, is_last, None)
             else:
                 self._inbound_flow_control_window_manager.window_consumed(length)
-                _, found = stream.receive_data(payload, is_last, length)
+                _, found = self.streams[stream_id].receive_data(payload, is_last, length)
         except ProtocolError as error:
             self.close_connection(error.error_code)
             raise Violation(error.error_code, str(error)) from error
         return found
+
+    def _is_valid_priority(self, length: int, stream_id: int) -> bool:
+        """Return whether the next frame's payload begins with a whole priority, whose stream does not depend on itself."""
+        if length < _PRIORITY.size:
+            return False
+        (dependency,) = _PRIORITY.unpack_from(self.buffer, HEADER_BYTES)
+        return dependency & self.HIGHEST_ALLOWED_STREAM_ID != stream_id
 
     def _new_stream(self, stream_id: int) -> H2Stream:
         if stream_id >= self._swept_at + SWEEP_IDS:

@@ -77,7 +77,7 @@ class Session:
         self.caller = Caller(leg.endpoints, secure=leg.tls is not None)
         self._shared = leg.port.frontend.shared
         block_bytes_max = 2 * leg.port.frontend.settings.max_head  # a longer head ends the connection, without a 431
-        is_fast = self._shared.fast_paths and FITS_H2 and leg.port.frontend.has_http2_pool
+        is_fast = self._shared.fast_paths and FITS_H2
         codec_type = FastCodec if is_fast else Codec
         self.codec = codec_type(block_bytes_max, self._shared.fast_paths)
         self.streams: dict[int, Stream] = {}  # the one that has sent DATA most recently is last
