@@ -165,6 +165,22 @@ def unlink(n: int, meter: Meter) -> None:
             client.ask()
 
 
+def _keys(n: int, meter: Meter) -> None:
+    """Write and delete n keys, 100 in each request.  Longer requests would leave the fast paths only at the larger size."""
+    requests = n // 100
+    write_and_delete = job(wide("MSET", "# v", requests), wide("DEL", "#", requests))
+    write_and_delete(n, meter)
+
+
+def _hscan(n: int, meter: Meter) -> None:
+    """Follow the cursor of HSCAN, as a client does.  Invented cursors would make the server build its whole index."""
+    with started(n, HASH) as (server, connect), meter(server, connect().ask):
+        client = connect()
+        cursor = b"0"
+        for _ in range(1000):
+            cursor, _fields = client.ask(f"HSCAN k {cursor.decode()}")
+
+
 def beside(data: Requests, *lines: str) -> Job:
     """Measure 1,000 rounds of the commands, whatever the size of the data."""
     return job(each(*lines, times=1000), given=[data])
@@ -189,7 +205,7 @@ DIMENSIONS = (
     Dimension("transaction", "WATCH and SET n keys", 1000,
               job(each("WATCH #"), once("MULTI"), each("SET # v"), once("EXEC"))),
     # Data that grows
-    Dimension("keys", "write and delete n keys", 10_000, job(KEYS, wide("DEL", "#"))),
+    Dimension("keys", "write and delete n keys", 25_000, _keys),  # both sizes are above SPLIT_KEYS, so both have shards
     Dimension("expiry", "n keys expire", 4000, expiry),
     Dimension("eviction", "n SETs, with room for half", 1500,
               job(lambda n: [encode(f"CONFIG SET maxmemory {110 * n} maxmemory-policy allkeys-lru")], each("SET # v"))),
@@ -204,7 +220,7 @@ DIMENSIONS = (
     Dimension("users", "n users", 500, job(each("ACL SETUSER u# on >secret ~* +get"), each("ACL DELUSER u#"))),
     # Small requests beside much data
     Dimension("scan", "1,000 SCANs of n keys", 10_000, beside(KEYS, "SCAN #"), CONSTANT),
-    Dimension("hscan", "the first 1,000 HSCANs of n fields", 100_000, beside(HASH, "HSCAN k #"), CONSTANT),
+    Dimension("hscan", "the first 1,000 HSCANs of n fields", 100_000, _hscan, CONSTANT),
     Dimension("spop", "the first 1,000 SPOPs of n members", 100_000, beside(SET, "SPOP k"), CONSTANT),
     Dimension("zscan", "the first 1,000 ZSCANs of n members", 20_000, beside(SORTED_SET, "ZSCAN k #"), CONSTANT),
     Dimension("sintercard", "1,000 times LIMIT 1 of n members", 10_000, beside(SET, "SINTERCARD 2 k k LIMIT 1"), CONSTANT),
