@@ -3,11 +3,13 @@
 import re
 import struct
 from collections import Counter
+from itertools import product
 from pathlib import Path
 from random import Random
 
 import hpack
 import pytest
+from h2.errors import ErrorCodes
 from h2.events import PriorityUpdated
 from h2.exceptions import ProtocolError
 
@@ -225,6 +227,53 @@ def test_both_paths_agree_on_priorities_padding_continuations_and_malformed_fram
         assert list(conversation(fast, seed)) == expected, f"seed {seed}"
         violations.update(code.name for what, code, *_ in expected if what == "violation")
     assert violations.keys() >= {"PROTOCOL_ERROR", "COMPRESSION_ERROR", "FRAME_SIZE_ERROR", "STREAM_CLOSED"}
+
+
+def after_a_closed_stream(codec_type, how, stray):
+    """Return what a codec makes of the frame `stray`, after stream 3 has been closed and stream 5 has begun."""
+    codec = codec_type(65_536)
+    request, response = [(b":method", b"GET")], [(b":status", b"200")]
+    ours, theirs = (request, response) if codec.is_client else (response, request)
+
+    def receive(sent):
+        codec.buffer += sent
+        return [described(event) for found in iter(codec.next_events, None) for event in found]
+
+    receive(settings({}) if codec.is_client else opening())
+    for stream_id in 1, 3, 5:
+        ends = stream_id == 3 and how == "by both ends"
+        if codec.is_client:
+            codec.send_headers(stream_id, ours, ends)
+        receive(headers(stream_id, theirs, ends))
+        if not codec.is_client:
+            codec.send_headers(stream_id, ours, ends)
+        if stream_id == 3 and how == "by our reset":
+            codec.reset_stream(3)
+        elif stream_id == 3 and how == "by their reset":
+            receive(reset(3))
+    try:
+        return receive(stray), codec.take_output()
+    except Violation as violation:
+        return violation.code, codec.take_output()
+
+
+@pytest.mark.heavy
+@needs_the_fast_path
+@both_sides
+@pytest.mark.parametrize("how", ["by both ends", "by our reset", "by their reset"])
+def test_both_paths_agree_on_each_type_of_frame_for_a_closed_stream(plain, fast, how):
+    """`h2` has forgotten such a stream by then, and the fast path has not."""
+    payloads = b"", b"\x88", b"\0\0\0\2", b"\0\0\0\2\x88", b"\x7f\xff\xff\xff"
+    for kind, flags, payload in product(range(11), (0, END_HEADERS, END_HEADERS | END_STREAM), payloads):
+        stray = frame(kind, flags, 3, payload)
+        assert after_a_closed_stream(fast, how, stray) == after_a_closed_stream(plain, how, stray), stray
+
+
+@pytest.mark.parametrize("codec_type", [Codec, BackendCodec])
+def test_a_continuation_of_no_header_block_ends_the_connection(codec_type):
+    """RFC 9113 §6.10."""
+    code, _ = after_a_closed_stream(codec_type, "by our reset", frame(CONTINUATION, END_HEADERS, 3, b""))
+    assert code == ErrorCodes.PROTOCOL_ERROR
 
 
 @needs_the_fast_path
