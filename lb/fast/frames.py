@@ -86,11 +86,12 @@ class FastCodec(Codec):
         return found
 
     def _is_valid_priority(self, length: int, stream_id: int) -> bool:
-        """Return whether the next frame's payload begins with a whole priority, whose stream does not depend on itself."""
+        """Return whether the next frame's payload begins with a whole priority that names another stream."""
         if length < _PRIORITY.size:
             return False
         (dependency,) = _PRIORITY.unpack_from(self.buffer, HEADER_BYTES)
-        return dependency & self.HIGHEST_ALLOWED_STREAM_ID != stream_id
+        parent_id: int = dependency & self.HIGHEST_ALLOWED_STREAM_ID
+        return parent_id != stream_id
 
     def _new_stream(self, stream_id: int) -> H2Stream:
         if stream_id >= self._swept_at + SWEEP_IDS:
