@@ -23,6 +23,7 @@ from ..errors import KvError, NoAnswer, StaleRing, Unavailable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
 from ..network.peers import Peers, Reply
+from ..network.route import ignore
 from ..replica import Change, Replica, as_change
 from ..versions import decode
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
@@ -132,9 +133,10 @@ class Coordinator:
         elif owners:
             self._forward(owners, write, on_reply)
         elif quorum.sloppy and me in self.view.ring.after and me not in tried:
-            # This node will hold the copy anyway, so it goes to the front of the fallbacks.  False sorts before True.
-            me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))
-            self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)
+            # Reads ask the fallbacks in the ring's order, so the write must keep that order too.
+            # If this node is not among the first ones, its own copy is one more hint.
+            self._nudge_fallbacks(preference.fallbacks)
+            self._make(key, change, quorum, preference, reply)
         else:
             self.counts["quorum_failures"] += 1
             reply(Unavailable(refusal))
@@ -199,6 +201,17 @@ class Coordinator:
 
         for name in owners:
             peers.call(name, NUDGE, ANY_RING, (), on_sign_of_life)
+
+    def _nudge_fallbacks(self, fallbacks: Names) -> None:
+        """Send a nudge to the fallbacks before this node, so that all silent ones are found to be slow at the same time.
+
+        If this node is isolated, a write must pass them all.  To wait for one after the other could outlast its timeout.
+        """
+        for name in fallbacks:
+            if name == self.peers.name:
+                return
+            if not self.peers.route(name).is_waiting:
+                self.peers.call(name, NUDGE, ANY_RING, (), ignore)
 
     def _make(self, key: bytes, change: Change, quorum: Quorum, preference: Preference, reply: Reply) -> None:
         """Make the version on this node and replicate it.  A write that cannot reach its quorum is not begun."""

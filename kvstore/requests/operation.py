@@ -205,6 +205,8 @@ class Operation:
         if fallback:
             self.coordinator.counts["fallback_requests"] += 1
             self.ask(fallback)
+            if fallback in self.peers.slow:
+                self._give_up(fallback)
 
     def _advance(self) -> None:
         """Answer the client if that is possible, and end if nothing is left to wait for."""

@@ -72,6 +72,12 @@ def test_an_owner_that_is_known_to_be_slow_gets_a_fallback_at_once():
     assert Harness(slow=["b"]).asked() == "abcd"
 
 
+def test_a_fallback_that_is_known_to_be_slow_gets_the_next_one_at_once():
+    harness = Harness(slow=["d"])
+    harness.fail("b")
+    assert harness.asked() == "abcde"
+
+
 def test_an_owner_that_stays_silent_gets_a_fallback_but_may_still_vote():
     harness = Harness(r=3)
     harness.answer("ab")
