@@ -10,7 +10,8 @@
         send_mail()
 
 `AsyncLimiter` has the same methods as coroutines, over a store in the process or in Redis.  `acquire` waits when a hit
-is denied.  If the limit is a leaking bucket used as a queue, an admitted hit waits too.
+is denied, and the waiters for one key take turns (_lines.py).  If the limit is a leaking bucket used as a queue, an
+admitted hit waits too.
 """
 
 import asyncio
@@ -18,11 +19,13 @@ import functools
 import inspect
 import logging
 import sys
+import threading
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
-from contextlib import aclosing, asynccontextmanager, contextmanager
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from typing import Any, ParamSpec, Protocol, TypeVar, cast, overload
 
+from ._lines import LINES, in_line
 from .callbacks import MaybeAwaitable, awaited, warn_if_async
 from .decision import Ask, Decision
 from .limit import Limit
@@ -30,6 +33,9 @@ from .stores.memory import MemoryStore
 
 VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD, inspect.Parameter.POSITIONAL_ONLY)
 """The kinds of parameter that cannot be passed by their name."""
+
+_REAL_SLEEP = time.sleep
+"""The default of a Limiter's `sleep`.  It is kept here, because a test may replace `time.sleep` later."""
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -125,6 +131,11 @@ def passes_deadline(decision: Decision, left_s: float | None) -> bool:
     return left_s is not None and decision.retry_after_ms > left_s * 1000
 
 
+def _may_wait(timeout_s: float | None) -> bool:
+    """Return whether a caller has any time to wait for its turn.  If it has none, it tries once, ahead of the line."""
+    return timeout_s is None or timeout_s > 0
+
+
 def _warn_of_unused_queue(limit: Limit, wait: bool) -> None:
     if limit.queue and not wait:
         logger.warning("%s: queue has no effect on a function that is limited without wait=True", limit)
@@ -170,7 +181,7 @@ def key_of_call(key: str | Callable[..., Any], function: Callable[..., Any]) -> 
 class Limiter:
     """One limit over a synchronous store.
 
-    sleep  the function that `acquire` waits with; it takes seconds
+    sleep  the function that `acquire` waits with; it takes seconds.  With any but the default, waiters take no turns
     """
 
     def __init__(
@@ -182,6 +193,7 @@ class Limiter:
         check_for_threads(self.store)
         warn_if_async(sleep=sleep)
         self._sleep = sleep
+        self._round_trip_s = 0.0  # of the latest hit in a line
         if isinstance(self.store, MemoryStore):
             # The fast path: calling the table directly saves the lists of one ask and one decision.
             table = self.store.table(self.limit)
@@ -211,19 +223,65 @@ class Limiter:
             store.give_back([Ask(self.limit, key, cost)])
 
     def acquire(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Decision:
-        """Wait until a hit passes.  Raises RateLimited as soon as it is clear that `timeout_s` is not enough."""
-        waited_s = 0.0
-        while True:
+        """Wait behind the earlier callers for `key`, and then until a hit passes.
+
+        Raises RateLimited as soon as it is clear that `timeout_s` is not enough.
+        """
+        if LINES and (id(self), key) in LINES and _may_wait(timeout_s):
+            decision = self._wait(key, cost, timeout_s, denial=None)
+        else:
             decision = self.hit(key, cost)
-            if decision.allowed:
-                if decision.delay_ms:
-                    self._sleep(decision.delay_ms / 1000)
-                return decision
+            if not decision.allowed:
+                decision = self._wait(key, cost, timeout_s, denial=decision)
+        if decision.delay_ms:
+            self._sleep(decision.delay_ms / 1000)
+        return decision
+
+    def _wait(self, key: str, cost: int, timeout_s: float | None, denial: Decision | None) -> Decision:
+        """Wait in line until a hit passes.  `denial` is the caller's first hit, if it has tried.  Raises RateLimited."""
+        if denial and self._sleep is not _REAL_SLEEP:
+            return self._wait_without_line(key, cost, timeout_s, denial)
+
+        left_s = timeout_s
+        turn = threading.Event()
+        with in_line((id(self), key), self.limit, self._round_trip_s, cost, turn.set) as line:
+            if not turn.is_set():
+                outlook = denial or self.peek(key, cost)
+                if not outlook.allowed and passes_deadline(outlook, left_s):
+                    raise RateLimited(key, self.limit, outlook)
+                line.note(outlook, self._round_trip_s)
+                began = time.monotonic()
+                turn.wait(None if left_s is None else min(left_s, threading.TIMEOUT_MAX))
+                if left_s is not None:
+                    left_s -= time.monotonic() - began
+                denial = None  # it is out of date, so even a caller whose time is up tries once more
+
+            while True:
+                if denial:
+                    if passes_deadline(denial, left_s):
+                        raise RateLimited(key, self.limit, denial)
+                    self._sleep(line.pause_s(denial))
+                    if left_s is not None:
+                        left_s -= denial.retry_after_ms / 1000
+                began = time.monotonic()
+                decision = self.hit(key, cost)
+                self._round_trip_s = time.monotonic() - began
+                line.note(decision, self._round_trip_s)
+                if decision.allowed:
+                    return decision
+                denial = decision
+
+    def _wait_without_line(self, key: str, cost: int, timeout_s: float | None, decision: Decision) -> Decision:
+        """Sleep and retry until a hit passes.  An injected `sleep` may keep a time of its own, which a line cannot follow."""
+        waited_s = 0.0
+        while not decision.allowed:
             left_s = None if timeout_s is None else timeout_s - waited_s
             if passes_deadline(decision, left_s):
                 raise RateLimited(key, self.limit, decision)
             self._sleep(decision.retry_after_ms / 1000)
             waited_s += decision.retry_after_ms / 1000
+            decision = self.hit(key, cost)
+        return decision
 
     @contextmanager
     def waiting(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Iterator[Decision]:
@@ -274,6 +332,7 @@ class AsyncLimiter:
         self.limit = read_limit(limit)
         self.store = MemoryStore() if store is None else store
         awaits(self.store)  # this raises TypeError for what is not a store
+        self._round_trip_s = 0.0  # of the latest hit in a line
 
     async def hit(self, key: str, cost: int = 1, now_ms: int | None = None) -> Decision:
         """Decide whether a hit may pass, and consume its cost if so.  Raises CostTooHigh."""
@@ -299,19 +358,55 @@ class AsyncLimiter:
             await awaited(store.give_back([Ask(self.limit, key, cost)]))
 
     async def acquire(self, key: str, cost: int = 1, timeout_s: float | None = None) -> Decision:
-        """Wait until a hit passes.  Raises RateLimited as soon as it is clear that `timeout_s` is not enough."""
+        """Wait behind the earlier callers for `key` on this event loop, and then until a hit passes.
+
+        Raises RateLimited as soon as it is clear that `timeout_s` is not enough.
+        """
         loop = asyncio.get_running_loop()
         deadline = None if timeout_s is None else loop.time() + timeout_s
-        while True:
+        if LINES and (id(self), loop, key) in LINES and _may_wait(timeout_s):
+            decision = await self._wait(key, cost, deadline, denial=None)
+        else:
             decision = await self.hit(key, cost)
-            if decision.allowed:
-                if decision.delay_ms:
-                    await asyncio.sleep(decision.delay_ms / 1000)
-                return decision
+            if not decision.allowed:
+                decision = await self._wait(key, cost, deadline, denial=decision)
+        if decision.delay_ms:
+            await asyncio.sleep(decision.delay_ms / 1000)
+        return decision
+
+    async def _wait(self, key: str, cost: int, deadline: float | None, denial: Decision | None) -> Decision:
+        """Wait in line until a hit passes.  `denial` is the caller's first hit, if it has tried.  Raises RateLimited."""
+        loop = asyncio.get_running_loop()
+        turn = asyncio.Event()
+
+        def check_deadline(decision: Decision) -> None:
+            """Raise RateLimited if `decision` is a denial that lasts beyond the deadline."""
             left_s = None if deadline is None else deadline - loop.time()
-            if passes_deadline(decision, left_s):
+            if not decision.allowed and passes_deadline(decision, left_s):
                 raise RateLimited(key, self.limit, decision)
-            await asyncio.sleep(decision.retry_after_ms / 1000)
+
+        # Each event loop has its own line.  A waiter on a loop that was stopped would block a shared line forever.
+        with in_line((id(self), loop, key), self.limit, self._round_trip_s, cost, turn.set) as line:
+            if not turn.is_set():
+                outlook = denial or await self.peek(key, cost)
+                check_deadline(outlook)
+                line.note(outlook, self._round_trip_s)
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(deadline):
+                        await turn.wait()
+                denial = None  # it is out of date, so even a caller whose time is up tries once more
+
+            while True:
+                if denial:
+                    check_deadline(denial)
+                    await asyncio.sleep(line.pause_s(denial))
+                began = loop.time()
+                decision = await self.hit(key, cost)
+                self._round_trip_s = loop.time() - began
+                line.note(decision, self._round_trip_s)
+                if decision.allowed:
+                    return decision
+                denial = decision
 
     @asynccontextmanager
     async def waiting(self, key: str, cost: int = 1, timeout_s: float | None = None) -> AsyncIterator[Decision]:
