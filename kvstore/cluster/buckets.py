@@ -11,6 +11,7 @@ different properties of one bucket do not overwrite each other.  Source: Riak KV
 from __future__ import annotations
 
 import json
+from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -131,13 +132,14 @@ class Catalog:
     def __init__(self) -> None:
         self._registers: dict[bytes, dict[str, Register]] = {}  # by prefix, and then by the property's name
 
+        # These follow from the registers.  They are kept up to date, so that one change does not go through all rows.
+        self._sorted_rows: list[Row] = []
+        self._latest_clock = 0
+        self._bytes = 0
+
     def rows(self) -> tuple[Row, ...]:
         """Return the whole catalog, in the same order on every node."""
-        rows = []
-        for prefix, registers in self._registers.items():
-            for name, register in registers.items():
-                rows.append((prefix, name, register.clock, register.text))
-        return tuple(sorted(rows))
+        return tuple(self._sorted_rows)
 
     def merge(self, rows: Iterable[Row]) -> bool:
         """Take the rows that are newer than ours, and return whether there were any."""
@@ -146,9 +148,21 @@ class Catalog:
             registers = self._registers.setdefault(prefix, {})
             received = Register(clock, text)
             if received > registers.get(name, NEVER_SET):
+                self._bytes += self._growth(prefix, name, text)
+                self._latest_clock = max(self._latest_clock, clock)
+                if name in registers:
+                    del self._sorted_rows[bisect_left(self._sorted_rows, (prefix, name))]
+                insort(self._sorted_rows, (prefix, name, clock, text))
                 registers[name] = received
                 changed = True
         return changed
+
+    def _growth(self, prefix: bytes, name: str, text: str) -> int:
+        """Return by how many bytes the catalog grows if a property gets the value `text`."""
+        old = self._registers.get(prefix, {}).get(name)
+        if old is None:
+            return len(prefix) + len(name) + len(text)
+        return len(text) - len(old.text)
 
     def own(self, prefix: bytes) -> dict[str, Any]:
         """Return the properties that were set on a bucket or type itself."""
@@ -173,14 +187,14 @@ class Catalog:
         """
         if changes.get("n_val") is not None:
             n = count_of("n_val", changes["n_val"], N_MAX)
-        old_rows = self.rows()
-        latest_clock = max((clock for _, _, clock, _ in old_rows), default=0)
         new_rows = []
+        new_bytes = self._bytes
         for name, value in changes.items():
             text = json.dumps(_checked(name, value, n))
-            new_rows.append((prefix, name, latest_clock + 1, text))
+            new_rows.append((prefix, name, self._latest_clock + 1, text))
+            new_bytes += self._growth(prefix, name, text)
 
-        if _catalog_bytes([*old_rows, *new_rows]) > CATALOG_BYTES_MAX:
+        if new_bytes > CATALOG_BYTES_MAX:
             raise TooLarge(f"the properties of all buckets may have {CATALOG_BYTES_MAX} bytes: use a bucket type")
         return new_rows
 
@@ -205,14 +219,6 @@ def n_finder(n_values: Mapping[bytes, int]) -> Callable[[bytes], int]:
         return n_values.get(bucket_prefix_of(key)) or n_values.get(type_prefix_of(key), default)
 
     return n_of
-
-
-def _catalog_bytes(rows: Iterable[Row]) -> int:
-    """Return the size of a catalog with these rows.  A later row of a property replaces an earlier one."""
-    sizes = {}
-    for prefix, name, _, text in rows:
-        sizes[prefix, name] = len(prefix) + len(name) + len(text)
-    return sum(sizes.values())
 
 
 def _checked(name: str, value: Any, n: int) -> Any:
