@@ -4,15 +4,20 @@
     a read needs    PR of its owners and at least one, and R nodes
 
 A request may be tried a few times, because the nodes must first notice who is away.
+
+If all owners of a key are down and there is no partition, all nodes choose the same fallbacks.  So with R + W > N, a read
+must then find the last write, whichever node has taken it.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import product
 from random import Random
 
 from lab.faults.frame import Violated
-from lab.faults.kv.clients import UNSEEN, Asked, Count, Workload
+from lab.faults.kv.checker import SLOPPY
+from lab.faults.kv.clients import UNSEEN, Asked, Count, Seen, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
 
 OUTAGES = {
@@ -24,6 +29,8 @@ OUTAGES = {
 """The kinds of outages, with the actions that begin and end them on each victim."""
 REQUESTS = 12
 ATTEMPTS = 4
+_LATE_COPY_S = 0.5
+"""The pause before a stale read is repeated.  A lost packet can delay the copy for a fallback."""
 
 OwnersOf = Callable[[str, str], Sequence[str]]
 """Gets a node and a key, and returns the owners of the key as that node knows them."""
@@ -70,6 +77,11 @@ class Outage:
             await self._try_read(members if kind == "disk_full" else side)
             if side:
                 await self._try_write(side)
+        if kind in ("crash", "pause"):
+            # These requests leave the generator as it was, so that they do not change the faults that follow.
+            state = self._random.getstate()
+            await self._overwrite_without_owners(others)
+            self._random.setstate(state)
 
         for path in paths:
             stage.heal(*path)
@@ -95,6 +107,38 @@ class Outage:
         if self._allows(key, workload.writes_ask[quorum], nodes, owners_min=0):
             write = partial(workload.write, key, UNSEEN, quorum, node=node)
             await self._demand(f"a {quorum} write of {key} at {node}", write)
+
+    async def _overwrite_without_owners(self, nodes: Sequence[str]) -> None:
+        """Take a key of which `nodes` own no replica, write it through each of them, and delete it.  Raises Violated."""
+        workload = self._workload
+        new_keys = (f"overwritten-{constant}" for constant in workload.constant)
+        key = next((key for key in new_keys if set(self._owners_of(nodes[0], key)).isdisjoint(nodes)), None)
+        if key is None or not self._allows(key, workload.writes_ask[SLOPPY], nodes, owners_min=0):
+            return
+        seen = UNSEEN
+        for node in nodes:
+            seen = await self._write_and_read_back(key, seen, node, reader=nodes[-1], deletes=False)
+        await self._write_and_read_back(key, seen, nodes[0], reader=nodes[-1], deletes=True)
+
+    async def _write_and_read_back(self, key: str, seen: Seen, writer: str, reader: str, deletes: bool) -> Seen:
+        """Replace the values in `seen` through one node, and return what another then reads.  Raises Violated."""
+        workload = self._workload
+        write = partial(workload.write, key, seen, SLOPPY, deletes, writer)
+        await self._demand(f"a {SLOPPY} write of {key} at {writer}", write)
+        written = workload.histories[key].writes[-1]
+
+        found = "an error"
+        for _ in range(ATTEMPTS):
+            read = await workload.read(key, SLOPPY, reader)
+            if read is not None:
+                _, values = read
+                has_new_value = deletes or written.value in values
+                if has_new_value and set(values).isdisjoint(written.knew):
+                    return read
+                found = str(values)
+            await asyncio.sleep(_LATE_COPY_S)
+        missed = f"{reader} misses the last write of {key}, which {writer} has acknowledged"
+        raise Violated(f"{missed}: its read gets {found} during {self._nemesis.log[-1]}")
 
     def _allows(self, key: str, asked: Asked, nodes: Sequence[str], owners_min: int) -> bool:
         """Return whether `nodes` are enough for a request."""

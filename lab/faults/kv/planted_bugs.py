@@ -70,7 +70,7 @@ BUGS = [
         verdict="lost Write", needs=under("blackout", sync="always"), seed=4),
     Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
         Change(Tally.votes, "return votes, primary", "return votes, votes"),
-        verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=2),
+        verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=8),
     Bug("empty-fallback-counts", "A fallback node that has never seen the key counts for a read's quorum.",
         Change(Read._final_votes, " if copy}", "}"),
         verdict="lost Write", needs=under("kill_two", "crash"), seed=2),
@@ -83,6 +83,11 @@ BUGS = [
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
         Change(Tally.give_up, "if is_new_owner or not self.fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
+    Bug("coordinator-as-first-fallback", "If all owners are down, a write counts its coordinator as the first fallback.",
+        Change(Coordinator._route_write, "self._make(key, change, quorum, preference, reply)",
+               "me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))\n"
+               "self._make(key, change, quorum, preference._replace(fallbacks=me_first), reply)"),
+        verdict="misses the last write", needs=under("clock_jump", rounds=0, outage="crash", n_val=1), seed=1),
 
     # Versions
     Bug("dot-reused-after-wipe", "A node that has lost its disk gives out the same version numbers again.",
@@ -110,7 +115,7 @@ BUGS = [
         verdict="overwritten", needs=under("crash"), seed=1),
     Bug("newer-hint-dropped", "A hint is dropped after its handoff, although a newer write has changed it meanwhile.",
         Change(Hints._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
-        verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=4),
+        verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=11),
     Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
         Change(Hints._hand_over_batch, "receivers == owners", "True"),
         verdict="never got", needs=under("crash"), seed=2),
