@@ -138,6 +138,7 @@ MEETS_THE_MACHINE = {
     "ratelimit/stores/shards.py",  # locks: its callers may be threads
     "ratelimit/stores/redis_link.py",  # the same
     "ratelimit/idempotency/memory_store.py",  # the same
+    "ratelimit/_lines.py",  # the same
     "ratelimit/config/watched_file.py",  # the file of rules
     "serving/_cpu_limit.py",  # only a signal can interrupt `re`
     "serving/clock.py",  # the Clock of production
