@@ -145,9 +145,8 @@ class Codec(H2Connection):
 
         # Check the limits, and take the frames that `h2` must not see.
         if kind in (HeadersFrame.type, ContinuationFrame.type):
-            if (
-                kind == ContinuationFrame.type and not self.block_bytes
-            ):  # `h2` allows it on a stream that it has forgotten
+            # `h2` would allow a stray CONTINUATION on a stream that it has forgotten.
+            if kind == ContinuationFrame.type and not self.block_bytes:
                 raise Violation(ErrorCodes.PROTOCOL_ERROR, "a CONTINUATION continues no header block")
             self.block_bytes += size
             if self.block_bytes > self.decoder.max_header_list_size:
