@@ -33,6 +33,7 @@ from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
 from durable.replace_file import replace_file
+from miniredis.persistence._superseded import remove_mark
 from miniredis.persistence.aof_manifest import LogFile, Manifest, ManifestError, parse
 from miniredis.persistence.aof_reader import ends_whole
 from miniredis.persistence.temporary_files import write_all
@@ -278,6 +279,8 @@ class LogFolder:
             raise
         self.is_written = True
         self._delete_history()
+        if not self._unsure:  # else a power failure could bring back a superseded log without its mark
+            remove_mark(self)
 
     def _replace(self, manifest: Manifest) -> None:
         """Put `manifest` in place.  Raises OSError, and then the previous manifest is still in place."""

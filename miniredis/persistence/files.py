@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING
 
 from durable.disk import Disk
 from mini_former import keep_former_names
+from miniredis.persistence import _superseded
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import Manifest, ManifestError
@@ -142,6 +143,7 @@ class FilePersistence:
             self.folder.read()
             if settings.appendonly:
                 self.folder.upgrade()
+                self._refuse_superseded_log()
                 steps = restore.from_log(self.folder)
             else:
                 steps = restore.from_snapshot(self.snapshot_path)
@@ -165,6 +167,15 @@ class FilePersistence:
         engine.guards.discard("loading")
         engine.dirty = 0
         self._saver.note_saved()
+
+    def _refuse_superseded_log(self) -> None:
+        """Raise LoadFailed if CONFIG SET dir has moved the log out of this folder.  Raises OSError too."""
+        new_dir = _superseded.moved_to(self.folder)
+        if new_dir is not None:
+            raise LoadFailed(
+                f"CONFIG SET dir has moved the append-only file to {new_dir}, and the one here lacks all later writes.  "
+                f"Start with --dir {new_dir}.  To start from the old file anyway, delete {_superseded.mark_path(self.folder)}"
+            )
 
     def run_slice(self, steps: Iterator[None]) -> bool:
         """Run one slice of the loading.  Return False when the loading is complete."""
@@ -190,6 +201,7 @@ class FilePersistence:
             file = self.folder.begin(snapshot_bytes(self.engine, Progress(), base=True))
         self.log.open(file)
         self.folder.is_written = True
+        _superseded.remove_mark(self.folder)
         self.folder.delete_unfinished_bases()
         self.engine.propagate_to = self.log.append
         base = self.folder.manifest.base
@@ -440,8 +452,13 @@ class FilePersistence:
                 data_folder.refresh_name()
                 return
             self._prepare_to_leave()
+            old_folder = self.folder
+            old_dir = data_folder.whole_path()
             with data_folder.entering() as identity:
                 self._take_log_along(identity)
+                # Within this block, the old folder is still claimed.  So no other server can start there before the mark.
+                if self.log.is_open and old_folder.is_written and old_dir is not None:
+                    self._mark_superseded(old_folder, old_dir)
         except OSError as error:
             raise ValueError(error.strerror) from None
 
@@ -463,6 +480,7 @@ class FilePersistence:
         if self.folder.is_written:
             with suppress(OSError):  # a failing disk may be the reason for the move
                 self._logs_left[self.engine.data_folder.identity] = self.folder.manifest, self.folder.size()
+                _superseded.make_size_durable(self.folder)
 
     def _take_log_along(self, identity: Hashable) -> None:
         """Use the log's folder in the new `dir`, and write all data there if the log is on.  Raises OSError, ValueError.
@@ -472,7 +490,8 @@ class FilePersistence:
         folder = self._new_folder()
         try:
             folder.read()
-            is_foreign = folder.exists and self._logs_left.get(identity) != (folder.manifest, folder.size())
+            is_ours = self._logs_left.get(identity) == (folder.manifest, folder.size())
+            is_foreign = folder.exists and not is_ours and _superseded.moved_to(folder) is None
         except (ManifestError, OSError):
             is_foreign = True
 
@@ -483,6 +502,16 @@ class FilePersistence:
             self.engine.keep_pending_from_log()
         self.folder = folder
         self._rewriter.folder = folder
+
+    def _mark_superseded(self, old_folder: LogFolder, old_dir: str) -> None:
+        """Keep a later start from loading the log in `old_dir`.  The new log is durable.  A failure is only logged."""
+        old_folder.reach_through(old_dir)
+        try:
+            _superseded.write_mark(old_folder, self.settings.dir)
+        except OSError as error:
+            logger.warning(
+                "cannot mark the log in %s as superseded, so a start there would lose writes: %s", old_dir, error
+            )
 
     # -- DEBUG ----------------------------------------------------------------------------------------------------
 

@@ -27,6 +27,10 @@ class DataFolder:
         """Set `dir` to the folder's present name, and return it.  It holds until the folder is renamed."""
         return self.settings.dir
 
+    def whole_path(self) -> str | None:
+        """Return a path that still leads here after the server has entered another folder, or None if there is none."""
+        return str(self.identity)
+
     def is_at(self, path: str) -> bool:
         """Return whether `path` names this folder.  Raises OSError."""
         return self.identity_of(path) == self.identity

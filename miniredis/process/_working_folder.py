@@ -25,6 +25,12 @@ class WorkingFolder(DataFolder):
             self.settings.dir = os.getcwd()
         return self.settings.dir
 
+    def whole_path(self) -> str | None:
+        try:
+            return os.getcwd()
+        except OSError:  # the folder was removed
+            return None
+
     @contextmanager
     def entering(self) -> Iterator[Hashable]:
         """Change the working directory, and claim the files there.  Raises OSError, or ValueError with a reason."""

@@ -4,7 +4,8 @@ import shutil
 
 import pytest
 
-from mini_infra.testing import Redis
+from lab.processes.redis import redis_server
+from mini_infra.testing import Redis, ServerError
 from miniredis.process.file_claims import is_claimed
 from tests.miniredis.test_main import said
 from tests.waiting import until
@@ -96,11 +97,52 @@ def test_a_move_that_fails_leaves_the_log_where_it_was(old, new):
 def test_a_log_that_another_server_has_continued_is_not_replaced(old, new):
     with server_in(old) as server:
         run(server, f"CONFIG SET dir {new}")
+        (old / f"{LOG}.superseded").unlink()
         with server_in(old) as other:
             assert ask(server, f"CONFIG SET dir {old}")[-1].endswith(f"another miniredis writes {LOG} there")
             run(other, "INCR n")
         assert ask(server, f"CONFIG SET dir {old}")[-1].endswith("which this server did not write")
         assert ask(server, f"CONFIG SET appendonly no dir {old}") == ["+OK"]
+
+
+def test_the_old_command_is_refused_after_a_move_even_if_the_folder_was_renamed(old, new, tmp_path):
+    renamed = tmp_path / "renamed"
+    with server_in(old, appendfsync="always") as server:
+        run(server, "SET a 1")
+        old.rename(renamed)
+        run(server, "CONFIG SET dir ../new; SET b 2")
+        with pytest.raises(ServerError, match=f"Start with --dir {new}"):
+            restart_in(server, renamed)
+        restart_in(server, new)
+        assert ask(server, "EXISTS a b") == [":2"]
+
+
+def test_a_backup_into_another_folder_can_be_repeated_after_a_restart(old, new):
+    with server_in(old) as server:
+        for _ in range(2):
+            run(server, f"INCR n; CONFIG SET dir {new}; SAVE; CONFIG SET dir {old}")
+            restart_in(server, old)
+    with server_in(new, appendonly="no") as restored:
+        assert ask(restored, "GET n") == ["$1", "2"]
+
+
+def test_the_log_can_leave_a_folder_that_was_removed(old, new):
+    with server_in(old) as server:
+        run(server, "INCR n")
+        shutil.rmtree(old)
+        run(server, f"CONFIG SET dir {new}")
+        restart_in(server, new)
+        assert ask(server, "GET n") == ["$1", "1"]
+
+
+def test_a_mark_no_longer_counts_after_redis_has_continued_the_log(old, new):
+    with server_in(old) as server:
+        run(server, "INCR n")
+        run(server, f"CONFIG SET dir {new}")
+        with redis_server("--dir", str(old), "--appendonly", "yes") as real:
+            assert ask(real, "INCR n") == [":2"]
+        restart_in(server, old)
+        assert ask(server, "GET n") == ["$1", "2"]
 
 
 def test_a_node_of_a_cluster_keeps_its_id(old, new):
