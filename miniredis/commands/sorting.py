@@ -14,7 +14,7 @@ Source: Redis 7.2 `sort.c`.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, DENYOOM, READONLY, WRITE, command
@@ -37,6 +37,9 @@ if TYPE_CHECKING:
 GROUP = "keys"
 SPACE = b" \t\n\v\f\r"
 NOT_A_SCORE = "ERR One or more scores can't be converted into double"
+
+_Rank = Callable[[bytes, bytes | None], tuple[float, bytes]]
+"""Returns the sort key of an element, from the element and its weight: the value that BY names, or else the element."""
 
 
 class _Options:
@@ -177,19 +180,19 @@ def _sorted(db: Database, key: bytes, options: _Options, *, scripted: bool) -> l
         by = None
 
     elements = _elements(value)
-    lookups = _Lookups(db)
     if leave_order:
         if options.descending and type(value) is not Set:
             elements.reverse()
     else:
-        binary = options.destination is not None
-        rank = _Alphabetic(lookups, by, binary=binary) if alpha else _Numeric(lookups, by)
-        elements.sort(key=rank, reverse=options.descending)
+        rank: _Rank = _numeric_rank
+        if alpha:
+            rank = _text_rank if options.destination is None else _binary_rank
+        elements.sort(key=_sort_key(db, by, rank), reverse=options.descending)
 
     chosen = elements[options.part(len(elements))]
     if not options.get:
         return [*chosen]
-    return lookups.values(options.get, chosen)
+    return _Lookups(db).values(options.get, chosen)
 
 
 def _elements(value: Any) -> list[bytes]:
@@ -206,7 +209,7 @@ def _elements(value: Any) -> list[bytes]:
 
 
 class _Lookups:
-    """Reads the values that BY and GET name.  Each element may name the same long string, so there are limits."""
+    """Reads the values that GET names.  Each element may name the same long string, so there are limits."""
 
     def __init__(self, db: Database) -> None:
         self.db = db
@@ -229,34 +232,40 @@ class _Lookups:
         return value
 
 
-class _Numeric:
-    """The numeric sort key: the element, or the value that BY names.  A missing value counts as 0."""
+def _sort_key(db: Database, by: bytes | None, rank: _Rank) -> Callable[[bytes], tuple[float, bytes]]:
+    """Return the function that gives each element its sort key."""
+    if by is None:
+        return lambda element: rank(element, element)
 
-    def __init__(self, lookups: _Lookups, by: bytes | None) -> None:
-        self.lookups = lookups
-        self.by = by
+    # A list may repeat an element, and its weight may be long.  So the weight is copied and parsed only once.
+    known: dict[bytes, tuple[float, bytes]] = {}
 
-    def __call__(self, element: bytes) -> tuple[float, bytes]:
-        text = element if self.by is None else self.lookups.value(self.by, element)
-        number = 0.0 if text is None else score(text)
-        return number, element
+    def by_weight(element: bytes) -> tuple[float, bytes]:
+        weight = _stored_value(db, by, element)  # each repetition counts as a hit or a miss, as in Redis
+        if element not in known:
+            known[element] = rank(element, None if weight is None else bytes(weight))
+        return known[element]
+
+    return by_weight
 
 
-class _Alphabetic:
-    """The alphabetic sort key: the element, or the value that BY names.  A missing value comes first."""
+def _numeric_rank(element: bytes, weight: bytes | None) -> tuple[float, bytes]:
+    """Return the sort key without ALPHA.  A missing weight counts as 0.  Raises RedisError."""
+    number = 0.0 if weight is None else score(weight)
+    return number, element
 
-    def __init__(self, lookups: _Lookups, by: bytes | None, *, binary: bool) -> None:
-        self.lookups = lookups
-        self.by = by
-        self.binary = binary
 
-    def __call__(self, element: bytes) -> tuple[bool, bytes]:
-        text = element if self.by is None else self.lookups.value(self.by, element)
-        if text is None:
-            return False, b""
-        if not self.binary:
-            text, _, _ = text.partition(b"\0")
-        return True, text
+def _text_rank(element: bytes, weight: bytes | None) -> tuple[bool, bytes]:
+    """Return the sort key under ALPHA, which ends at a zero byte.  A missing weight comes first."""
+    if weight is None:
+        return False, b""
+    text, _, _ = weight.partition(b"\0")
+    return True, text
+
+
+def _binary_rank(element: bytes, weight: bytes | None) -> tuple[bool, bytes]:
+    """Return the sort key under ALPHA with STORE, in which all bytes count.  A missing weight comes first."""
+    return weight is not None, weight or b""
 
 
 def score(text: bytes) -> float:
@@ -267,6 +276,12 @@ def score(text: bytes) -> float:
 
 def look_up(db: Database, pattern: bytes, element: bytes) -> bytes | None:
     """Return the string or hash field that `pattern` names for `element`, or None if there is none."""
+    value = _stored_value(db, pattern, element)
+    return None if value is None else bytes(value)
+
+
+def _stored_value(db: Database, pattern: bytes, element: bytes) -> bytes | bytearray | None:
+    """Return the same as `look_up`, but do not copy a string that is stored as a bytearray."""
     if pattern == b"#":
         return element
     before, star, after = pattern.partition(b"*")
@@ -277,4 +292,4 @@ def look_up(db: Database, pattern: bytes, element: bytes) -> bytes | None:
     value = db.find(key)
     if field:
         return live_value(db, key, value, field) if type(value) is Hash else None
-    return bytes(value) if isinstance(value, STRING) else None
+    return value if isinstance(value, STRING) else None

@@ -1,8 +1,10 @@
 """A reply may be as large as the data, but may not repeat a value without limit."""
 
+from unittest.mock import Mock
+
 import pytest
 
-from miniredis.commands import _reply_limits
+from miniredis.commands import _reply_limits, sorting
 from tests.miniredis.engine_fixtures import Redis
 
 VALUE = "x" * 100
@@ -25,9 +27,19 @@ def test_only_repeated_values_count(redis, command):
     assert redis(*command.split(), *[1] * 20).startswith(b"-ERR the reply would repeat")
 
 
-@pytest.mark.parametrize("options", ["GET *", "BY * ALPHA"])
-def test_sort_has_a_limit_unless_it_comes_from_the_log(redis, options, monkeypatch):
-    request = f"SORT ones {options} STORE sorted".split()
+@pytest.mark.parametrize("options", ["BY * ALPHA", "BY * ALPHA DESC", "BY h->* ALPHA", "BY * ALPHA GET #"])
+def test_the_values_that_sort_only_compares_do_not_count(redis, options):
+    assert redis.ask(f"SORT ones {options} LIMIT 0 1") == ["1"]
+
+
+def test_sort_parses_a_repeated_weight_once_but_counts_each_hit(redis, monkeypatch):
+    monkeypatch.setattr(sorting, "score", Mock(return_value=0.0))
+    assert redis.ask("SORT ones BY *") == ["1"] * 20
+    assert (sorting.score.call_count, redis.engine.keyspace_hits) == (1, 21)
+
+
+def test_sort_has_a_limit_unless_it_comes_from_the_log(redis, monkeypatch):
+    request = ["SORT", "ones", "GET", "*", "STORE", "sorted"]
     assert redis(*request).startswith(b"-ERR SORT would look up")
     assert redis.ask("EXISTS sorted") == 0
     monkeypatch.setattr(type(redis.engine), "replaying", True)
