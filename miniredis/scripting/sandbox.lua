@@ -358,6 +358,9 @@ for name, library in next, {redis = redis, cjson = cjson, cmsgpack = cmsgpack, s
                             math = mathematics, table = table, coroutine = coroutines} do
     globals[name] = protect(library)
 end
+if python.cpu_seconds then                              -- since Redis 7.4, the library `os` has this one function
+    globals.os = protect({clock = function() return (python.cpu_seconds()) end})
+end
 getmetatable('').__index = globals.string
 
 environment = protect(globals)

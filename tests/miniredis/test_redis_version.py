@@ -15,6 +15,22 @@ def test_hello_info_and_scripts_report_the_same_version(settings, number):
     assert ("subexpiry" in info) == ("expired_subkeys" in info) == (number == "7.4.7")
 
 
+def test_only_7_4_gives_scripts_the_cpu_time():
+    redis = Redis(redis_version="7.4")
+    redis.clock.spent_us = lambda: 1_500_001
+    redis.ask("FUNCTION LOAD", "#!lua name=a\nredis.register_function('f', function() return tostring(os.clock()) end)")
+    assert redis.ask("EVAL", "return tostring(os.clock(1))", "0") == redis.ask("FCALL f 0") == "1.500001"
+    assert "nonexistent global variable 'os'" in Redis().ask("EVAL", "return os.clock()", "0")
+
+
+def test_the_library_os_has_only_clock_and_is_read_only():
+    redis = Redis(redis_version="7.4")
+    program = "local found = {} for name, value in pairs(os) do found[#found + 1] = name .. ' ' .. type(value) end"
+    assert redis.ask("EVAL", f"{program} return found", "0") == ["clock function"]
+    assert "Attempt to modify a readonly table" in redis.ask("EVAL", "os.clock = 1", "0")
+    assert "nonexistent global variable 'os'" in redis.ask("FUNCTION LOAD", "#!lua name=a\nos.clock()")
+
+
 def test_a_reader_that_waits_for_the_last_entry_gets_only_the_last_of_several():
     redis = Redis()
     reader = redis.connect()
