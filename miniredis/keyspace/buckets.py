@@ -157,6 +157,23 @@ class Buckets:
             if draw() * longest < len(bucket):
                 return bucket[floor(draw() * len(bucket))]
 
+    def sample(self, random: Random, count: int) -> list[bytes]:
+        """Return the keys of whole buckets, from a random one on: at least `count` keys, or all if there are fewer.
+
+        The hash has mixed the keys already, so a bucket is a random sample.  That is much faster than `pick` for each key.
+        """
+        buckets = self._buckets
+        wanted = min(count, self.count)
+        index = floor(random.random() * len(buckets))
+        keys: list[bytes] = []
+        while len(keys) < wanted:
+            keys += buckets[index]
+            index = (index + 1) % len(buckets)
+
+        # A bucket holds its oldest key first.  In the sample, each key has the same chance to be the first.
+        first = floor(random.random() * len(keys))
+        return keys[first:] + keys[:first]
+
     # Former names
 
     def fill(self, keys: Collection[bytes]) -> Iterator[None]:

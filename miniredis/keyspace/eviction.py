@@ -4,6 +4,9 @@ To find a victim, the server scores a few random keys (`badness` in rules.py), a
 and a pool of the worst keys so far, this is nearly as good as exact LRU (antirez, "Random notes on improving the Redis
 LRU algorithm").  memory.py counts the bytes.
 
+Redis stops as soon as the data fits, so a full cache evicts before nearly every write.  Here such a write would miss the
+fast path.  So a large cache evicts a few keys more, the *headroom*, and the next writes find room.
+
 Keys are evicted before a client's command, never within it.  So a transaction or a script finds what it has written
 itself, and stays one unit in the log.  Nothing is evicted during loading, because later commands in the log need the
 earlier values.  Nothing is evicted during CLIENT PAUSE either.  If one command does not free enough, a timer continues
@@ -14,7 +17,7 @@ Source: Redis 7.2 `evict.c`.
 
 from __future__ import annotations
 
-from bisect import insort
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from mini_former import keep_former_names
@@ -34,6 +37,8 @@ POOL_SIZE = 16
 EVICTIONS_MAX = 2_000  # per command: a server that has much to free stays responsive, as in Redis
 EVICTING_US_MAX = 2_000  # the same limit as a time; the count is for the simulator, where computing takes none
 EVICTIONS_PER_CLOCK_READ = 16
+CANDIDATES_PER_HEADROOM_KEY = 200  # so the headroom takes at most half a percent of the keys that may be evicted
+HEADROOM_KEYS_MAX = 32
 ONLY_MAXMEMORY = frozenset({"maxmemory"})  # the guards of a server that has a limit, and is in no other special state
 
 
@@ -44,6 +49,7 @@ class Eviction:
         self.engine = engine
         self.memory = MemoryCount(engine, on_weighed=self._check_limit)
         self.pool: list[tuple[int, int, bytes]] = []  # (badness, database, key), the worst last
+        self._samples_due = 0  # below 0 if more keys were sampled than the victims so far have asked for
         self.next_database = 0
         self.full = False  # the last command began with too much data, and no key could be evicted
         self.timer: Timer | None = None  # it evicts what a command has left over
@@ -85,39 +91,48 @@ class Eviction:
         """Remove keys until the data fits or the time is up.  Return False if the policy finds no key to remove."""
         if self.policy == "noeviction":
             return False
+        if self.memory.used() <= self.limit:
+            return True
 
         now_us = self.engine.clock.monotonic_us
         deadline_us = now_us() + EVICTING_US_MAX
+        headroom_keys = self._headroom_keys()
+        fits = False
         for evicted in range(1, EVICTIONS_MAX + 1):
-            if self.memory.used() <= self.limit:
-                return True
             victim = self._random_victim() if "random" in self.policy else self._worst_victim()
             if victim is None:
-                return False
+                return fits
             database, key = victim
             if key in self.engine.keys_in_flight:  # MIGRATE is moving it; the next command chooses again
                 return True
             self._remove(database, key)
+
+            # Once the data fits, each further victim belongs to the headroom.
+            fits = fits or self.memory.used() <= self.limit
+            if fits:
+                if not headroom_keys:
+                    return True
+                headroom_keys -= 1
             if evicted % EVICTIONS_PER_CLOCK_READ == 0 and now_us() > deadline_us:
                 break
 
         self._evict_soon()  # the rest, after the clients have had their turn
         return True
 
+    def _headroom_keys(self) -> int:
+        """Return how many more keys to evict once the data fits.  If only few keys may be evicted, that is none."""
+        candidates = sum(self._candidates(database).count for database in self._databases_in_use())
+        return min(candidates // CANDIDATES_PER_HEADROOM_KEY, HEADROOM_KEYS_MAX)
+
     def _worst_victim(self) -> tuple[Database, bytes] | None:
         """Add a few samples from each database to the pool, and return its worst key."""
         databases = self.engine.databases
+        self._samples_due += self.engine.settings.maxmemory_samples
         while True:
-            # Take new samples.
-            has_candidates = False
-            for database in databases:
-                if not database.keys.count:  # usually all databases but one are empty
-                    continue
-                candidates = self._candidates(database)
-                if candidates.count:
-                    has_candidates = True
-                    self._fill_pool(database, candidates)
-            if not has_candidates:
+            # Samples come in buckets of about a dozen keys, so one bucket serves two or three victims.
+            if self._samples_due > 0 or not self.pool:
+                self._take_samples()
+            if not self.pool:
                 return None
 
             # The worst key is last in the pool.  It may have been deleted since it was sampled.
@@ -128,19 +143,39 @@ class Eviction:
                 if key in evictable:
                     return database, key
 
-    def _fill_pool(self, database: Database, candidates: Buckets) -> None:
-        """Sort a few random keys into the pool, and keep only its POOL_SIZE worst keys."""
-        engine = self.engine
-        settings = self.engine.settings
-        for _ in range(min(settings.maxmemory_samples, candidates.count)):
-            key = candidates.pick(engine.random)
+    def _take_samples(self) -> None:
+        """Offer the pool some random keys of each database: as many as are due, and at least one."""
+        wanted = max(self._samples_due, 1)
+        taken = wanted
+        databases = self._databases_in_use()
+        self.engine.random.shuffle(databases)  # or the last database would lose its keys in every tie
+        for database in databases:
+            keys = self._candidates(database).sample(self.engine.random, wanted)
+            self._fill_pool(database, keys)
+            taken = max(taken, len(keys))
+        self._samples_due = wanted - taken
+
+    def _fill_pool(self, database: Database, keys: list[bytes]) -> None:
+        """Score `keys` and sort them into the pool, which keeps only its POOL_SIZE worst keys."""
+        now_ms = self.engine.now_ms
+        decay_minutes = self.engine.settings.lfu_decay_time
+        entries = []
+        for key in keys:
             stamp = database.touched.get(key, 0)  # when (LRU) or how often (LFU) the key was used
             deadline_ms = database.expires.get(key, 0)
-            score = rules.badness(self.policy, stamp, deadline_ms, engine.now_ms, settings.lfu_decay_time)
-            entry = (score, database.index, key)
-            if entry not in self.pool:
-                insort(self.pool, entry)
-        del self.pool[:-POOL_SIZE]
+            score = rules.badness(self.policy, stamp, deadline_ms, now_ms, decay_minutes)
+            entries.append((score, database.index, key))
+
+        # Only the score is compared, or the names of keys would break ties.  The sort is stable, so a tie goes to the
+        # newest sample.  Each bucket then loses keys in proportion to its length, even if all scores are equal.
+        entries += reversed(self.pool)
+        entries.sort(key=itemgetter(0), reverse=True)
+        self.pool = entries[:POOL_SIZE]
+        self.pool.reverse()
+
+    def _databases_in_use(self) -> list[Database]:
+        """Return the databases that have keys.  Usually that is only one."""
+        return [database for database in self.engine.databases if database.keys.count]
 
     def _random_victim(self) -> tuple[Database, bytes] | None:
         """Return a random key to evict.  The databases take turns."""
@@ -198,6 +233,7 @@ class Eviction:
         self.limit: int = engine.settings.maxmemory
         self.full = False
         self.pool.clear()
+        self._samples_due = 0
 
         # With this guard, a request that finds too much data takes clients/plain_path.py, which calls `make_room`.
         if self.limit:

@@ -424,7 +424,7 @@ FAIRNESS = {
     "wide publish": Job(WithDefaults, crowd(150, "SUBSCRIBE news"), sending(*["PUBLISH news x"] * 300)),
     "many blocked clients": Job(WithDefaults, idle_consumers, sending(*["XADD jobs * a b"] * 60)),
     "active expiry": Job(WithLog, keys_that_expire_together, until_few_keys_are_left),
-    "eviction": Job(WithLog, sending("DEBUG POPULATE 1600"), evict),
+    "eviction": Job(WithLog, sending("DEBUG POPULATE 3600"), evict),
     "setting maxmemory": Job(WithDefaults, sending("DEBUG POPULATE 36000"), set_a_limit),
     "shrinking the tracking table": Job(WithDefaults, many_tracked_keys, shrink_the_tracking_table),
     "FLUSHALL ASYNC": Job(WithLog, sending("DEBUG POPULATE 25000"), sending("FLUSHALL ASYNC"), constant=True),

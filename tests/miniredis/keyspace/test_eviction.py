@@ -1,5 +1,7 @@
 """maxmemory: counting memory, each policy, and the error when no key may be evicted."""
 
+from collections import Counter
+
 import pytest
 
 from miniredis.keyspace.weights import weight_of
@@ -86,6 +88,83 @@ def test_ttl_policy_removes_the_nearest_end_first():
     for number in range(150, 400):
         redis("SET", f"late{number}", VALUE, "EX", 100_000)
     assert redis("EXISTS", "soon") == b":0\r\n"
+
+
+def write(redis, keys, *options):
+    """Store `keys` in one pipeline, and return the set of replies."""
+    redis.client.run([[b"SET", key.encode(), b"v", *options] for key in keys])
+    return set(redis.said(redis.client).split())
+
+
+def at_its_limit(policy, lasting, expiring=0, **settings):
+    """Return a server whose keys fill `maxmemory` exactly."""
+    redis = Redis(maxmemory=10**9, maxmemory_policy=policy, **settings)
+    write(redis, [f"lasting:{number:05}" for number in range(lasting)])
+    write(redis, [f"expires:{number:05}" for number in range(expiring)], b"EX", b"1000")
+    redis("CONFIG", "SET", "maxmemory", redis.engine.eviction.used())
+    return redis
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "volatile-ttl"])
+def test_a_tie_is_broken_neither_by_the_name_nor_by_the_database(policy):
+    redis = Redis(maxmemory=330_000, maxmemory_policy=policy)  # room for about 1,000 keys
+    for batch in range(30):
+        redis("SELECT", batch % 2)
+        keys = [f"{kind}:{batch:02}{number:03}" for number in range(50) for kind in ("article", "session")]
+        write(redis, keys, b"EX", b"1000")
+    first, second, *_ = redis.engine.databases
+    kept = Counter(key[:7] for key in [*first.values, *second.values])
+    assert abs(kept[b"article"] - kept[b"session"]) < 100
+    assert abs(len(first) - len(second)) < 300
+
+
+@pytest.mark.heavy
+def test_equal_scores_do_not_let_some_buckets_grow_long():
+    redis = at_its_limit("allkeys-lfu", 1450)
+    write(redis, [f"written:{number:05}" for number in range(6000)])
+    assert max(map(len, redis.engine.databases[0].keys.lists)) < 50
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("policy", "lasting", "expiring", "evicted"),
+    [
+        ("allkeys-lru", 150, 0, 1),
+        ("allkeys-lru", 1000, 0, 6),
+        ("allkeys-random", 1000, 0, 6),
+        ("allkeys-lru", 8000, 0, 33),
+        ("volatile-lru", 1000, 30, 1),
+        ("volatile-lru", 1000, 1, 1),
+    ],
+)
+def test_the_headroom_comes_only_above_the_limit_and_is_a_small_part_of_the_candidates(
+    policy, lasting, expiring, evicted
+):
+    redis = at_its_limit(policy, lasting, expiring)
+    redis.advance(1)
+    assert (write(redis, ["written:00001"]), redis.engine.stats.evicted_keys) == ({b"+OK"}, 0)
+    assert (write(redis, ["written:00001"]), redis.engine.stats.evicted_keys) == ({b"+OK"}, evicted)
+
+
+def test_a_write_that_fits_is_accepted_although_no_key_is_left_for_the_headroom():
+    redis = at_its_limit("volatile-lru", 1000, 400)
+    redis("CONFIG", "SET", "maxmemory", at_its_limit("volatile-lru", 1000).engine.eviction.limit)
+    assert (write(redis, ["written:00001"]), redis.engine.stats.evicted_keys) == ({b"+OK"}, 400)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("samples", "fewest", "most"), [(1, 110, 165), (2, 165, 240), (5, 245, 299), (2**31 - 1, 300, 300)]
+)
+def test_more_samples_find_more_of_the_oldest_keys(samples, fewest, most):
+    """Half of 600 keys are old, and 300 keys are evicted."""
+    redis = at_its_limit("allkeys-lru", 600, maxmemory_samples=samples)
+    redis.advance(10_000)
+    write(redis, [f"lasting:{number:05}" for number in range(300)])
+    write(redis, [f"written:{number:05}" for number in range(301)])
+    old_keys_left = redis.ask("EXISTS", *(f"lasting:{number:05}" for number in range(300, 600)))
+    assert fewest <= 300 - old_keys_left <= most
 
 
 def test_an_eviction_is_written_down_as_a_deletion_of_its_own():
