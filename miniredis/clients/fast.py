@@ -4,7 +4,8 @@ uses only that.  docs/benchmarks/README.md says what the fast paths gain.
 For most requests no check can fail.  This loop runs them without the checks, and does the work of `Engine.call`,
 `Session.reply` and `Session.count` itself.  A request still takes the plain path if
 
-  - the client is in a transaction, subscribed, tracking keys or not yet authenticated (see `Session.state_changed`),
+  - the client is subscribed, tracking keys or not yet authenticated (see `Session.state_changed`),
+  - the client is in a transaction, and the command needs the session, as EXEC and WATCH do,
   - the server is loading, has more data than `maxmemory` or is watched by MONITOR (see `Engine.guards`),
   - the server is a replica and the command may write,
   - the server is a node of a cluster, and the request's slot is not simply its own, or
@@ -19,7 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from miniredis.clients.blocking import Wait
-from miniredis.clients.plain_path import run_checked
+from miniredis.clients.plain_path import queue_for_exec, run_checked
 from miniredis.errors import RedisError
 from miniredis.wire.replies import BULK_FORMATS, NO_REPLY, OK, SMALL_INTEGERS, STATUS_LINES, Encoded, Status
 from miniredis.wire.requests import Request
@@ -60,11 +61,18 @@ def run_fast(session: Session, requests: Iterable[Request]) -> None:
             or command is None
             or not command.fewest <= count <= command.most
             or (cluster is not None and not cluster.serves(command, request))
+            or (session.in_transaction and command.takes_session)
         ):
             run_checked(session, request)
             if session.stop_before(remaining, requests, began_us):
                 break
             started = now_ns()
+            continue
+
+        # Within MULTI, the request only waits for EXEC.
+        if session.in_transaction:
+            queue_for_exec(session, command, request)
+            out.append(b"+QUEUED\r\n")
             continue
 
         # Run the command.  CPython calls a function much faster if the arguments are spelled out.

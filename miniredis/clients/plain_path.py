@@ -63,13 +63,18 @@ def run_checked(session: Session, request: Request) -> None:
         return
 
     if session.in_transaction and command.name not in UNQUEUED:
-        if not (session.transaction_failed or session.transaction_broken):  # else EXEC would not run it
-            session.transaction.append((command, request))
+        queue_for_exec(session, command, request)
         session.reply(QUEUED)
     else:
         _perform(session, command, request)
     if not session.blocked:
         session.end_command()
+
+
+def queue_for_exec(session: Session, command: Command, request: Request) -> None:
+    """Add a request that has passed the checks to the session's transaction."""
+    if not (session.transaction_failed or session.transaction_broken):  # else EXEC would not run it
+        session.transaction.append((command, request))
 
 
 def _perform(session: Session, command: Command, request: Request) -> None:

@@ -31,7 +31,6 @@ def multi(session: Session) -> Status:
     if session.in_transaction:
         raise RedisError("ERR MULTI calls can not be nested")
     session.in_transaction = True
-    session.state_changed()
     return OK
 
 
@@ -55,8 +54,11 @@ def exec_(session: Session) -> Any:
     session.engine.told_time_us = None  # TIME reads the clock only once in a transaction
     try:
         for row, request in queued:
+            # The permissions may have changed since the command was queued.  `fast_commands` follows each such change.
+            is_always_permitted = session.fast_commands.get(request[0]) is row
             try:
-                session.engine.acl.check(session, row, request)  # the permissions may have changed since it was queued
+                if not is_always_permitted:
+                    session.engine.acl.check(session, row, request)
             except RedisError as error:
                 _, last_request = queued[-1]
                 _deny(session, error, is_last=request is last_request)

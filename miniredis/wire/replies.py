@@ -231,7 +231,7 @@ ALIKE: dict[type, Callable[[Any], bytes]] = {
     bytes: encode_bulk,
     bytearray: encode_bulk,
     str: encode_text,
-    Status: encode_status,
+    Status: STATUS_LINES.__getitem__,
     Encoded: bytes,
 }
 """The types that both protocols encode in the same way."""
