@@ -67,6 +67,12 @@ def transaction(number: int) -> list[Command]:
     return [(b"MULTI",), (b"INCR", key), (b"EXPIRE", key, b"3600"), (b"EXEC",)]
 
 
+def sets_in_transaction(number: int) -> list[Command]:
+    """Return a pipeline of SETs within MULTI and EXEC, as redis-py's `pipeline()` sends it by default."""
+    sets: list[Command] = [(b"SET", b"app:%d:%d" % (number, place), VALUE) for place in range(PIPELINE)]
+    return [(b"MULTI",), *sets, (b"EXEC",)]
+
+
 Load = Callable[[int], list[Command]]
 """Returns the requests of one operation.  Each call gets a new number."""
 
@@ -74,6 +80,7 @@ LOADS: dict[Load, str] = {
     get: f"GETs of {len(VALUE)} bytes",
     set_new: f"SETs of a new key with {len(VALUE)} bytes",
     transaction: "Transactions (MULTI, INCR of a new key, EXPIRE, EXEC)",
+    sets_in_transaction: f"Transactions of {PIPELINE} SETs of a new key",
 }
 
 
