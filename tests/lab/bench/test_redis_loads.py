@@ -144,6 +144,6 @@ def test_the_command_prints_a_table_for_each_load(monkeypatch, tmp_path):
     file = tmp_path / "figures.json"
     result = CliRunner().invoke(main, ["bench", "redis", "--settings", "--rounds", "1", "--json", str(file)])
     assert result.exit_code == 0, result.output
-    assert result.output.count("| a password") == 3
-    assert result.output.count("| maxmemory, evicting") == 2
+    assert result.output.count("| a password") == 4
+    assert result.output.count("| maxmemory, evicting") == 3
     assert "set_new_times" in file.read_text()
