@@ -6,10 +6,6 @@ The product estimates how long a new request would wait behind the others.  Leas
 requests as a fast one; here a backend that is ten times slower holds a tenth as many.
 
 An idle backend has the score 0 however slow it was.  So it gets one request at a time, and a recovery is noticed.
-
-The formula fails in two cases.  A backend with an open stream is never idle, so after one bad sample it would never be
-measured again: we let a stale mean count as the best one.  A backend that fails at once is always idle, so it would attract
-the traffic: we count its last failure as one more active request.
 """
 
 from collections.abc import Sequence
@@ -25,13 +21,19 @@ class LeastResponseTime(Algorithm):
 
     def choose(self, candidates: Sequence[Backend], key: bytes, now: float) -> Backend:
         """Return the candidate at which a new request is expected to wait the shortest time."""
-        best_mean = min(backend.times.mean for backend in candidates)
+        scores = [backend.active * backend.times.mean for backend in candidates]
+        _correct(scores, candidates, now)
+        return self.lowest(candidates, scores)
 
-        def score(backend: Backend) -> float:
-            if backend.times.is_stale(now):
-                return backend.active * best_mean
-            if backend.times.last_has_failed:
-                return (backend.active + 1) * backend.times.mean
-            return backend.active * backend.times.mean
 
-        return self.lowest(candidates, [score(backend) for backend in candidates])
+def _correct(scores: list[float], candidates: Sequence[Backend], now: float) -> None:
+    """Change the `scores` in the two cases in which the formula fails.  This may be skipped at a first reading."""
+    best_mean = min(backend.times.mean for backend in candidates)
+    for index, backend in enumerate(candidates):
+        if backend.times.is_stale(now) and not backend.unanswered:
+            # A backend with an open stream is never idle, so after one bad sample it would never be measured again.
+            # One request is enough to measure it.  After a pause all means are stale, and a burst must still respect them.
+            scores[index] = backend.active * best_mean
+        elif backend.times.last_has_failed:
+            # A backend that fails at once is always idle, so it would attract the traffic.
+            scores[index] = (backend.active + 1) * backend.times.mean

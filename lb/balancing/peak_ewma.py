@@ -7,7 +7,7 @@ it is idle.  It gets another chance because its peak fades with time (health/res
 
 The formula fails for a frozen backend: it gives no samples, so its peak fades until it looks like the fastest.  We add two
 rules.  The wait of a client that gives up raises the peak.  And while requests wait for a silent backend, its peak does not
-fade below that of the other backend that was drawn.
+fade below that of the other backend that was drawn.  If both are silent, as in a burst after a pause, neither peak fades.
 """
 
 from collections.abc import Sequence
@@ -24,14 +24,18 @@ class PeakEwma(Algorithm):
         """Draw two candidates, and return the one with the lower cost."""
         drawn = self.draw_two(candidates)
 
+        def may_be_frozen(backend: Backend) -> bool:
+            return backend.unanswered > 0 and backend.times.is_stale(now)
+
         def cost(backend: Backend) -> float:
             if backend.active and not backend.times.measured:  # further requests wait for its first measurement
                 return inf
             peak = backend.times.peak(now)
-            if backend.unanswered and backend.times.is_stale(now):  # it may be frozen
-                unfaded_peak = max(peak, backend.times.unfaded_peak)
-                highest_peak = max(each.times.peak(now) for each in drawn)
-                peak = min(unfaded_peak, highest_peak)
+            if may_be_frozen(backend):
+                peak = max(peak, backend.times.unfaded_peak)
+                if not all(map(may_be_frozen, drawn)):
+                    highest_peak = max(each.times.peak(now) for each in drawn)
+                    peak = min(peak, highest_peak)
             return peak * (backend.active + 1) / backend.weight
 
         return min(drawn, key=cost)

@@ -91,6 +91,41 @@ async def slow(cell):
     return share_of_a_slow_backend(cell)
 
 
+@condition("http", "grpc")
+async def slow_in_bursts(cell, pause=4):
+    """After each pause, all response times are stale.  The slow backend must still be known as such."""
+
+    async def pause_between_bursts(number):
+        if number % 40 == 0:
+            await asyncio.sleep(pause)
+
+    first = await cell.start()
+    first.seconds *= 10
+    await cell.traffic(80, rate=inf, before_each=pause_between_bursts)
+    await cell.traffic(rate=inf, before_each=pause_between_bursts)
+    return LITTLE if cell.sees_times else FAIR  # a burst is placed before any response can change the loads
+
+
+@condition("http")
+async def slow_in_rare_bursts(cell):
+    return await slow_in_bursts(cell, pause=60)
+
+
+@condition("http")
+async def slow_among_slow_ones(cell):
+    """A response of the slow backend takes so long that its response time is stale before the next one comes."""
+    first = await cell.start()
+    cell.timeout = 60
+    for origin in cell.origins:
+        origin.seconds = 2
+    first.seconds = 20
+    await cell.traffic(200, rate=20)
+    await cell.traffic(2 * REQUESTS, rate=20)
+    if cell.algorithm == "least_response_time":  # it holds a tenth as many requests, for ten times as long
+        return (0, 0.01)
+    return share_of_a_slow_backend(cell)
+
+
 @condition("http", "tcp")
 async def slow_at_its_limit(cell):
     first = await cell.start("max_connections = 8")

@@ -5,9 +5,8 @@ import re
 import pytest
 
 from lab.faults.planted import Change
-from lb.balancing import ALGORITHMS
+from lb.balancing import ALGORITHMS, least_response_time
 from lb.balancing.algorithm import Algorithm
-from lb.balancing.least_response_time import LeastResponseTime
 from lb.balancing.peak_ewma import PeakEwma
 from lb.config._members import members_of
 from lb.dispatch import Dispatch
@@ -27,11 +26,13 @@ BUGS = {
     "one_retried http_serial round_robin": Change(Pool.choose, "if seeker.tried:", "if False:"),
     "two_retried http round_robin": Change(Algorithm.choose_for_retry, "self.random.randrange(len(candidates))", "1"),
     "one_error_beside_streams http least_response_time": Change(
-        LeastResponseTime.choose, "* best_mean", "* backend.times.mean"
+        least_response_time._correct, "* best_mean", "* backend.times.mean"
     ),
-    "failing http least_response_time": Change(LeastResponseTime.choose, "(backend.active + 1)", "backend.active"),
+    "failing http least_response_time": Change(least_response_time._correct, "(backend.active + 1)", "backend.active"),
+    "slow_in_bursts http least_response_time": Change(least_response_time._correct, "not backend.unanswered", "True"),
+    "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not all(map(may_be_frozen, drawn))", "True"),
     "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_answer_due()", "False"),
-    "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered", "False"),
+    "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered > 0", "False"),
     "weights http two_choices": Change(Algorithm.draw_two, "not self._weights_differ", "True"),
     "slow_start http least_connections": Change(Pool._apply_slow_start, "(key or has_room)", "True"),
     "discovered_without_its_weight http weighted_round_robin": Change(members_of, "found.inherits_weight", "False"),
@@ -45,6 +46,7 @@ ALL_CELLS = [
 SAMPLE = [
     *BUGS,
     "quiet_streams tcp round_robin",
+    "slow_among_slow_ones http least_response_time",
     "quiet_websockets http round_robin",
     "sends_no_head http round_robin",
     "sends_no_head grpc round_robin",
