@@ -146,6 +146,15 @@ SETTINGS_IN_FILE = {
 }
 """The settings of mini.toml that go into lb.toml, because the balancer refuses them as options beside a file."""
 SET_BY_THE_LAB = ("backend", "check")
+_POOL = re.compile(
+    r"""^[ \t]* \[pools\. (?P<name>[^].]+) \] .*\n     # the heading of a pool
+        (?: (?![ \t]*\[) .*\n?                         # its keys
+          | [ \t]* \[+pools\. (?P=name) \. .*\n?       # the headings of the tables inside it
+        )*""",
+    re.MULTILINE | re.VERBOSE,
+)
+_READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["']backends\.txt["']""")
+_ADDRESS = re.compile(r"""(?P<start>\baddress *= *["']127\.0\.0\.1:)(?P<port>\d+)""")
 
 
 def lb_command(port: int, directory: Path, *demo_ports: int, admin: int, **settings: str) -> list[str]:
@@ -197,9 +206,19 @@ def _with_key(content: str, table: str, key: str, value: str) -> str:
 
 
 def _with_demo_ports(content: str, before: Sequence[int], now: Sequence[int]) -> str:
-    """Return the text of lb.toml with the present address of each demo backend, so that a weight stays with its backend."""
-    moved = {f"127.0.0.1:{old}": f"127.0.0.1:{new}" for old, new in zip(before, now, strict=False)}
-    return re.sub(r"127\.0\.0\.1:\d+", lambda address: moved.get(address[0], address[0]), content)
+    """Return the text of lb.toml with the present address of each demo backend, so that a weight stays with its backend.
+
+    Only an `address` in a pool that reads backends.txt stands for a demo backend.  All other addresses are the reader's.
+    """
+    moved = {str(old): str(new) for old, new in zip(before, now, strict=False)}
+
+    def with_moved_port(address: re.Match[str]) -> str:
+        return address["start"] + moved.get(address["port"], address["port"])
+
+    def with_moved_ports(pool: re.Match[str]) -> str:
+        return _ADDRESS.sub(with_moved_port, pool[0]) if _READS_DEMO_BACKENDS.search(pool[0]) else pool[0]
+
+    return _POOL.sub(with_moved_ports, content)
 
 
 def _with_route_for(mode: str | None, content: str) -> str:

@@ -62,6 +62,24 @@ def test_an_uncommented_weight_stays_with_its_backend_at_the_next_start():
     assert "The pool demo has 127.0.0.1:9002 (weight 3), 127.0.0.1:9003." in explain(check(Path("lb.toml")))
 
 
+@pytest.mark.parametrize(
+    ("pool", "port"),
+    [
+        ('backends = ["127.0.0.1:9001"]', 9001),
+        ('backends = [{ address = "127.0.0.1:9001", weight = 3 }]', 9001),
+        ('backends_file = "backends.txt"\nbackends = ["127.0.0.1:9001"]', 9001),
+        ('backends_file = "backends.txt"\n[[pools.mine.backends]]\naddress = "127.0.0.1:9001"\nweight = 3', 9002),
+    ],
+)
+@pytest.mark.parametrize("next_to", ["[pools.demo]", "fall = 2 }\n"], ids=["above", "below"])
+def test_an_address_moves_only_if_it_stands_for_a_demo_backend(pool, port, next_to):
+    lb_command(8080, Path(), 9001, admin=8404)
+    table = f"[pools.mine]\n{pool}\n"
+    edit(next_to, table + next_to if next_to.startswith("[") else next_to + table)
+    lb_command(8080, Path(), 9002, admin=8404)
+    assert table.replace("9001", str(port)) in Path("lb.toml").read_text()
+
+
 def test_a_deleted_lb_toml_comes_back_with_the_settings():
     started_with('mode = "tcp"')
     Path("lb.toml").unlink()
