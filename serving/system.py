@@ -184,6 +184,7 @@ TCP_KEEPIDLE: int = vars(socket).get("TCP_KEEPIDLE") or vars(socket)["TCP_KEEPAL
 INHERITS_KEEPIDLE = LINUX
 """Whether an accepted socket has the TCP_KEEPIDLE of its listener.  macOS passes on only the other keepalive options."""
 MSG_MORE = int(vars(socket).get("MSG_MORE", 0))
+_TCP_QUICKACK = int(vars(socket).get("TCP_QUICKACK", 0))
 SIOCOUTQNSD = 0x894B  # from linux/sockios.h
 SO_NWRITE = 0x1024  # from sys/socket.h of macOS
 
@@ -201,6 +202,13 @@ def unsent_bytes(sock: socket.socket) -> int:
         [unsent] = struct.unpack("i", packed)
         return int(unsent)
     return sock.getsockopt(socket.SOL_SOCKET, SO_NWRITE)
+
+
+def acknowledge_at_once(sock: socket.socket) -> None:
+    """Ask Linux to send the ACK that it is delaying, and to delay no other until we send again.  Elsewhere, do nothing."""
+    if _TCP_QUICKACK:
+        with suppress(OSError, ValueError):  # the socket may be closed already
+            sock.setsockopt(socket.IPPROTO_TCP, _TCP_QUICKACK, 1)
 
 
 # The owner of a connection

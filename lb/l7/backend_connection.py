@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 
 from mini_former import keep_former_names
 from serving.resolver import is_ip_address
+from serving.system import acknowledge_at_once
 
 from ..backend import Backend, reason_of
 from ..frontend import Shared
@@ -94,6 +95,7 @@ class BackendConnection(Leg):
         "_backend",
         "_background",
         "_forward",
+        "_has_acknowledged",
         "_head",
         "_may_be_stale",
         "_reader",
@@ -112,6 +114,7 @@ class BackendConnection(Leg):
         self._forward: Forward | None = None  # the request that it carries
         self._sending = False  # the request's body has not ended
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
+        self._has_acknowledged = False  # `_acknowledge_at_once` was called for this response
         self.reusable = True
         self.used_at = 0.0
         self.owner: Caller | None = None  # the only client that may use the connection, since it has logged in on it
@@ -139,6 +142,7 @@ class BackendConnection(Leg):
         self._forward = forward
         self._head = head
         self._sending = body is None
+        self._has_acknowledged = False
         if head.length != 0 and head.method in (b"GET", b"HEAD"):
             self.reusable = False  # some backends do not expect this body, and would answer it as a further request
         if not forward.settings.timeouts.keep_alive and not head.upgrade:
@@ -162,6 +166,7 @@ class BackendConnection(Leg):
         if self._head.length is None:
             self.post(encode_last_chunk(trailers))
         self._sending = False
+        self._has_acknowledged = False  # it may have been for 100 Continue, and the final response is still to come
         self._progressed(self._forward, self.now())
 
     def relieved(self) -> None:
@@ -193,17 +198,32 @@ class BackendConnection(Leg):
 
     def data_received(self, data: bytes) -> None:
         """Read the backend's bytes as the response to the current request, or relay them if this is a tunnel."""
-        if self._forward is not None:
+        forward = self._forward
+        if forward is not None:
             self._may_be_stale = False
             self._reader.buffer += data
             try:
-                self._read_response(self._forward, len(data))
+                self._read_response(forward, len(data))
             except BadMessage as error:
                 self._malformed(error)
+            is_incomplete = self._forward is forward
+            if is_incomplete and not self._has_acknowledged and not self.closing:
+                self._acknowledge_at_once()
         elif self.partner is not None:
             self.plain_received(data)
         else:  # nobody has asked for these bytes
             self.retire()
+
+    def _acknowledge_at_once(self) -> None:
+        """Tell the kernel not to delay its ACKs for this response.
+
+        On a reused connection, Linux waits 40 ms for a reply to carry the ACK.  A backend with Nagle's algorithm holds
+        the next piece of its response back for just as long.
+        """
+        self._has_acknowledged = True
+        sock = self.transport.get_extra_info("socket")
+        if sock is not None and self._backend.address.port:  # a Unix socket has the port 0
+            acknowledge_at_once(sock)
 
     def _read_response(self, forward: Forward, new_bytes: int) -> None:
         """Hand on the heads and the pieces of the body that are in the reader.  Raises BadMessage."""
