@@ -9,6 +9,9 @@
 To *blame* a backend is to count a failure against it, which may eject it from its pool for a while.  A failure after the
 request was sent only makes it *suspected*, since the request may be at fault (health/ejection.py).
 
+A connect also times out if the backend's listen queue is full, since its kernel then drops the SYN.  So a backend that has
+answered others meanwhile is only *busy*.  It is not blamed, and is dialled again if no other backend can take the request.
+
 An attempt counts in `Backend.active` from `_begin_attempt` to `release`.  Every way out must pass `release`: a count that
 is not taken back makes least connections avoid a good backend forever.
 """
@@ -40,7 +43,7 @@ class Dispatch(ABC, Generic[Connection]):
     """The attempts of one request or connection.  A subclass opens the connection, and uses it."""
 
     __slots__ = (
-        "_has_blamed", "_is_unanswered", "_pending", "_ticket",
+        "_busy", "_has_blamed", "_is_unanswered", "_pending", "_ticket",
         "backend", "began", "deadline", "frontend", "pool", "settings", "tried",
     )  # fmt: skip
 
@@ -50,6 +53,7 @@ class Dispatch(ABC, Generic[Connection]):
         self.pool.requests += 1
         self.backend: Backend | None = None  # of the attempt that is running
         self.tried: tuple[Backend, ...] = ()
+        self._busy: tuple[Backend, ...] = ()  # those of them that were busy, and have not been dialled again
         self.began = 0.0  # the backend's response time counts from here
         self._is_unanswered = False  # whether an attempt is running whose response has not begun
         self.deadline = inf  # of all attempts together
@@ -128,6 +132,7 @@ class Dispatch(ABC, Generic[Connection]):
         self.pool, self.settings = self.frontend.pools[self.settings.fallback_pool]
         self.pool.requests += 1
         self.tried = ()
+        self._busy = ()
         self.seek(now)
 
     def _begin_attempt(self, backend: Backend, now: float) -> None:
@@ -164,7 +169,8 @@ class Dispatch(ABC, Generic[Connection]):
 
     async def _dial(self, backend: Backend) -> None:
         """Connect to `backend`.  If that fails, nothing was sent, so any request may be retried on another backend."""
-        time_left = self.deadline - self.frontend.now()
+        dialled_at = self.frontend.now()
+        time_left = self.deadline - dialled_at
         try:
             with PauseAwareTimeout(min(self.settings.timeouts.connect, time_left)):
                 connection = await self.open(backend)
@@ -173,18 +179,57 @@ class Dispatch(ABC, Generic[Connection]):
             self._pending = None
             now = self.frontend.now()
             reason = f"cannot connect: {reason_of(error)}"
-            if isinstance(error, TimeoutError) and time_left < self.settings.timeouts.connect:
+            has_timed_out = isinstance(error, TimeoutError)
+            if has_timed_out and time_left < self.settings.timeouts.connect:
                 self.deadline = now  # the request's time is over, and the backend has not had its full timeout
+            elif has_timed_out and self._is_busy(backend, dialled_at, now):
+                self._busy += (backend,)
             elif error.errno not in OUR_OWN_ERRORS:
                 self.blame(reason, now)
             self.release()
-            if self.has_attempts_left(now):
-                self.seek(now)
-            else:
-                self._fall_back(reason, now)
+            self._go_on_after_failed_connect(reason, now)
         else:
             self._pending = None
             self.connected(connection, self.frontend.now())
+
+    def _go_on_after_failed_connect(self, reason: str, now: float) -> None:
+        """Try a busy backend again or seek another one.  If neither is possible, fall back for `reason`."""
+        busy = self._busy_backend_to_retry(now)
+        if busy is not None:
+            self._busy = tuple(each for each in self._busy if each is not busy)
+            self._begin_attempt(busy, now)
+        elif self.has_attempts_left(now):
+            self.seek(now)
+        else:
+            self._fall_back(reason, now)
+
+    # A busy backend
+
+    def _is_busy(self, backend: Backend, dialled_at: float, now: float) -> bool:
+        """Return whether `backend` has served others during a connect that has just timed out."""
+        # In HTTP/2, the request may have joined a connect that was already under way.
+        connect_began = min(dialled_at, now - self.settings.timeouts.connect)
+        return self.has_served_since(backend, connect_began)
+
+    def has_served_since(self, backend: Backend, moment: float) -> bool:
+        """Return whether `backend` has answered any request after `moment`."""
+        return backend.ejection.answered_at > moment
+
+    def _busy_backend_to_retry(self, now: float) -> Backend | None:
+        """Return the busy backend that gets the next attempt, or None.  A healthy backend or a fallback pool comes first."""
+        may_try_again = len(self.tried) < self.settings.retry.attempts and now < self.deadline
+        if not self._busy or not may_try_again or self.settings.fallback_pool is not None:
+            return None
+        untried = self.pool.tier(self.tried, now)
+        if any(backend.in_service for backend in untried):
+            return None
+
+        usable = self.pool.tier((), now)  # a backend may have been disabled or found dead meanwhile
+        for backend in self._busy:
+            is_full = 0 < self.pool.capacity <= backend.active
+            if backend in usable and not is_full:
+                return backend
+        return None
 
     # The outcome of an attempt
 

@@ -2,7 +2,8 @@
 
 An active check needs seconds to find a dead backend, but a refused connection shows it at once.  Only failures of the
 transport count here: refused, reset, timed out, malformed.  A response with 500 is a matter for the circuit breaker.
-Silence after the head of a response does not count, since a healthy stream may have nothing to say.
+Silence after the head of a response does not count, since a healthy stream may have nothing to say.  Nor does a connect
+that times out while the backend answers others (dispatch.py).
 
 A backend that fails again soon after its return is ejected for longer, so a flapping one disturbs ever fewer requests.
 
@@ -28,6 +29,7 @@ class Ejection:
         self.since = -inf
         self.until = -inf
         self.answered_at = -inf
+        self.closed_at = -inf  # when the backend last ended a connection in mode tcp
         self.confirmed = False  # whether the backend has failed by its own fault, and has not answered since
         self.silent = False  # whether the last failure was a timeout on an open connection
         self._repetitions = 0  # ejections that have followed each other closely

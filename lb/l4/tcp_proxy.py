@@ -91,12 +91,14 @@ class TcpDispatch(Dispatch[Leg]):
 
     async def open(self, backend: Backend) -> Leg:
         """Return a new connection to `backend`, after its PROXY header and TLS if the pool has them.  Raises OSError."""
-        leg = Leg(self.frontend.shared.upstreams, self.frontend.now)
+        leg = _BackendLeg(self.frontend.shared.upstreams, self.frontend.now)
+        leg.backend = backend
 
         # The backend sees only the balancer's address.  A PROXY header, before all other bytes, tells it the client's.
         proxy_version = self.settings.send_proxy
         proxy_header = proxy_protocol.encode(proxy_version, self._client.endpoints) if proxy_version else b""
         await leg.connect(*backend.address, proxy_header, self.settings.tls)
+        leg.opened_at = self.frontend.now()
         return leg
 
     def connected(self, connection: Leg, now: float) -> None:
@@ -110,6 +112,16 @@ class TcpDispatch(Dispatch[Leg]):
         self._backend_leg = connection
         self._client.join(connection, self.settings.timeouts)
         self.tunnel_began(connection)  # so that the pool can end the tunnel if the backend is disabled
+
+    def has_served_since(self, backend: Backend, moment: float) -> bool:
+        """Return whether `backend` has ended a connection after `moment`, or has sent bytes on one that is newer.
+
+        A connect alone does not count here, since the kernel of a frozen backend accepts until its listen queue is full.
+        """
+        if backend.ejection.closed_at > moment:
+            return True
+        legs = (leg for leg in backend.tunnels if isinstance(leg, _BackendLeg))
+        return any(leg.opened_at > moment and leg.relayed for leg in legs)
 
     def unavailable(self, reason: str) -> None:
         """Reset the client's connection, since layer 4 has no way to send an error message."""
@@ -137,6 +149,18 @@ class TcpDispatch(Dispatch[Leg]):
             tried=self.tried,
             trouble=trouble,
         )
+
+
+class _BackendLeg(Leg):
+    """The backend's side of a tunnel.  It notes the times that tell a busy backend from a dead one."""
+
+    __slots__ = ("backend", "opened_at")
+    backend: Backend
+    opened_at: float
+
+    def half_closed(self) -> None:
+        self.backend.ejection.closed_at = self.now()
+        super().half_closed()
 
 
 def _first_matching_route(routes: tuple[Route, ...], server_name: str) -> Route | None:
