@@ -17,7 +17,7 @@ the request waits in the queue.  A standby replaces failed backends, and is not 
 Three refinements may be skipped at first.  *Slow start* gives a backend that has just come back a growing share.  A backend
 is *suspected* if one bad request may have caused its ejection.  In a *panic* too few are healthy, so health is ignored.
 
-Begin with `Pool.choose`.  The tiers are sorted again whenever the pool learns something about a backend.  There is no socket
+Begin with `Pool.choose`.  The tiers are updated whenever the pool learns something about a backend.  There is no socket
 and no clock here.  Next: dispatch.py takes one request through its attempts.
 """
 
@@ -87,6 +87,7 @@ class Pool:
         self._soon = soon
         self.settings = PoolSettings()
         self.backends: dict[str, Backend] = {}
+        self.is_removed = False  # it is no longer in the configuration, and only finishes its requests
 
         # Who may get a request.
         self._tiers: list[list[Backend]] = []
@@ -238,6 +239,21 @@ class Pool:
         else:
             self._warm_at = -inf
 
+    def _move_to_ejected(self, backend: Backend, now: float) -> None:
+        """Update the tiers after an ejection.  Many backends may fail in a row, so the usual case avoids a whole sort."""
+        serving = self.tier((), now)
+        others_go_on = backend.in_service and len(serving) > 1 and backend in serving
+        if not others_go_on or self.settings.panic_below:  # a failover or a panic may begin
+            self._sort_into_tiers(now)
+            return
+
+        _, _, ejected, _ = self._tiers
+        serving.remove(backend)
+        ejected.append(backend)
+        backend.in_service = False
+        self._tiers_until = min(self._tiers_until, backend.ejection.until)
+        self.queue.wake_soon()
+
     # Sticky sessions
 
     def _keeps_sessions(self, backend: Backend, now: float) -> bool:
@@ -322,7 +338,7 @@ class Pool:
             seconds = backend.ejection.until - now
             logger.warning(text, self.name, backend.name, seconds, reason, extra={"event": "ejected"})
             backend.close_idle()
-            self._sort_into_tiers(now)
+            self._move_to_ejected(backend, now)
         elif confirmed and was_suspected:
             self._sort_into_tiers(now)
 
@@ -374,8 +390,9 @@ class Pool:
         self._sort_into_tiers(now)
 
     def check_tunnels(self, backend: Backend) -> None:
-        """End the tunnels of `backend` if it is disabled and the settings ask for that."""
-        if backend.mode == "disabled" and self.settings.end_tunnels:
+        """End the tunnels of `backend` if it is disabled or removed, and the settings ask for that."""
+        is_out = backend.mode == "disabled" or self.is_removed
+        if is_out and self.settings.end_tunnels:
             for leg in list(backend.tunnels):
                 leg.cut("the backend was disabled")
 
@@ -396,11 +413,29 @@ class Pool:
         limits = [limit for limit in (settings.max_requests, settings.max_connections) if limit]
         self.capacity = min(limits, default=0)
         self._rebuild_algorithm()
-        if settings.sticky is not None and settings.sticky.by.kind == "cookie":
-            self.sessions = CookieSessions(settings.sticky, self.name, self.backends.values(), self._secret)
-        elif settings.sticky != before.sticky:
-            self.sessions = TableSessions(settings.sticky) if settings.sticky else None
+        self._configure_sessions()
         self._sort_into_tiers(now)
+
+    def _configure_sessions(self) -> None:
+        """Apply the settings of sticky sessions.  A table is kept for as long as it knows its clients by the same key."""
+        sticky = self.settings.sticky
+        if sticky is None:
+            self.sessions = None
+        elif sticky.by.kind == "cookie":
+            self.sessions = CookieSessions(sticky, self.name, self.backends.values(), self._secret)
+        elif isinstance(self.sessions, TableSessions) and self.sessions.source == sticky.by:
+            self.sessions.configure(sticky)
+        else:
+            self.sessions = TableSessions(sticky)
+
+    def remove(self) -> None:
+        """Note that a reload has removed the pool, and end its tunnels if the settings ask for that.
+
+        Its backends are not disabled, since the requests that have begun may still wait in its queue, or be retried.
+        """
+        self.is_removed = True
+        for backend in self.backends.values():
+            self.check_tunnels(backend)
 
     def _set_members(self, members: Collection[BackendSettings], before: PoolSettings) -> None:
         """Make `members` the backends of the pool, and disable those that have left it."""
@@ -423,6 +458,7 @@ class Pool:
         for name, backend in old.items():
             if name not in self.backends:
                 backend.mode = "disabled"
+                backend.in_service = False
                 backend.close_idle()
             self.check_tunnels(backend)
 

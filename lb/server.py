@@ -226,7 +226,10 @@ class Server:
 
         # Switch.  Nothing is awaited from here on, so no request sees half of the change.
         now = self.shared.now()
-        self._drain_if_tls_is_reloaded(pools_with_settings.values())
+        removed = [pool for name, pool in self.pools.items() if name not in next_pools]
+        self._drain_connections([*removed, *_with_reloaded_tls(pools_with_settings.values())])
+        for pool in removed:
+            pool.remove()
         for name, pool in self.pools.items():
             if name in next_pools:
                 pool.configure(configuration.pools[name], discovered[name], now)
@@ -242,11 +245,9 @@ class Server:
         self.discovery.follow(self.pools.values())
         self._drop_unused_rate_limits(configuration)
 
-    def _drain_if_tls_is_reloaded(self, pools_with_settings: Iterable[tuple[Pool, PoolSettings]]) -> None:
-        """See that no connection to a backend is reused if it was verified by old TLS settings, or not at all."""
-        # Each reload reads the certificates again, into a new object.  So only a pool without TLS counts as unchanged.
-        changed = [pool for pool, settings in pools_with_settings if pool.settings.tls is not settings.tls]
-        backends = {backend for pool in changed for backend in pool.backends.values()}
+    def _drain_connections(self, pools: Iterable[Pool]) -> None:
+        """Close the connections to the backends of `pools`, each after its current request."""
+        backends = {backend for pool in pools for backend in pool.backends.values()}
         if backends:
             for connection in self.shared.upstreams:  # a backend knows only its unused connections
                 if isinstance(connection, Leg) and connection.is_pooled_for(backends):
@@ -340,6 +341,12 @@ class Server:
             if not is_known:
                 self.warnings += (warning,)
                 logger.warning("%s", warning)
+
+
+def _with_reloaded_tls(pools_with_settings: Iterable[tuple[Pool, PoolSettings]]) -> list[Pool]:
+    """Return the pools whose connections must not be reused, since they were verified by old TLS settings, or not at all."""
+    # Each reload reads the certificates again, into a new object.  So only a pool without TLS counts as unchanged.
+    return [pool for pool, settings in pools_with_settings if pool.settings.tls is not settings.tls]
 
 
 async def _run_incrementally(steps: Iterable[None]) -> None:

@@ -29,7 +29,7 @@ class CookieSessions:
     """The cookie is a signature of the backend's address.  It does not show the address, and cannot be made up."""
 
     def __init__(self, settings: Sticky, pool: str, backends: Iterable[Backend], default_secret: bytes) -> None:
-        self.source = KeySource("cookie", settings.by.name or b"lb_" + pool.encode())
+        self.source = KeySource("cookie", settings.cookie_name(pool))
         secret = settings.secret.encode() if settings.secret else default_secret
         self._tokens: dict[Backend, bytes] = {}  # the value of the cookie for each backend
         for backend in backends:
@@ -38,7 +38,8 @@ class CookieSessions:
         self._backends = {token: backend for backend, token in self._tokens.items()}
         self._lifetime = b"; Max-Age=%d" % ceil(settings.time) if settings.time else b""
         self._pool = pool
-        self._looks_for_clash = bool(settings.by.name)
+        self._has_default_name = not settings.by.name
+        self._looks_for_clash = True
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
         """Return the backend that the cookie value `mark` stands for, or None if it stands for none."""
@@ -52,11 +53,14 @@ class CookieSessions:
         cookie_names = (name.strip() for name, _, _ in cookies)
         if self.source.name in cookie_names:
             self._looks_for_clash = False
+            # The default name clashes if the backend is another balancer, with a pool of the same name.
+            advice = '"cookie:NAME" with another name' if self._has_default_name else '"cookie"'
             logger.warning(
                 "A backend of %s sets %s, but will never get it back: sticky.by names a cookie that the balancer sets "
-                'and removes.  Write sticky.by = "cookie"',
+                "and removes.  Write sticky.by = %s",
                 self._pool,
                 self.source,
+                advice,
             )
 
     def fields(self, backend: Backend, mark: bytes | None, secure: bool) -> Fields:
@@ -76,18 +80,22 @@ class TableSessions:
 
     def __init__(self, settings: Sticky) -> None:
         self.source = settings.by
+        self._table: OrderedDict[bytes, tuple[Backend, float]] = OrderedDict()  # each session's backend and last use
+        self.configure(settings)
+
+    def configure(self, settings: Sticky) -> None:
+        """Take the time for which a silent client is remembered.  It also holds for the sessions in the table."""
         self._seconds = settings.time or REMEMBERED_SECONDS
-        self._table: OrderedDict[bytes, tuple[Backend, float]] = OrderedDict()  # each session's backend and expiry
 
     def backend_of(self, mark: bytes, now: float) -> Backend | None:
         """Return the backend that the session with the id `mark` had last, or None if the session is unknown."""
-        backend, until = self._table.get(_digest(mark), (None, now))
-        return backend if now < until else None
+        backend, used_at = self._table.get(_digest(mark), (None, now))
+        return backend if now < used_at + self._seconds else None
 
     def remember(self, mark: bytes, backend: Backend, now: float) -> None:
         """Note that the session with the id `mark` has been sent to `backend`."""
         name = _digest(mark)
-        self._table[name] = backend, now + self._seconds
+        self._table[name] = backend, now
         self._table.move_to_end(name)
         if len(self._table) > SESSIONS_MAX:
             self._table.popitem(last=False)

@@ -8,6 +8,7 @@ The settings that come here may lack a required value, which has been reported a
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any
 from urllib.parse import unquote
 
@@ -21,7 +22,7 @@ from ratelimit.matching.paths import Where
 from ..forward_proxy.destinations import Rule, may_dial
 from ..wire.heads import CLAIMS, BadMessage
 from ..wire.http1 import parse_request
-from .consistency import Pools, users_of_pools
+from .consistency import Pools, pools_used, users_of_pools
 from .listeners import Edits, Handling, ListenerSettings, Route
 from .pools import PoolSettings
 from .values import VARIABLES, KeySource, duration, duration_or_off, host_matches, timeout
@@ -52,6 +53,7 @@ VARIABLE = re.compile(
 OUR_VARIABLE = re.compile(rb"(?<!\$)\{(%b)\}" % "|".join(VARIABLES).encode())
 APPLICATION_COOKIE = re.compile(rb"session(_?id)?|sid|jsessionid|phpsessid|connect\.sid|asp\.net_sessionid|.*_session")
 """Common names of an application's own session cookie."""
+_ANY_HOST = "*"
 TIME_READERS = (duration, duration_or_off, timeout)
 ROUND_MILLISECONDS = 250
 """A multiple of this number was probably meant as milliseconds."""
@@ -87,6 +89,7 @@ def pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
 
     for name, users in users_of_pools(listeners, pools).items():
         yield from _pool_pitfalls(("pools", name), pools[name], users)
+    yield from _cookie_pitfalls(listeners, pools)
 
 
 def _handling_pitfalls(key_path: Place, handling: Handling, listener: ListenerSettings) -> Pitfalls:
@@ -301,6 +304,45 @@ def _pool_pitfalls(key_path: Place, pool: PoolSettings, users: Sequence[Listener
         if by.kind == "cookie" and APPLICATION_COOKIE.fullmatch(by.name.lower()):
             reason = f"the balancer sets {by} itself and hides it from backends, which breaks a login that uses it"
             yield (*key_path, "sticky"), f'{reason}; write by = "cookie"', ONLY_A_WARNING
+
+
+def _cookie_pitfalls(listeners: Sequence[ListenerSettings], pools: Pools) -> Pitfalls:
+    """Yield a pitfall for each pool whose sticky cookie has the name of an earlier pool's, if both can serve one host.
+
+    A browser keeps one cookie for each name and host, whatever the port is.  A value is valid in only one pool.
+    """
+    cookies = {}
+    for name, pool in pools.items():
+        if pool.sticky is not None and pool.sticky.by.kind == "cookie":
+            cookies[name] = pool.sticky.cookie_name(name)
+    if len(set(cookies.values())) == len(cookies):
+        return
+
+    hosts_of = _hosts_of_pools(listeners, pools)
+    earlier: dict[bytes, dict[str, str]] = defaultdict(dict)  # for each cookie, the pool that sets it under each host
+    for name, cookie in cookies.items():
+        setters = earlier[cookie]
+        hosts = hosts_of[name]
+        shared_hosts = setters if _ANY_HOST in hosts else [host for host in (*hosts, _ANY_HOST) if host in setters]
+        if hosts and shared_hosts:
+            other = setters[next(iter(shared_hosts))]
+            reason = f"the pool {other} sets the same cookie, so under one host each ends the other's sessions"
+            yield ("pools", name, "sticky"), f"{reason}; give each cookie its own name", ONLY_A_WARNING
+        setters.update(dict.fromkeys(hosts, name))
+
+
+def _hosts_of_pools(listeners: Sequence[ListenerSettings], pools: Pools) -> dict[str, list[str]]:
+    """Return for each pool the hosts whose requests can reach it.  A host with a wildcard counts as any host."""
+    hosts_of: dict[str, list[str]] = {name: [] for name in pools}
+    for listener in listeners:
+        for name in pools_used(replace(listener, routes=()), pools):
+            hosts_of[name].append(_ANY_HOST)
+        for route in listener.routes:
+            hosts = [_ANY_HOST if "*" in host else host for host in route.host] or [_ANY_HOST]
+            only_this_route = replace(listener, pool=None, split=None, routes=(route,))
+            for name in pools_used(only_this_route, pools):
+                hosts_of[name] += hosts
+    return hosts_of
 
 
 keep_former_names(globals())

@@ -101,7 +101,7 @@ class Breaker:
 class Retry:
     """Retries on other backends: retries.py."""
 
-    attempts: int = key(number(1, 10), 3, "The most backends that one request tries.")
+    attempts: int = key(number(1, 10), 3, "The most attempts of one request, each at a backend.")
     status: frozenset[int] = key(statuses, [], "These answers are retried like failures.", HTTP)
     budget: float = key(real(0, 10), 0.2, "The retries that each request earns for its pool.", HTTP)
     reserve: int = key(number(1, 1_000_000), 100, "The most retries that a pool can save up.", HTTP)
@@ -146,6 +146,10 @@ class Sticky:
     by: KeySource = key(SESSION_MARK, "cookie", "header:NAME, source, or the balancer's own cookie or cookie:NAME.")
     secret: str | None = key(SECRET, None, "Signs the cookie.  Without it, a restart ends all sessions.", HTTP)
     time: float | None = key(duration, None, "The cookie's Max-Age, or how long a silent client is remembered.")
+
+    def cookie_name(self, pool: str) -> bytes:
+        """Return the name of the cookie that the pool with the name `pool` sets."""
+        return self.by.name or b"lb_" + pool.encode()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

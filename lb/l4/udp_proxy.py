@@ -128,7 +128,14 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
     def stranded(self) -> bool:
         """Whether the backend has been taken out of service.  A client that keeps sending would never leave it."""
         backend = self.backend
-        if backend is None or backend.in_service or backend.mode == "draining" or not backend.weight:
+        if backend is None:
+            return False
+        if self.pool.is_removed:
+            return True
+        if backend.in_service:
+            return False
+        is_draining = backend.mode == "draining" or (backend.mode == "enabled" and not backend.weight)
+        if is_draining:
             return False
         is_out = backend.mode == "disabled" or not backend.health.up
         return is_out and backend not in self.pool.tier((), self.frontend.now())  # a pool in panic still uses it

@@ -1,4 +1,4 @@
-"""Many routes and pools cost neither a reload nor a request more than their share.  These tests count calls."""
+"""Many routes, pools and backends cost neither a reload nor a request more than their share.  These tests count calls."""
 
 from itertools import product
 from unittest.mock import patch
@@ -12,7 +12,7 @@ from lb.config.values import Address
 from lb.l7 import routes
 from lb.machine import files_in
 from lb.wire.http1 import parse_request
-from tests.lb.rig import simulated
+from tests.lb.rig import now, simulated
 from tests.ratelimit.matching.test_prefix_index import counting_matches
 
 
@@ -67,3 +67,15 @@ async def test_a_request_tries_few_routes(rig):
     with counting_matches() as matches:
         assert await rig.who(target="/99") == "a"
     assert 0 < matches.call_count < 5
+
+
+@simulated
+async def test_only_the_ejection_of_the_last_healthy_backend_sorts_the_pool(rig):
+    await rig.start(backends=list(range(8001, 8051)))
+    backends = list(rig.pool.backends.values())
+    with patch.object(rig.pool, "_sort_into_tiers", wraps=rig.pool._sort_into_tiers) as sort:
+        for number, backend in enumerate(backends):
+            assert rig.pool.tier((), now()) == backends[number:]
+            assert rig.pool.tier(backends[number:], now()) == backends[:number]
+            rig.pool.failed(backend, "connection refused", now())
+    assert sort.call_count == 1

@@ -131,7 +131,7 @@ BUGS = [
         Change(Pool.tier, "return left", "return left + self._tiers[1]"),
         verdict="the standby got a request", needs=under("slow", rate=3), seed=1),
     Bug("standby-never-serves", "The standby gets no requests although all primaries are down.",
-        Change(Pool._tiers_by_health, "[primaries, standbys, ejected, new]", "[primaries, new]"),
+        Change(Pool._tiers_by_health, "[primaries, standbys, ejected, new]", "[primaries, [], [], new]"),
         verdict="no progress during kill_all", needs=under("kill_all", rate=3), seed=1),
     Bug("one-over-the-limit", "A backend gets one request more than its limit.",
         Change(Pool._with_room, "backend.active < self.capacity", "backend.active <= self.capacity"),
