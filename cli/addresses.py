@@ -1,6 +1,6 @@
 """Decides which server a client command talks to.  The first of these that exists counts:
 
-    --address kv-2, --address 8098, --address host:8098     the same flag for every server
+    --address kv-2, --address 8098, --address host:8098     the same flag for every server; a name is one of `mini ps`
     the server's own flag or variable                        such as --bootstrap-server or AMQP_URL
     the lab in this folder or above it                       its running nodes, with their login
     the server's default port
@@ -11,6 +11,7 @@ If the lab has the server but all its nodes are down, that is an error.  The def
 import re
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import wraps
 from pathlib import Path
 from typing import Any, Literal, TypeVar, cast
@@ -24,6 +25,9 @@ Nodes = Literal["one", "living", "all"]
 
 CLUSTERS = {"rabbit": "rabbit-cluster", "redis": "redis-cluster"}
 """The commands of a server also find this cluster: if the lab lacks the server itself, or if a node is named."""
+
+_ROLES = {"redis": ("redis", "replica", "sentinel", "shard")}
+"""The roles in the lab to which the commands of a server can talk, if there are more than the server's own."""
 
 ADDRESS_HELP = "[HOST:]PORT, or a node of the lab.  [default: the lab in this folder or above it]"
 
@@ -58,8 +62,7 @@ def address_option(
         if address and source is ParameterSource.COMMANDLINE:
             raise click.UsageError(f"either --address or {flags[0]}")
 
-        is_name_in_lab = address and (re.fullmatch(rf"{server}(-\d+)?", address) or address == CLUSTERS.get(server))
-        if address and not is_name_in_lab:
+        if address and not _is_name_in_lab(server, address):
             text = f"127.0.0.1:{address}" if address.isdecimal() else address
             if "://" not in text:
                 text = scheme + text
@@ -82,6 +85,40 @@ def address_option(
     return lambda command: common(own(command))
 
 
+def _is_name_in_lab(server: str, address: str) -> bool:
+    """Return whether `address` is one of the server's usual names in a lab, or a name that the running lab lists."""
+    if re.fullmatch(rf"{server}(-\d+)?", address) or address == CLUSTERS.get(server):
+        return True
+    has_port = address.isdecimal() or ":" in address
+    return not has_port and bool(_rows_called(address))
+
+
+def _rows_called(name: str) -> list[dict[str, Any]]:
+    """Return the rows of `mini ps --json` for a node, a server or a group.  There are none if no lab tells of it."""
+    from lab.up import control, finding  # only now: `--help` need not wait for them
+
+    with suppress(control.NotRunning, OSError):
+        if data := finding.running_lab(name):
+            rows = control.ask(data, "ps", patience_s=finding.PATIENCE_S)["servers"]
+            named = [row for row in rows if name in (row["name"], row["server"])]
+            return named or [row for row in rows if row.get("group") == name]
+    return []
+
+
+def _of_kind(server: str, name: str, rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return those rows of `name` to which the commands of `server` can talk.  Raises ClickException if there is none."""
+
+    def role_of(row: dict[str, Any]) -> str:
+        is_balancer = "admin" in row["other_ports"] and not row.get("group")  # that of an example has no role of ours
+        return "lb" if is_balancer else str(row.get("role", server))  # the lab of an older mini tells no roles
+
+    fitting = [row for row in rows if role_of(row) in _ROLES.get(server, (server,))]
+    if not fitting:
+        reason = f"`mini {server}` cannot talk to {name}, whose role in the lab is {role_of(rows[0])}"
+        raise click.ClickException(f"{reason}; for a host of that name, type {name}:PORT")
+    return fitting
+
+
 def password_option(*flags: str, envvar: str) -> Callable[[Command], Command]:
     """Return a decorator that adds the option `--password`.  By default, a server of the lab gets its own."""
 
@@ -100,7 +137,7 @@ def password_option(*flags: str, envvar: str) -> Callable[[Command], Command]:
 
 
 def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | None = None) -> list[str]:
-    """Return the `host:port` of a server's nodes in the user's lab, or only that of the node `name`.
+    """Return the `host:port` of a server's nodes in the user's lab, or only those of `name`.
 
     A lab that is not in the current folder is named on stderr.  Its login is kept in the context's `meta`.
     The list is empty if no lab has that server.
@@ -111,7 +148,9 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     from lab.up.logins import Login
     from lab.up.overview import doing
 
-    if (data := finding.running_lab(server)) is None:
+    listed = _rows_called(name) if name and name != server else []
+    data = finding.running_lab(name if name and listed else server)
+    if data is None:
         no_lab = control.no_lab(finding.last_lab())
         if name:
             raise click.ClickException(f"{name} is a name in a lab, but {no_lab}")
@@ -121,27 +160,20 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
     is_here = any(data == Path.cwd() / folder for folder in finding.LABS)
     lab = "lab" if is_here else f"lab in {data}"
 
-    # Find the nodes.  A cluster stands in for a single server that the lab lacks.
-    try:
-        rows = finding.nodes_of(data, server)
-        if server in CLUSTERS and name != server:
-            members = finding.nodes_of(data, CLUSTERS[server])
-            if name or (members and not rows):
-                server = CLUSTERS[server]
-                rows = members
-    except control.NotRunning as error:
-        raise click.ClickException(str(error)) from None
+    # Find the nodes, and the name that stands for their whole cluster.
+    if name and listed:
+        rows = _of_kind(server, name, listed)
+        server = rows[0].get("group") or rows[0]["server"]
+    else:
+        server, rows = _nodes_or_cluster(data, server, name)
+        if name and name != server and rows:
+            raise click.ClickException(f"the {lab} has no {name}, but {', '.join(row['name'] for row in rows)}")
     if not rows:
         missing = f"{lab} has no {server} (`{mini()} up -d {server}` adds it)"
         if name:
             raise click.ClickException(f"the {missing}")
         click.echo(f"The {missing}, so this uses the default port.", err=True)
         return []
-    if name:
-        named = [row for row in rows if name in (server, row["name"])]
-        if not named:
-            raise click.ClickException(f"the {lab} has no {name}, but {', '.join(row['name'] for row in rows)}")
-        rows = named
 
     # A node that is isolated from its cluster is the last choice.
     living = [row for row in rows if row["state"] == "running"]
@@ -169,6 +201,21 @@ def in_the_lab(server: str, port: str = "", nodes: Nodes = "one", name: str | No
         context.meta["login"] = Login(**best.get("login", {}))
     numbers = [row["other_ports"][port] if port else row["port"] for row in chosen if row["port"]]
     return [f"127.0.0.1:{number}" for number in numbers]
+
+
+def _nodes_or_cluster(data: Path, server: str, name: str | None) -> tuple[str, list[dict[str, Any]]]:
+    """Return a server's name and rows.  A cluster stands in for a single server that the lab lacks, and for a node."""
+    from lab.up import control, finding
+
+    try:
+        rows = finding.nodes_of(data, server)
+        if server in CLUSTERS and name != server:
+            members = finding.nodes_of(data, CLUSTERS[server])
+            if name or (members and not rows):
+                return CLUSTERS[server], members
+    except control.NotRunning as error:
+        raise click.ClickException(str(error)) from None
+    return server, rows
 
 
 def mention_stopped_nodes(server: str, argv: Sequence[str]) -> None:

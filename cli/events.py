@@ -54,7 +54,9 @@ def events(names: tuple[str, ...], data: Path, follow: bool, lines: int | None, 
 
 def concerns(event: Event, names: Sequence[str]) -> bool:
     """Return whether one of the named nodes has logged an event, or the supervisor's event names one of them."""
-    nodes = re.findall(r"[\w-]+", event.text) if event.node == SUPERVISOR else [event.node]
+    nodes = [event.node]
+    if event.node == SUPERVISOR:
+        nodes += re.findall(r"[\w-]+", event.text)
     return not names or not processes_of(names).isdisjoint(nodes)
 
 

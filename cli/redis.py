@@ -59,7 +59,7 @@ def sentinel(argv: tuple[str, ...]) -> None:
 @click.option("--user", default="", help="The ACL user that has this password.")
 @json_option
 def status(port: str, password: str, as_json: bool, user: str = "") -> None:
-    """Show a few figures of a running server, and the nodes and slots of its cluster."""
+    """Show a few figures of a running server, its master, and the nodes and slots of its cluster."""
     from lab.processes.redis_queries import info_of, node_at
     from lab.status.redis import read
 
@@ -81,12 +81,18 @@ def status(port: str, password: str, as_json: bool, user: str = "") -> None:
         node = node_at(address, PATIENCE_S, password, user)
         return figures | {"cluster_state": node["state"], "nodes": list(node["view"].values())}
 
-    report(read_status, _tables, as_json)
+    report(read_status, _tables, as_json, f"the server at {address}")
 
 
 def _tables(status: dict[str, Any]) -> list[str]:
-    """Return the table of figures, and for a cluster that of its nodes."""
+    """Return the table of figures, and that of a cluster's nodes or of a sentinel's masters."""
     from lab.terminal import table
+
+    if "masters" in status:
+        known = [(name, value) for name, value in status.items() if name != "masters" and value is not None]
+        masters = [list(master.values()) for master in status["masters"]]
+        head = ("master", "status", "address", "replicas", "sentinels")
+        return [table(("figure", "value"), known), table(head, masters)]
 
     addresses = {node["id"]: node["address"] for node in status.get("nodes", ())}
     rows = []

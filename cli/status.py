@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from cli._reporting import waiting_for
 from cli.addresses import Command, no_answer
 
 PATIENCE_S = 10.0
@@ -22,12 +23,18 @@ def print_json(value: Any) -> None:
     click.echo(json.dumps(value, indent=1))
 
 
-def report(read: Callable[[], Any], paragraphs: Callable[[Any], Iterable[str]], as_json: bool) -> None:
-    """Print the result of `read`, as JSON or as its paragraphs.  Raises ClickException if the server gives none."""
+def report(
+    read: Callable[[], Any], paragraphs: Callable[[Any], Iterable[str]], as_json: bool, server: str = "the server"
+) -> None:
+    """Print the result of `read`, as JSON or as its paragraphs.  Raises ClickException if the server gives none.
+
+    If `read` takes more than a few seconds, a line says that `server` has not answered yet.
+    """
     from lab.terminal import printable
 
     try:
-        found = read()
+        with waiting_for(server):
+            found = read()
     except ConnectionError as error:
         raise no_answer(printable(str(error)[:300])) from None
     except OSError as error:

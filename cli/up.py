@@ -249,12 +249,19 @@ def env(data: Path, github: bool) -> None:
     In a shell:       eval "$(mini env)"
     In a GitHub job:  mini env --github >> "$GITHUB_ENV"
     """
-    from lab.up.variables import variables_of
+    from cli._reporting import say_missing, waiting_for
+    from lab.up.variables import current_master, variables_of
 
     rows = asked(data, "ps")["servers"]
     if any("role" not in row for row in rows):
         raise click.ClickException("this lab was started by an older mini; start it again")
-    for name, value in (variables_of(rows) | {"MINI_DATA": str(data)}).items():
+    try:
+        with waiting_for("a Redis of the lab"):
+            master = current_master(rows)
+    except LookupError as error:
+        say_missing("the current master", f"{error}; REDIS_URL names the first one")
+        master = None
+    for name, value in (variables_of(rows, master) | {"MINI_DATA": str(data)}).items():
         if github and not value.isprintable():
             raise click.ClickException(f"{name} has a control character, which $GITHUB_ENV cannot hold in one line")
         click.echo(f"{name}={value}" if github else f"export {name}={shlex.quote(value)}")

@@ -6,29 +6,37 @@ import re
 import sys
 import time
 from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote, urlencode
 
 import click
 from click.core import ParameterSource
 
-from cli.addresses import address_option, failure_of, in_the_lab, json_option, no_answer
+from cli._asking import ABORTED, LIVE_ANSWER_S, after_change, follow, unanswered
+from cli._reporting import Change, OutcomeUnknown, changing, say_after_interrupt, say_waiting, waiting_for
+from cli.addresses import address_option, failure_of, in_the_lab, json_option
 from kvstore.cluster.buckets import COUNTS, SWITCHES
 from kvstore.keys import PARTITIONS
 from kvstore.options import address_of
 from lab.plurals import count_of
 from lab.processes.kv import Response, http
-from lab.status.kv import key_path
-from lab.terminal import live, printable, table
-from lab.up.finding import running_lab
+from lab.status.kv import key_path, read
+from lab.terminal import printable, table
+from lab.up.control import NotRunning
+from lab.up.finding import nodes_of, running_lab
 
 Address = tuple[str, int]
 Command = Callable[..., None]
 ANSWER_S = 30.0
 WATCH_S = 0.5
+_CONFIRM_S = 5.0
 PROPERTIES = ("n_val", *SWITCHES, *COUNTS)
+_MAY_APPEAR = "; the write may still appear"
+"""How a node marks the error for a write that some replicas may have stored."""
+_NOT_ASKED = "or remove it in the same command"
+"""How a node ends the error for a removal that it could not pass on to the claimant."""
 
 
 def _address(text: str) -> Address:
@@ -38,7 +46,35 @@ def _address(text: str) -> Address:
 
 
 def _addresses(text: str) -> list[str]:
-    return ["{}:{}".format(*_address(part)) for part in text.split(",")]
+    """Return the addresses in a list.  Among several nodes, one that is down is no error, and only gives no answer."""
+    parts = text.split(",")
+    ports = {row["name"]: str(row["port"]) for row in _lab_nodes() if row["port"]} if len(parts) > 1 else {}
+    return ["{}:{}".format(*_address(ports.get(part, part))) for part in parts]
+
+
+def _lab_nodes() -> list[dict[str, Any]]:
+    """Return the rows of `mini ps --json` for the store.  There are none if no lab answers."""
+    with suppress(NotRunning):
+        if data := running_lab("kv"):
+            return nodes_of(data, "kv")
+    return []
+
+
+def _is_in_the_lab(node: Address) -> bool:
+    host, port = node
+    return host in ("127.0.0.1", "localhost") and any(row["port"] == port for row in _lab_nodes())
+
+
+def _others_in_the_lab(node: Address) -> list[str]:
+    """Return the addresses of the lab's other running nodes, the isolated ones last."""
+    rows = sorted(_lab_nodes(), key=lambda row: bool(row.get("cut")))
+    return [row["address"] for row in rows if row["state"] == "running" and row["port"] != node[1]]
+
+
+def _is_named() -> bool:
+    """Return whether the user has chosen the node."""
+    context = click.get_current_context()
+    return bool(context.meta["address"]) or context.get_parameter_source("node") is not ParameterSource.DEFAULT
 
 
 def node_option(f: Command) -> Command:
@@ -91,24 +127,73 @@ def _bucket_path(bucket_type: str, bucket: str) -> str:
     return f"/types/{quoted_type}" + (f"/buckets/{quoted_bucket}" if bucket else "")
 
 
-def _ask(
+def _called(node: Address) -> str:
+    return "the node at {}:{}".format(*node)
+
+
+def _send(
+    request: Change,
     node: Address,
     method: str,
     path: str,
     body: bytes = b"",
     headers: Mapping[str, str] | None = None,
-    timeout_s: float | None = ANSWER_S,
+    timeout_s: float = ANSWER_S,
+    meanwhile: Callable[[], None] | None = None,
 ) -> Response:
-    """Return the node's answer.  Raises ClickException if there is none, or if it is an error."""
+    """Return the node's answer.  Raises ClickException if there is none, or if it is an error.
+
+    After a failure, `request` is still pending if the node may have carried it out.
+    """
     try:
-        response = http(node, method, path, body, headers, timeout_s)
+        response = http(node, method, path, body, headers, timeout_s, request.sent, meanwhile)
     except OSError as error:
-        raise no_answer(f"no node answers at {node[0]}:{node[1]} ({failure_of(error)})") from None
+        nobody_there = f"no node answers at {node[0]}:{node[1]} ({failure_of(error)})"
+        raise unanswered(request, error, _called(node), nobody_there) from None
     except ValueError as error:
+        request.answered()  # a header is invalid, so nothing was sent
         raise click.ClickException(str(error)) from None
-    if response.status >= 400:
-        raise click.ClickException(printable(response.body[:500].decode(errors="replace").strip()))
-    return response
+    if response.status < 400:
+        request.answered()
+        return response
+    reason = printable(response.body[:500].decode(errors="replace").strip())
+    if not _may_be_done(path, response.status, reason):
+        request.answered()
+    raise click.ClickException(reason.replace(_MAY_APPEAR, ""))
+
+
+def _may_be_done(path: str, status: int, reason: str) -> bool:
+    """Return whether a node's error allows that the change was stored.  Refusals have the status 503 too."""
+    if status != HTTPStatus.SERVICE_UNAVAILABLE:
+        return status == HTTPStatus.INTERNAL_SERVER_ERROR
+    if path == "/admin/remove":
+        return not reason.endswith(_NOT_ASKED)
+    return _MAY_APPEAR in reason
+
+
+def _get(node: Address, path: str, headers: Mapping[str, str] | None = None, is_live: bool = False) -> Response:
+    """Return the answer to a read.  A view that `is_live` waits only briefly.  Raises ClickException."""
+    timeout_s = LIVE_ANSWER_S if is_live else ANSWER_S
+    with nullcontext() if is_live else waiting_for(_called(node)):
+        return _send(Change("the read"), node, "GET", path, b"", headers, timeout_s)
+
+
+def _change(
+    name: str, node: Address, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] | None = None
+) -> Response:
+    """Return the answer to the change `name`.  Raises ClickException if it is refused, or if its outcome is unknown."""
+    with changing(name, ABORTED) as change, waiting_for(_called(node)):
+        return _send(change, node, method, path, body, headers)
+
+
+def _long_change(name: str, node: Address, path: str, body: bytes, tell: Callable[[dict[str, Any]], None]) -> Response:
+    """Return the answer to a change that has no deadline.  The wait lasts as long as the node gives `tell` its stats."""
+
+    def look() -> None:
+        tell(_document(_get(node, "/stats"), "keys"))
+
+    with changing(name, ABORTED) as change:
+        return _send(change, node, "POST", path, body, meanwhile=look)
 
 
 def _document(response: Response, field: str) -> dict[str, Any]:
@@ -122,20 +207,12 @@ def _document(response: Response, field: str) -> dict[str, Any]:
     return document
 
 
-def show(text: Callable[[], str], watch: bool) -> None:
+def show(text: Callable[[], str], watch: bool, as_json: bool = False) -> None:
     """Print what `text` returns.  With `watch`, do that again and again, and show an error without ending."""
-    if not watch:
+    if watch:
+        follow(text, WATCH_S, as_json)
+    else:
         click.echo(text())
-        return
-    with suppress(KeyboardInterrupt), live() as update:
-        while True:
-            try:
-                update(text())
-            except click.UsageError:
-                raise
-            except click.ClickException as error:
-                update(error.message)
-            time.sleep(WATCH_S)
 
 
 def _tell_siblings(response: Response) -> None:
@@ -151,7 +228,7 @@ def _tell_siblings(response: Response) -> None:
 @click.option("--raw", is_flag=True, help="Print no line end behind a value.")
 def get(bucket: str, key: str, bucket_type: str, node: Address, context: bool, raw: bool, **query: Any) -> None:
     """Print the value of KEY.  If it has siblings, print each on a line."""
-    response = _ask(node, "GET", _path(bucket_type, bucket, key, **query), headers={"Accept": "multipart/mixed, */*"})
+    response = _get(node, _path(bucket_type, bucket, key, **query), {"Accept": "multipart/mixed, */*"})
     if raw and len(response.values()) > 1:
         raise click.ClickException("the key has siblings, and --raw could not tell them apart")
     if context:
@@ -179,7 +256,8 @@ def put(
     """Write VALUE, or standard input if it is -.  In a bucket with allow_mult, a write without --context adds a sibling."""
     body = sys.stdin.buffer.read() if value == "-" else os.fsencode(value)
     headers = {"Content-Type": content_type, "X-Riak-Vclock": context or ""}
-    if _ask(node, "PUT", _path(bucket_type, bucket, key, returnbody=True, **query), body, headers).status == 300:
+    path = _path(bucket_type, bucket, key, returnbody=True, **query)
+    if _change("the write", node, "PUT", path, body, headers).status == 300:
         click.echo("Written.  The key has siblings now; `mini kv get` shows them.", err=True)
 
 
@@ -188,7 +266,8 @@ def put(
 @context_option
 def delete(bucket: str, key: str, bucket_type: str, node: Address, context: str | None, **query: Any) -> None:
     """Delete KEY."""
-    _ask(node, "DELETE", _path(bucket_type, bucket, key, **query), headers={"X-Riak-Vclock": context or ""})
+    path = _path(bucket_type, bucket, key, **query)
+    _change("the delete", node, "DELETE", path, headers={"X-Riak-Vclock": context or ""})
 
 
 @click.command()
@@ -201,7 +280,7 @@ def keys(bucket: str, bucket_type: str, node: Address, local: bool, as_json: boo
     """List the keys of BUCKET, or the buckets if none is named.  Every node looks through all its keys for that."""
     field = "keys" if bucket else "buckets"
     path = f"{_bucket_path(bucket_type, bucket)}/{field}?{field}=true&local={local}"
-    names = sorted(_document(_ask(node, "GET", path), field)[field])
+    names = sorted(_document(_get(node, path), field)[field])
     if as_json:
         click.echo(json.dumps({field: names}))
     else:
@@ -227,8 +306,9 @@ def props(bucket: str, changes: tuple[str, ...], bucket_type: str, node: Address
             raise click.UsageError(f"expected NAME=VALUE, where NAME is one of {', '.join(PROPERTIES)}")
         wanted[name] = value or None
     if wanted:
-        _ask(node, "PUT", path, json.dumps({"props": wanted}).encode())
-    found = _document(_ask(node, "GET", path), "props")
+        _change("the change", node, "PUT", path, json.dumps({"props": wanted}).encode())
+    with after_change(lambda: "the properties were changed" if wanted else ""):
+        found = _document(_get(node, path), "props")
     if as_json:
         click.echo(json.dumps(found))
         return
@@ -246,11 +326,11 @@ def props(bucket: str, changes: tuple[str, ...], bucket_type: str, node: Address
 def ring(bucket: str, key: str, bucket_type: str, node: Address, as_json: bool = False) -> None:
     """Show each member's share of the replicas.  With BUCKET and KEY, show that key's owners and who stands in for them."""
     if bucket:
-        place = _document(_ask(node, "GET", _path(bucket_type, bucket, key, "/copy")), "owners")
+        place = _document(_get(node, _path(bucket_type, bucket, key, "/copy")), "owners")
         fields = ("name", "position", "partition", "owners", "fallbacks", "unreachable", "stand_ins")
         click.echo(json.dumps({field: place[field] for field in fields}) if as_json else _servers_of_key(place))
     else:
-        state = _document(_ask(node, "GET", "/admin/ring"), "members")
+        state = _document(_get(node, "/admin/ring"), "members")
         click.echo(json.dumps(state) if as_json else _shares(state))
 
 
@@ -285,25 +365,32 @@ def _shares(state: dict[str, Any]) -> str:
 def members(node: Address, as_json: bool = False, watch: bool = False) -> None:
     """Show what one node believes about all members.  A member raises its incarnation to refute a suspicion."""
     columns = ("name", "status", "incarnation", "state", "address")
+    is_any_node = not _is_named() or click.get_current_context().meta["address"] == "kv"
+    may_switch = watch and is_any_node and _is_in_the_lab(node)
 
     def text() -> str:
-        listed = _document(_ask(node, "GET", "/admin/ring", timeout_s=2.0 if watch else ANSWER_S), "members")["members"]
+        nonlocal node
+        try:
+            listed = _document(_get(node, "/admin/ring", is_live=watch), "members")["members"]
+        except click.ClickException:
+            if may_switch and (others := _others_in_the_lab(node)):  # the next update shows how they see this failure
+                node = _address(others[0])
+            raise
         rows = ([member[column] for column in columns] for member in listed)
         return json.dumps({"members": listed}) if as_json else table(columns, rows)
 
-    show(text, watch)
+    show(text, watch, as_json)
 
 
 @click.command()
 @node_option
 def repair(node: Address) -> None:
     """Make every member deliver its hints and compare its Merkle trees now."""
-    with ThreadPoolExecutor(1) as thread:
-        repairing = thread.submit(_ask, node, "POST", "/admin/repair", timeout_s=None)
-        while not wait([repairing], timeout=2).done:
-            stats = _document(_ask(node, "GET", "/stats"), "keys")
-            click.echo(f"repairing ... {stats['nodename']} holds {count_of(stats['keys'], 'keys')}", err=True)
-    results = _document(repairing.result(), "repaired")["repaired"]
+
+    def tell(stats: dict[str, Any]) -> None:
+        click.echo(f"repairing ... {stats['nodename']} holds {count_of(stats['keys'], 'keys')}", err=True)
+
+    results = _document(_long_change("the repair", node, "/admin/repair", b"", tell), "repaired")["repaired"]
     for name, count in results.items():
         click.echo(
             f"{name}: "
@@ -316,28 +403,67 @@ def repair(node: Address) -> None:
 @node_option
 @click.option("--no-wait", is_flag=True, help="Return at once; the node leaves all the same.")
 def leave(node: Address, no_wait: bool) -> None:
-    """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up."""
-    context = click.get_current_context()
-    is_named = context.meta["address"] or context.get_parameter_source("node") is not ParameterSource.DEFAULT
-    if not is_named and running_lab("kv"):  # the first node leaves, and not just any that lives
+    """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up.
+
+    The command fails if the node goes away before it has left.  Outside a lab, it cannot always tell, and says so.
+    """
+    if not _is_named() and running_lab("kv"):  # the first node leaves, and not just any that lives
         node = _address("kv-1")
-    name = _document(_ask(node, "POST", "/admin/leave"), "leaving")["leaving"]
-    last_line = ""
-    click.echo(f"{name} is leaving")
-    while not no_wait:
-        try:
-            stats = http(node, "GET", "/stats").json()
-        except OSError:
-            click.echo(f"{name} no longer answers; `mini kv members` on another node shows whether it has left")
+    is_in_lab = _is_in_the_lab(node)
+    name = _document(_change("the leave", node, "POST", "/admin/leave"), "leaving")["leaving"]
+    try:
+        click.echo(f"{name} is leaving")
+        if no_wait:
             return
+
+        # A node stops when it has left, but also when it is killed.  Only the other members know which it was, and
+        # only a lab knows their HTTP ports.
+        down = _follow_handover(node, name)
+        if is_in_lab:
+            _confirm_leave(name, _others_in_the_lab(node))
+            click.echo(f"{name} has left")
+        elif down:
+            raise OutcomeUnknown(f"{name} has stopped while it waited for {' '.join(down)}; keep its data", "the leave")
+        else:
+            click.echo(f"{name} no longer answers; `mini kv members` on another node shows whether it has left")
+    except KeyboardInterrupt:
+        say_after_interrupt(f"{name} goes on leaving the ring")
+        sys.exit(ABORTED)
+
+
+def _follow_handover(node: Address, name: str) -> list[str]:
+    """Show the progress of a leave until the node's port is closed.  Return the members for which it last waited.
+
+    Raises OutcomeUnknown if the node is silent, as a paused one is.
+    """
+    last_line = ""
+    down: list[str] = []
+    while True:
+        try:
+            with waiting_for(name):
+                stats = http(node, "GET", "/stats", patience_s=ANSWER_S).json()
+        except TimeoutError:
+            raise OutcomeUnknown(f"{name} has not answered for {ANSWER_S:g} s", "the leave") from None
+        except OSError:
+            return down
         line = count_of(stats["keys"], "keys to hand over")
-        down = set(stats["ring_members"]) - set(stats["up"])
+        down = sorted(set(stats["ring_members"]) - set(stats["up"]))
         if down:
-            line += f"; waiting for {' '.join(sorted(down))}"
+            line += f"; waiting for {' '.join(down)}"
         if line != last_line:
             click.echo(line, err=True)
             last_line = line
         time.sleep(0.5)
+
+
+def _confirm_leave(name: str, others: list[str]) -> None:
+    """Raise OutcomeUnknown unless the newest ring that the `others` know lacks the node `name`."""
+    with waiting_for("another member"):
+        members = [member["name"] for member in read(others, _CONFIRM_S)["nodes"]]
+    if not members:
+        raise OutcomeUnknown(f"{name} has stopped, and no other member answers; keep its data", "the leave")
+    if name in members:
+        raise OutcomeUnknown(f"{name} has stopped, but is still a member; keep its data", "the leave")
 
 
 @click.command()
@@ -346,5 +472,15 @@ def leave(node: Address, no_wait: bool) -> None:
 @click.option("--force", is_flag=True, help="Go on although most members do not answer, or keys lose all their owners.")
 def remove(names: tuple[str, ...], node: Address, force: bool = False) -> None:
     """Take the dead members NAMES out of the ring for good.  What only they held is lost."""
-    _ask(node, "POST", "/admin/remove", json.dumps({"nodes": names, "force": force}).encode(), timeout_s=None)
+    is_explained = False
+
+    def tell(stats: dict[str, Any]) -> None:
+        nonlocal is_explained
+        if not is_explained:
+            say_waiting(
+                f"{stats['nodename']} first checks with the other members that it may remove {', '.join(names)}"
+            )
+        is_explained = True
+
+    _long_change("the removal", node, "/admin/remove", json.dumps({"nodes": names, "force": force}).encode(), tell)
     click.echo(f"Removed {', '.join(names)}.  `mini kv ring` says stable when the other replicas have taken over.")

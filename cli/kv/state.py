@@ -7,6 +7,7 @@ from typing import Any
 
 import click
 
+from cli._reporting import say_missing
 from cli.addresses import json_option, no_answer
 from cli.kv.client import all_nodes_option, show, type_option, watch_option
 from lab.plurals import count_of
@@ -49,7 +50,7 @@ def status(addresses: list[str], as_json: bool, watch: bool) -> None:
             return json.dumps(state)
         return "\n".join([*_status(state), *_unasked(addresses, state["nodes"])])
 
-    show(text, watch)
+    show(text, watch, as_json)
 
 
 def _status(state: Document) -> Iterator[str]:
@@ -107,7 +108,7 @@ def inspect(bucket: str, key: str, bucket_type: str, addresses: list[str], as_js
         remarks = [*_remarks(place), *_unasked(addresses, place["nodes"])]
         return "\n".join([textwrap.fill(head, WIDTH), copies, *(textwrap.fill(each, WIDTH) for each in remarks)])
 
-    show(text, watch)
+    show(text, watch, as_json)
 
 
 def _copies(nodes: list[Document]) -> Iterator[tuple[str, str, str]]:
@@ -148,7 +149,9 @@ def _remarks(place: Document) -> Iterator[str]:
         yield "This bucket lacks allow_mult, so a read shows only the last write."
     if seen := [dot for node in place["nodes"] for dot in node.get("seen", ())]:
         actor, _, counter = min(seen).partition(":")
-        writers = (f"{letter} is {node or 'a stopped process'}" for letter, node in place["actors"].items())
+        all_answer = all(node["answers"] for node in place["nodes"])
+        nobody = "a stopped process" if all_answer else "none of the processes that answer"
+        writers = (f"{letter} is {node or nobody}" for letter, node in place["actors"].items())
         yield f"{min(seen)} is a dot: the write with counter {counter} by the actor {actor}.  Here {', '.join(writers)}."
         yield "A node has seen each actor's writes up to the dot shown.  Siblings are writes that no other has replaced."
 
@@ -159,15 +162,32 @@ def _remarks(place: Document) -> Iterator[str]:
 @watch_option
 def stats(addresses: list[str], as_json: bool, watch: bool) -> None:
     """Show the statistics of each node that answers.  The counters begin at 0 when a node starts."""
+    told: list[str] = []
 
     def text() -> str:
+        nonlocal told
+        nodes = _read(addresses)["nodes"]
+        silent = _silent(addresses, nodes)
+        for name in silent:
+            if name not in told:
+                say_missing(f"the statistics of {name}", "it does not answer")
+        told = silent
+
         figures = {
             node["name"]: {name: node[name] for name in ("keys", "hints", "tombstones", "disk_bytes")} | node["counts"]
-            for node in _read(addresses)["nodes"]
+            for node in nodes
             if node["answers"]
         }
         names = next(iter(figures.values()), ())
         rows = ([name, *(each.get(name) for each in figures.values())] for name in names)
         return json.dumps(figures) if as_json else table(("", *figures), rows)
 
-    show(text, watch)
+    show(text, watch, as_json)
+
+
+def _silent(addresses: list[str], nodes: list[Document]) -> list[str]:
+    """Return the nodes that were asked and have not answered: by name if all were asked, and otherwise by address."""
+    if len(addresses) >= len(nodes):
+        return [node["name"] for node in nodes if not node["answers"]]
+    answering = [node["address"] for node in nodes if node["answers"]]
+    return [address for address in addresses if address not in answering]

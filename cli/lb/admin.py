@@ -2,12 +2,16 @@
 
 import time
 from collections.abc import Callable
+from contextlib import nullcontext
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
 import click
 
-from cli.addresses import address_option, failure_of, json_option, no_answer, password_option
+from cli._asking import ABORTED, after_change, unanswered, warn_of_refused_file
+from cli._reporting import Change, changing, waiting_for
+from cli.addresses import address_option, failure_of, json_option, password_option
 from cli.status import print_json
 from lab.status import json_api
 from lab.status.lb import with_shares
@@ -37,19 +41,25 @@ def ask(method: str, *path: str, admin: str, password: str, query: str = "") -> 
     """Call the admin API, and return the balancer's status after the call.  Raises ClickException."""
     address = f"127.0.0.1:{admin}" if admin.isdecimal() else admin.removeprefix("http://").rstrip("/")
     below = "/".join(quote(part, safe="") for part in path)
-    try:
-        return with_shares(
-            json_api.ask(address, f"/api/{below}{query}", ANSWER_S, method, login=password and f"admin:{password}")
-        )
-    except json_api.Refused as refusal:
-        raise click.ClickException(str(refusal)) from None
-    except ConnectionError as error:
-        reason = f"no balancer has its admin port at {address} ({failure_of(error)}); name it with --admin"
-        raise no_answer(reason) from None
+    login = password and f"admin:{password}"
+    server = f"the balancer at {address}"
+    outcome = nullcontext(Change("the read")) if method == "GET" else changing("the change", ABORTED)
+    with outcome as request, waiting_for(server):
+        try:
+            found = json_api.ask(address, f"/api/{below}{query}", ANSWER_S, method, None, login, request.sent)
+        except json_api.Refused as refusal:
+            if refusal.status != HTTPStatus.INTERNAL_SERVER_ERROR:
+                request.answered()
+            raise click.ClickException(str(refusal)) from None
+        except ConnectionError as error:
+            nobody_there = f"no balancer has its admin port at {address} ({failure_of(error)}); name it with --admin"
+            raise unanswered(request, error, server, nobody_there) from None
+    return with_shares(found)
 
 
 def show(found: Status) -> None:
     """Print the backends of each pool as a table."""
+    warn_of_refused_file(found)
     for pool in found["pools"]:
         counts = f"{pool['queued']} queued, {pool['retries']} retried"
         if pool["failed_over"]:
@@ -115,6 +125,17 @@ def address_in_the_lab(name: str) -> str | None:
     return next((f"127.0.0.1:{row['port']}" for row in rows if row["name"] == name), None)
 
 
+def _active_by_pool(found: Status, address: str, pool: str | None) -> dict[str, int]:
+    """Return a backend's active requests in each pool that has it, or only in `pool`."""
+    counts = {}
+    for each in found["pools"]:
+        if pool in (None, each["name"]):
+            for row in each["backends"]:
+                if row["address"] == address:
+                    counts[each["name"]] = row["active"]
+    return counts
+
+
 def backend_command(name: str, doc: str) -> click.Command:
     """Return the command that sends `name` for a backend."""
 
@@ -125,32 +146,29 @@ def backend_command(name: str, doc: str) -> click.Command:
     def command(backend: str, pool: str | None, wait: bool = False, **admin: str) -> None:
         address = f"127.0.0.1:{backend}" if backend.isdecimal() else backend
 
-        def active_by_pool(wanted: str) -> dict[str, int]:
-            """Return a backend's active requests in each chosen pool that has it."""
-            counts = {}
-            for each in ask("GET", "status", **admin)["pools"]:
-                if pool in (None, each["name"]):
-                    for row in each["backends"]:
-                        if row["address"] == wanted:
-                            counts[each["name"]] = row["active"]
-            return counts
-
-        pools = active_by_pool(address)
+        found = ask("GET", "status", **admin)
+        pools = _active_by_pool(found, address, pool)
         if not pools:
             advice = f"`{mini()} lb status` lists them"
             meant = address_in_the_lab(backend)
-            if meant and active_by_pool(meant):
+            if meant and _active_by_pool(found, meant, pool):
                 advice = f"the balancer knows it by its address, so type `{mini()} lb {name} {meant}`"
             raise click.ClickException(f"there is no backend {address}; {advice}")
-        for each in pools:
-            ask("POST", "pools", each, "backends", address, name, **admin)
-        while wait:
-            active = sum(active_by_pool(address).values())
-            if not active:
-                break
-            click.echo(f"{active} still active", err=True)
-            time.sleep(1)
-        show(ask("GET", "status", **admin))
+
+        changed: list[str] = []
+
+        def done() -> str:
+            return f"the balancer has carried out `{name} {address}` in {', '.join(changed)}" if changed else ""
+
+        with after_change(done):
+            for each in pools:
+                found = ask("POST", "pools", each, "backends", address, name, **admin)
+                changed.append(each)
+            while wait and (active := sum(_active_by_pool(found, address, pool).values())):
+                click.echo(f"{active} still active", err=True)
+                time.sleep(1)
+                found = ask("GET", "status", **admin)
+        show(found)
 
     return command
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import click
 
+from cli._reporting import say_missing
 from cli.ratelimit.service import asked, url_option
 from lab.terminal import table
 
@@ -39,7 +40,11 @@ def check(
     times: int,
     as_json: bool,
 ) -> None:
-    """Ask a service, or the file RULES, about a request.  The exit code is 1 if the last request was denied."""
+    """Ask a service, or the file RULES, about a request.
+
+    The exit code is 1 if the last request was denied, and also if no limiter answers.  A denial is a line on the
+    standard output that begins with 429 or 503.  A missing answer is an error on the standard error.
+    """
     described = {"ip": ip, "user": user, "path": path, "method": method, "cost": cost, "headers": parsed(headers)}
     question = {name: value for name, value in described.items() if value}
     if rules is None:
@@ -57,8 +62,12 @@ def check(
         return
 
     status = 200
+    is_outage_told = False
     for status, answer in answers:
         click.echo(json.dumps({**answer, "status": status}) if as_json else line(status, answer))
+        if answer.get("without_store") and not is_outage_told:
+            say_missing("the count", "the limiter's store does not answer; on_failure has decided")
+            is_outage_told = True
         if status in (400, 404):
             sys.exit(2)
     sys.exit(0 if status == 200 else 1)
@@ -112,6 +121,8 @@ def line(status: int, answer: dict[str, Any]) -> str:
         return f"{status}  {answer.get('detail', '')}"
     if "rule" not in answer:
         words = "no rule matches"
+    elif answer["allowed"] and answer.get("without_store"):
+        words = f"{answer['rule']}: allowed without a count"
     elif answer["allowed"]:
         words = f"{answer['rule']}: {answer['remaining']} left"
     else:

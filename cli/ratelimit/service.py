@@ -1,11 +1,15 @@
 """The command line's client of the limiter service, and `mini ratelimit status`."""
 
 import json
+from contextlib import nullcontext
+from http import HTTPStatus
 from typing import Any
 
 import click
 
-from cli.addresses import Command, address_option, failure_of, json_option, no_answer
+from cli._asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
+from cli._reporting import Change, changing, waiting_for
+from cli.addresses import Command, address_option, failure_of, json_option
 from cli.status import PATIENCE_S, limit_option, more, report
 from lab.status import json_api, ratelimit
 from lab.terminal import table
@@ -20,15 +24,28 @@ def url_option(f: Command) -> Command:
     return address_option("ratelimit", "--url", scheme="http://", unless="rules", **attributes)(f)
 
 
-def asked(url: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
-    """Send a GET, or a POST if there is a body, and return status and JSON.  Raises click.ClickException."""
-    try:
+def asked(url: str, path: str, body: Any = None, is_live: bool = False) -> tuple[int, dict[str, Any]]:
+    """Send a GET, or a POST if there is a body, and return status and JSON.  Raises click.ClickException.
+
+    A POST is a change, since the limiter counts it.  A view that `is_live` waits only briefly, and says nothing of that.
+    """
+    server = f"the limiter at {url}"
+    method = "GET" if body is None else "POST"
+    timeout_s = LIVE_ANSWER_S if is_live else ANSWER_S
+    outcome = changing("the check", ABORTED) if method == "POST" else nullcontext(Change("the read"))
+    with outcome as request, nullcontext() if is_live else waiting_for(server):
         try:
-            return 200, json_api.ask(url, path, ANSWER_S, "GET" if body is None else "POST", body)
-        except json_api.Refused as refusal:
-            return refusal.status, json.loads(str(refusal))
-    except (ConnectionError, ValueError) as error:
-        raise no_answer(f"no limiter answers at {url}: {failure_of(error)}") from None
+            try:
+                return 200, json_api.ask(url, path, timeout_s, method, body, on_connected=request.sent)
+            except json_api.Refused as refusal:
+                if refusal.status != HTTPStatus.INTERNAL_SERVER_ERROR:
+                    request.answered()
+                return refusal.status, json.loads(str(refusal))
+        except (ConnectionError, ValueError) as error:
+            nobody_there = f"no limiter answers at {url}: {failure_of(error)}"
+            if method == "POST":
+                nobody_there += "; the request was neither allowed nor denied"
+            raise unanswered(request, error, server, nobody_there) from None
 
 
 @click.command()
@@ -39,6 +56,7 @@ def status(url: str, limit: int, as_json: bool) -> None:
     """Show what each policy of a service has allowed and denied, and whether its store answers."""
 
     def paragraphs(found: dict[str, Any]) -> list[str]:
+        warn_of_refused_file(found)
         head = ("name", "limit", "algorithm", "allowed", "denied")
         store = found["store"]
         rows = [[policy[key] for key in head] for policy in found["policies"]]
@@ -49,4 +67,4 @@ def status(url: str, limit: int, as_json: bool) -> None:
             f"The store ({store['kind']}) {'answered' if store['answers'] else 'did not answer'} when it was last asked.",
         ]
 
-    report(lambda: ratelimit.read([url], PATIENCE_S, limit), paragraphs, as_json)
+    report(lambda: ratelimit.read([url], PATIENCE_S, limit), paragraphs, as_json, f"the limiter at {url}")

@@ -1,16 +1,16 @@
 """`mini ratelimit watch`: a live table of the busiest keys of a service."""
 
 import json
-import time
 from contextlib import suppress
 from typing import Any
 
 import click
 
+from cli._asking import follow
 from cli.addresses import json_option
 from cli.ratelimit.service import asked, url_option
 from lab.plurals import count_of
-from lab.terminal import live, table
+from lab.terminal import table
 
 CLEAR = "\x1b[H\x1b[2J"
 BAR = 16
@@ -27,22 +27,21 @@ BAR = 16
 def watch(url: str, top: int, every: float, once: bool, as_json: bool) -> None:
     """Show the keys with the most requests, until Ctrl-C."""
 
-    def text() -> str:
-        _, answer = asked(url, f"/busiest?top={top}")
+    def text(is_live: bool = True) -> str:
+        _, answer = asked(url, f"/busiest?top={top}", is_live=is_live)
         busiest = answer["busiest"]
         if as_json:
             return json.dumps(busiest)
-        _, rules = asked(url, "/rules")
+        _, rules = asked(url, "/rules", is_live=is_live)
         return "\n".join(picture(busiest, rules))
 
     if once:
-        click.echo(text())
+        click.echo(text(is_live=False))
         return
-    click.echo(CLEAR, nl=False)  # click leaves it out in a pipe
-    with live() as show, suppress(KeyboardInterrupt):
-        while True:
-            show(text())
-            time.sleep(every)
+    with suppress(KeyboardInterrupt):
+        asked(url, "/rules")  # a wrong address ends the command, but a later failure does not
+        click.echo(CLEAR, nl=False)  # click leaves it out in a pipe
+        follow(text, every, as_json)
 
 
 def picture(busiest: list[dict[str, Any]], rules: dict[str, Any]) -> list[str]:

@@ -21,7 +21,7 @@ class Repairs:
         peers.serve_in_task(REPAIR, self._on_repair)
 
     async def everywhere(self) -> dict[str, int | None]:
-        """Return for each member how many keys differed, or None if it could not compare with all that are up."""
+        """Return for each member how many keys differed, or None if that is unknown (see `_repair`)."""
         view = self._peers.view
         results: dict[str, int | None] = dict.fromkeys(sorted(view.ring.members))
         for name in view.up:
@@ -49,10 +49,14 @@ class Repairs:
         return True, done.pop().result()
 
     async def _repair(self) -> int | None:
-        """Repair now.  Return how many keys differed, or None if a member that is up could not be compared."""
+        """Repair now, and return how many keys differed.
+
+        Return None if a member that is up could not be compared, or if all other members are down.
+        """
         await self._hints.round()
         differed = await self._anti_entropy.round()
         others_up = len(self._peers.view.up) - 1
-        if len(differed) < others_up:
+        is_isolated = bool(self._peers.view.others) and not differed
+        if is_isolated or len(differed) < others_up:
             return None
         return sum(differed.values())

@@ -2,11 +2,12 @@
 
 import json
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from email.message import Message
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, IncompleteRead, RemoteDisconnected
 from pathlib import Path
+from select import select
 from typing import Any, NamedTuple
 
 from lab.processes.child import POLL_S, Child, ChildError, our_program, reserved_port
@@ -14,6 +15,7 @@ from lab.processes.links import Dial
 from mini_infra.cluster_sizes import KV_NODES, KV_NODES_MAX
 
 START_S = 60.0
+_MEANWHILE_S = 2.0
 SMALL_FILES = "--file-size=2mb"  # only full files are merged, so small ones keep a lab's folder small
 
 
@@ -41,13 +43,25 @@ def http(
     body: bytes = b"",
     headers: Mapping[str, str] | None = None,
     patience_s: float | None = 30.0,
+    on_connected: Callable[[], None] = lambda: None,
+    meanwhile: Callable[[], None] | None = None,
 ) -> Response:
-    """Send one request on a connection of its own, and return the response.  Raises OSError."""
+    """Send one request on a connection of its own, and return the response.  Raises OSError.
+
+    on_connected   is called just before the request is sent.  After that, the node may act on it without an answer
+    meanwhile      is called every few seconds until the response begins.  That wait has no deadline, unless this raises
+    """
     with closing(HTTPConnection(*address, timeout=patience_s)) as connection:
         try:
+            connection.connect()
+            on_connected()
             connection.request(method, path, body or None, dict(headers or {}))
+            while meanwhile and not select([connection.sock], [], [], _MEANWHILE_S)[0]:
+                meanwhile()
             response = connection.getresponse()
             return Response(response.status, response.headers, response.read())
+        except (RemoteDisconnected, IncompleteRead):
+            raise OSError("the connection was closed") from None
         except HTTPException:
             raise OSError("the answer is not HTTP") from None
 

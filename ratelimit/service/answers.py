@@ -8,6 +8,7 @@ from typing import Any
 from ..decision import Decision
 from ..matching.rules import Policy, Rule
 from ..matching.verdicts import Verdict
+from ..stores.failing import Blind
 
 
 def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
@@ -33,12 +34,15 @@ def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
 
 
 def _numbers(decision: Decision) -> dict[str, int]:
-    """Return the numbers of a decision under their names in JSON."""
-    return {
+    """Return the numbers of a decision under their names in JSON.  "without_store" marks those that are no count."""
+    numbers = {
         "remaining": decision.remaining,
         "retry_after_ms": decision.retry_after_ms,
         "reset_ms": decision.reset_ms,
     }
+    if isinstance(decision, Blind):
+        numbers["without_store"] = True
+    return numbers
 
 
 def described_rule(rule: Rule) -> dict[str, Any]:

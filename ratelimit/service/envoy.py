@@ -252,10 +252,13 @@ def together(askeds: Sequence[Asked]) -> Asked:
 
 
 def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
-    """Return the STATUS of one descriptor, taken from its strictest policy.  Without a policy it is OK."""
+    """Return the STATUS of one descriptor, taken from its strictest policy.  Without a policy it is OK.
+
+    If `on_failure` has decided without any count, the status has only its code.
+    """
     verdict = RuleSet.verdict([policy for policy, _ in parts], [decision for _, decision in parts])
     status: dict[str, Any] = {"code": OK if verdict.allowed else OVER_LIMIT}
-    if verdict.policy is None or verdict.decision is None:
+    if verdict.policy is None or verdict.decision is None or verdict.blind:
         return status
     limit = verdict.policy.limit
     decision = verdict.decision

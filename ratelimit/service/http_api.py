@@ -247,7 +247,10 @@ class HttpApi:
                 "decided_without": store.failures,
             }
         verdicts = {"allowed": server.verdicts[True], "denied": server.verdicts[False]}
-        return json_response({**verdicts, "store": about_store, "policies": policies})
+        status: dict[str, Any] = {**verdicts, "store": about_store, "policies": policies}
+        if server.rules_file.trouble:
+            status["reload_error"] = server.rules_file.trouble
+        return json_response(status)
 
     async def _get_busiest(self, request: web.Request) -> web.Response:
         text = request.query.get("top", "20")

@@ -141,6 +141,11 @@ class Lab:
         row = self.nodes()[node]
         return row["other_ports"][other] if other else row["port"]
 
+    def do(self, action, names="", **details):
+        """Do what `mini ACTION NAMES` does, without the time that a new process takes.  A partition is "cut"."""
+        answer = control.ask(self.folder / "data", action, names, **details)
+        assert answer["ok"], answer["text"]
+
     def events(self, names=""):
         return [json.loads(line) for line in self(f"events --json {names}").splitlines()]
 
@@ -148,7 +153,7 @@ class Lab:
         """End the commands of a row, and its faults."""
         self.close_commands()
         nodes = self.nodes()
-        if any(row.get("cut") or row.get("slow") for row in nodes.values()):
+        if any(row.get("cut") or row.get("slow_ms") for row in nodes.values()):
             self("heal")
         for state, verb in (("paused", "resume"), ("stopped", "start")):
             if names := [name for name, row in nodes.items() if row["state"] == state]:
