@@ -40,7 +40,7 @@ def lab(request, tmp_path_factory):
 
 @only_linux
 @pytest.mark.slow
-@pytest.mark.parametrize(("lab", "row"), PLAYED, indirect=["lab"])
+@pytest.mark.parametrize(("lab", "row"), PLAYED, indirect=["lab"], scope="module")
 def test_a_command_tells_the_truth(lab, row):
     lab.recover()
     try:

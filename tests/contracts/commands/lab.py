@@ -25,8 +25,14 @@ class Command:
     def __init__(self, line, folder, output=None):
         self._files = [tempfile.TemporaryFile(dir=folder) for _ in range(2)]  # noqa: SIM115  `close` closes them
         self.line = line
+        self._texts = {}  # of the closed files, for the report of a failed row
+        python, *words = our_program("cli.main", *shlex.split(line))
+        if (
+            output is not None
+        ):  # the option rules out a fork (tests/forks), which would hide a failure of the last flush
+            words.insert(0, "-q")
         self.process = subprocess.Popen(
-            our_program("cli.main", *shlex.split(line)),
+            [python, *words],
             cwd=folder,
             env={name: value for name, value in environment().items() if name not in NOT_INHERITED},
             stdin=subprocess.PIPE,
@@ -40,6 +46,8 @@ class Command:
         )
 
     def _text(self, file):
+        if file.closed:
+            return self._texts[file]
         return os.pread(file.fileno(), os.fstat(file.fileno()).st_size, 0).decode(errors="replace")
 
     @property
@@ -93,6 +101,7 @@ class Command:
     def close(self):
         self.process.kill()
         self.process.wait()
+        self._texts = {file: self._text(file) for file in self._files}
         for file in (self.process.stdin, *self._files):
             with suppress(BrokenPipeError):
                 file.close()

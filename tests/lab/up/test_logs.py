@@ -27,6 +27,12 @@ def test_logs_are_merged_by_time_and_a_traceback_stays_behind_its_line(mini, log
     assert [mini(f"logs {name}").split()[-1] for name in ("rabbit", "rabbit-cluster")] == ["alone", "member"]
 
 
+def test_events_of_the_lab_are_all_that_was_done_to_its_nodes(mini, logs):
+    (logs / "kv-2.log").write_text(line(2, "suspects kv-1", "suspected"))
+    (logs / "lab.log").write_text(line(1, "Killed kv-1", "killed") + line(3, "Started kv-1", "started"))
+    assert [event["text"] for event in mini.events("lab")] == ["Killed kv-1", "Started kv-1"]
+
+
 def test_events_of_a_node_include_what_was_done_to_it_and_cannot_command_the_terminal(mini, logs):
     (logs / "kv-1.log").write_text(line(1, "no event") + line(3, "saw \x1b[2J", "siblings"))
     (logs / "kv-2.log").write_text(line(4, "suspects kv-1 " * 9, "suspected"))

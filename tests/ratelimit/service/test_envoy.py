@@ -10,7 +10,8 @@ from grpclib.exceptions import GRPCError
 
 from ratelimit.service import envoy
 from ratelimit.service.envoy import METHOD, REQUEST, RESPONSE, TableCodec
-from tests.ratelimit.test_server import live_service
+from ratelimit.stores.failing import GuardedStore
+from tests.ratelimit.test_server import Dead, live_service
 
 RULES = """
 [[rules]]
@@ -31,9 +32,9 @@ on_failure = "closed"
 
 
 @asynccontextmanager
-async def envoys(rules=RULES):
+async def envoys(rules=RULES, store=None):
     """Yield a function that asks the service as Envoy does, with dicts as descriptors."""
-    async with live_service(rules) as live:
+    async with live_service(rules, store) as live:
         await live.server.start_grpc(0)
         host, port = live.server.addresses()[-1]
         channel = Channel(host, port, codec=TableCodec())
@@ -51,6 +52,15 @@ async def envoys(rules=RULES):
             yield ask, method
         finally:
             channel.close()
+
+
+async def test_without_a_store_a_status_has_its_code_and_no_invented_number():
+    async with envoys(store=GuardedStore(Dead())) as (ask, _):
+        answers = [await ask(descriptor) for descriptor in ({"remote_address": "203.0.113.9"}, {"x-tenant": "a"})]
+    unset = {"current_limit": None, "limit_remaining": 0, "duration_until_reset": None}
+    assert [(answer["overall_code"], answer["statuses"]) for answer in answers] == [
+        (code, [{"code": code, **unset}]) for code in (envoy.OK, envoy.OVER_LIMIT)
+    ]
 
 
 async def test_the_third_of_two_per_minute_is_over_limit():
