@@ -47,6 +47,8 @@ def check(
     """
     described = {"ip": ip, "user": user, "path": path, "method": method, "cost": cost, "headers": parsed(headers)}
     question = {name: value for name, value in described.items() if value}
+
+    # The service decides, or this process does.  A file without a question is only listed.
     if rules is None:
         answers = (asked(url, "/check", question) for _ in range(times))
     elif question:
@@ -61,6 +63,7 @@ def check(
         click.echo("\n".join(lines))
         return
 
+    # Print each answer.  The last one decides the exit code.
     status = 200
     is_outage_told = False
     for status, answer in answers:
