@@ -4,6 +4,7 @@ A new command is one row in SECTIONS and one file beside this one.  words.py imp
 """
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -155,6 +156,10 @@ class Mini(Words):
         except OSError as error:
             if error.errno is None:
                 raise
+            from cli._reporting import write_output
+
+            if hasattr(sys.stdout, "buffer"):
+                write_output(b"")  # if it is the output that has failed, this reports that, and only once
             raise click.ClickException(
                 f"{error.filename}: {error.strerror}" if error.filename else str(error)
             ) from None
