@@ -66,7 +66,8 @@ ANSWERS = {
     },
     "mini kafka consume": {"--property": "`--print-key` and its like choose what is printed."},
     "mini rabbit": {
-        "unbind, delete, remove, rm": "`mini rabbit` cannot undo a declaration. Use an AMQP client, such as pika.",
+        "delete, remove, rm": "`mini rabbit delete-queue NAME` deletes a queue. For an exchange, use a client such as pika.",
+        "unbind": "`mini rabbit delete-queue NAME` also removes its bindings. For one binding, use a client such as pika.",
         "declare, create": "Type `mini rabbit declare-queue NAME` or `mini rabbit declare-exchange NAME`.",
         "list, ls": "The only lists are `mini rabbit queues`, `exchanges` and `bindings`.",
         "ack": "`mini rabbit get QUEUE --ack` takes a message, and acknowledges it.",
@@ -83,6 +84,7 @@ ANSWERS = {
         "--message, --body, --payload, -m": "The body needs no option, as in `mini rabbit publish --key jobs hello`.",
     },
     "mini rabbit consume": {"--queue, -q": "The queue needs no option, as in `mini rabbit consume jobs`."},
+    "mini rabbit delete-queue": {"--queue, -q": "The queue needs no option, as in `mini rabbit delete-queue jobs`."},
     "mini rabbit get": {"--queue, -q": "The queue needs no option, as in `mini rabbit get jobs`."},
     "mini rabbit bind": {"--queue, -q": "The queue needs no option, as in `mini rabbit bind jobs --exchange work`."},
     "mini kv": {"join, add-node": "In a lab, `mini start kv-6` adds a node."},

@@ -32,6 +32,7 @@ WORDS = {
     "purge": Word("cli.rabbit.messages", "purge", "remove all messages that wait in a queue"),
     "declare-exchange": Word("cli.rabbit.routing", "declare_exchange", "create a direct, fanout or topic exchange"),
     "declare-queue": Word("cli.rabbit.routing", "declare_queue", "create a queue, and say where its dead letters go"),
+    "delete-queue": Word("cli.rabbit.routing", "delete_queue", "delete a queue with its messages"),
     "bind": Word("cli.rabbit.routing", "bind", "let a queue get messages from an exchange"),
     "queues": Word("cli.rabbit.objects", "queues", "list queues and what waits in them"),
     "exchanges": Word("cli.rabbit.objects", "exchanges", "list exchanges"),

@@ -1,34 +1,34 @@
 """`mini rabbit publish, consume, get, reject, purge`: messages of any RabbitMQ, from a terminal.
 
 Whatever goes wrong is one line on stderr, with the broker's own text.  Exit codes: 0 done, 1 the broker refused, cannot be
-reached or has no message, 2 the command line makes no sense, 130 Ctrl-C.
+reached, has no message or has left the outcome unknown, 2 the command line makes no sense, 130 Ctrl-C.
 """
 
 import asyncio
 import base64
 import json
-import os
 import sys
-from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from typing import Any, TypeVar
 
 import click
 
-from cli.addresses import address_option, no_answer
-from minirabbit.client import Address, ConnectionLost, connect
-from minirabbit.client.channel import Channel, Message, PublishFailed, QueueGone
-from minirabbit.errors import AmqpError, NotFound
+from cli._reporting import OutputFailed, write_output
+from cli.addresses import address_option
+from cli.rabbit._publisher import Publisher
+from cli.rabbit._session import Session, run_session
+from cli.rabbit._subscriber import ACKNOWLEDGEMENT, Subscriber
+from mini_former import keep_former_names
+from minirabbit.client import Address
+from minirabbit.client.channel import Channel, Message, PublishFailed
+from minirabbit.errors import NotFound
 from minirabbit.wire.methods import QueuePurge, QueuePurgeOk
 from minirabbit.wire.properties import PROPERTIES
 from serving.documents import dump_json
 
 T = TypeVar("T")
 Command = TypeVar("Command", bound=Callable[..., Any])
-
-INTERRUPTED = 130
-WINDOW = 1000
-"""How many published messages may be unconfirmed at a time."""
 
 
 def url(text: str) -> str:
@@ -80,40 +80,12 @@ url_option = address_option(
 )
 
 
-def with_channel(url: str, work: Callable[[Channel], Awaitable[T]]) -> T:
-    """Open a channel and return the result of `work`.  A failure ends the program with a line on stderr."""
+def with_channel(url: str, work: Callable[[Channel], Awaitable[T]], change: str = "") -> T:
+    """Open a channel and return the result of `work`.  A failure ends the program with a line on stderr.
 
-    async def run() -> T:
-        async with await connect(url, name="mini rabbit") as connection:
-            connection.on_blocked = tell_of_alarm
-            return await work(await connection.channel())
-
-    try:
-        return asyncio.run(run())
-    except (AmqpError, ConnectionLost, PublishFailed, QueueGone, ValueError) as error:
-        raise click.ClickException(str(error)) from None
-    except BrokenPipeError:
-        sys.exit(1)  # the reader of our output has closed it
-    except TimeoutError:
-        raise click.ClickException(f"{place_of(url)} did not answer in time") from None
-    except OSError as error:
-        reason = (
-            os.strerror(error.errno) if isinstance(error, ConnectionError) and error.errno else error.strerror or error
-        )
-        raise no_answer(f"cannot reach {place_of(url)}: {reason}") from None
-    except KeyboardInterrupt:
-        sys.exit(INTERRUPTED)
-
-
-def tell_of_alarm(reason: str | None) -> None:
-    """Print that the broker blocks publishers, or that it has stopped doing so."""
-    click.echo(f"The broker holds back publishers: {reason}" if reason else "The broker goes on", err=True)
-
-
-def place_of(url: str) -> str:
-    """Return the host:port of a URL."""
-    address = Address.parse(url)
-    return f"{address.host}:{address.port}"
+    `change` names what `work` asks for, such as "the binding".  Without an answer, that may still take effect.
+    """
+    return run_session(url, lambda session: session.change(change, work(session.channel)))
 
 
 # ------------------------------------------------------------------------------------------------------------- publish
@@ -162,7 +134,10 @@ def publish(
     mandatory: bool,
     lines: bool,
 ) -> None:
-    """Publish BODY, or what the input holds, and wait until the broker has confirmed it."""
+    """Publish BODY, or what the input holds, and wait until the broker has confirmed it.
+
+    The first failure ends the command.  A message without a confirm may still be stored.
+    """
     # Check the options, and collect the properties of the messages.
     if lines and body is not None:
         raise click.UsageError("either BODY or --lines")
@@ -176,33 +151,36 @@ def publish(
     if headers:
         given["headers"] = dict(headers)
 
-    def send(channel: Channel, body: bytes) -> asyncio.Future[None]:
-        return channel.send(body, exchange=exchange, routing_key=key, mandatory=mandatory, **given)
+    async def batches(session: Session) -> AsyncIterator[list[bytes]]:
+        if lines:
+            from cli.kafka.produce import pieces  # imported late, because it loads the Kafka client
 
-    async def one(channel: Channel) -> None:
-        await send(channel, sys.stdin.buffer.read() if body is None else body.encode("utf-8", "surrogateescape"))
+            async for piece in pieces():
+                yield piece
+        elif body is None:
+            yield [session.blocking(sys.stdin.buffer.read, -1)]
+        else:
+            yield [body.encode("utf-8", "surrogateescape")]
 
-    async def each_line(channel: Channel) -> None:
-        from cli.kafka.produce import pieces  # imported late, because it loads the Kafka client
-
-        # Do not wait for each confirm, but let only WINDOW messages be unconfirmed.
-        waiting: deque[asyncio.Future[None]] = deque()
-        async for some in pieces():
-            waiting.extend(send(channel, line) for line in some)
-            while len(waiting) > WINDOW:
-                await waiting.popleft()
-        await asyncio.gather(*waiting)
-
-    async def work(channel: Channel) -> None:
+    async def work(session: Session) -> None:
         if declare:
-            await declare_if_missing(channel, key)
-        try:
-            await (each_line if lines else one)(channel)
-        except PublishFailed as error:
-            hint = "" if exchange or declare else f"; --declare creates the queue {key!r} if it is missing"
-            raise PublishFailed(f"{error}{hint}") from None
+            await session.change("the declaration", declare_if_missing(session.channel, key))
 
-    with_channel(url, work)
+        def send(body: bytes) -> asyncio.Future[None]:
+            return session.channel.send(body, exchange=exchange, routing_key=key, mandatory=mandatory, **given)
+
+        try:
+            await Publisher(session, send).publish(batches(session), counts_aloud=lines)
+        except PublishFailed as error:
+            if not error.is_returned:
+                if not exchange:  # no other queue has got the message
+                    session.pending = f"in the second case, {session.pending}"
+                raise PublishFailed(f"{error}: a queue is full, or its node has failed") from None
+            if exchange or declare:
+                raise
+            raise PublishFailed(f"{error}; --declare creates the queue {key!r} if it is missing") from None
+
+    run_session(url, work)
 
 
 async def declare_if_missing(channel: Channel, queue: str) -> None:
@@ -221,7 +199,7 @@ CONSUME = """
 Examples:
   seq 3 | mini rabbit publish --declare --key jobs --lines
   mini rabbit consume jobs --count 2 --requeue
-      # only look: they go back
+      # they go back, which counts toward a delivery limit
   mini rabbit consume jobs --count 3
       # prints and acknowledges; without --count, Ctrl-C ends
   mini rabbit consume --exchange amq.topic --key 'app.#' --json --timeout 3
@@ -257,29 +235,22 @@ def consume(
     ack: bool,
     as_json: bool,
 ) -> None:
-    """Print the messages of QUEUE as they come."""
+    """Print the messages of QUEUE as they come.
+
+    A message that was fetched and not acknowledged goes back at the end.  A quorum queue counts that toward its
+    delivery limit, beyond which it drops or dead-letters the message.
+    """
     if (queue is None) == (exchange is None):
         raise click.UsageError("name a QUEUE, or an --exchange")
 
-    async def work(channel: Channel) -> None:
+    async def work(session: Session) -> None:
         name = queue or ""
         if exchange is not None:
-            name = (await channel.declare_queue(exclusive=True)).queue
-            await channel.bind(name, exchange, key)
-        ahead = min(count or 100, 100) if ack else count or 0  # without acknowledgements nothing may hold back the rest
-        consumer = await channel.consume(name, prefetch=ahead)
-        printed = 0
-        while count is None or printed < count:
-            try:
-                message = await asyncio.wait_for(anext(consumer), timeout)
-            except TimeoutError:
-                return
-            show(message, as_json)
-            printed += 1
-            if ack:
-                message.ack()
+            name = (await session.answer_to(session.channel.declare_queue(exclusive=True))).queue
+            await session.answer_to(session.channel.bind(name, exchange, key))
+        await Subscriber(session, name, lambda message: show(message, as_json), count, ack).run(timeout)
 
-    with_channel(url, work)
+    run_session(url, work)
 
 
 @click.command()
@@ -291,26 +262,37 @@ def consume(
 @click.option("--ack/--requeue", default=False, show_default=True, help="Take the messages, or give them back.")
 @printing_options
 def get(queue: str, url: str, count: int, ack: bool, as_json: bool) -> None:
-    """Print the first messages of QUEUE; with --ack they are removed.  Exit code 1 if there is none."""
+    """Print the first messages of QUEUE; with --ack they are removed.  Exit code 1 if there is none.
 
-    async def work(channel: Channel) -> int:
+    Without --ack they go back.  A quorum queue counts that toward its delivery limit, beyond which it drops or
+    dead-letters a message.
+    """
+
+    async def print_messages(session: Session) -> int:
         for printed in range(count):
-            message = await channel.get(queue)
+            message = await session.answer_to(session.channel.get(queue))
+            session.pending = ""  # the queue's answer covers the acknowledgement before it
             if message is None:
                 return printed
-            show(message, as_json)
+            session.blocking(partial(show, as_json=as_json), message)
             if ack:
+                session.pending = ACKNOWLEDGEMENT
                 message.ack()
+        if ack:
+            await session.answer_to(session.settle(queue))
         return count  # what was not acknowledged goes back when the channel closes
 
-    if not with_channel(url, work):
+    if not run_session(url, print_messages):
         raise click.ClickException(f"the queue {queue!r} has no message that is ready")
     if not ack and not as_json:
-        click.echo("Left in the queue; --ack removes what is printed.", err=True)
+        click.echo("Given back, which counts toward a delivery limit; --ack removes what is printed.", err=True)
 
 
 def show(message: Message, as_json: bool) -> None:
-    """Print the body of a message, or the whole message with the field names of the management API."""
+    """Print the body of a message, or the whole message with the field names of the management API.
+
+    Raises a ClickException if the output takes no more.
+    """
     line = message.body
     if as_json:
         try:
@@ -328,8 +310,7 @@ def show(message: Message, as_json: bool) -> None:
             "payload_encoding": encoding,
         }
         line = dump_json(whole, plain).encode("utf-8", "replace")
-    sys.stdout.buffer.write(line + b"\n")
-    sys.stdout.buffer.flush()
+    write_output(line + b"\n")
 
 
 def plain(value: object) -> str:
@@ -363,14 +344,16 @@ def reject(queue: str, url: str, as_json: bool) -> None:
     The message goes to the queue's dead-letter exchange.  If the queue has none, the message is dropped.
     """
 
-    async def work(channel: Channel) -> None:
-        message = await channel.get(queue)
+    async def work(session: Session) -> None:
+        message = await session.answer_to(session.channel.get(queue))
         if message is None:
             raise click.ClickException(f"the queue {queue!r} has no message that is ready")
-        show(message, as_json)
+        session.blocking(partial(show, as_json=as_json), message)
+        session.pending = "the rejection"
         message.reject(requeue=False)
+        await session.answer_to(session.settle(queue))
 
-    with_channel(url, work)
+    run_session(url, work)
 
 
 # --------------------------------------------------------------------------------------------------------------- purge
@@ -382,9 +365,19 @@ def reject(queue: str, url: str, as_json: bool) -> None:
 def purge(queue: str, url: str) -> None:
     """Remove all messages that wait in QUEUE.  Unacknowledged deliveries stay."""
 
-    async def work(channel: Channel) -> int:
-        return (await channel.ask(QueuePurge(queue=queue), QueuePurgeOk)).message_count
+    async def work(session: Session) -> QueuePurgeOk:
+        await session.check_queue(queue)
+        request = session.channel.ask(QueuePurge(queue=queue), QueuePurgeOk)
+        return await session.change("the purge", request, is_forwarded=True)
 
-    count = with_channel(url, work)
+    count = run_session(url, work).message_count
     noun = "message" if count == 1 else "messages"
-    click.echo(f"{count} {noun} removed from {queue!r}")
+    result = f"{count} {noun} removed from {queue!r}"
+    try:
+        write_output(f"{result}\n".encode())
+    except OutputFailed:
+        click.echo(result, err=True)  # the command fails, but the purge is done
+        raise
+
+
+keep_former_names(globals())

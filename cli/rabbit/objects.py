@@ -2,7 +2,8 @@
 
 They ask the management API, which any RabbitMQ has if its management plugin is on.  Only `status` needs minirabbit.
 Whatever goes wrong is one line on stderr.
-Exit codes: 0 done, 1 the broker refused or cannot be reached, 2 the command line makes no sense.
+Exit codes: 0 done, 1 the broker refused, cannot be reached or has left the outcome unknown,
+2 the command line makes no sense.
 """
 
 import base64
@@ -12,6 +13,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
+from http.client import HTTPException
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, TypeVar
@@ -19,6 +21,7 @@ from urllib.parse import quote, unquote, urlsplit, urlunsplit
 
 import click
 
+from cli._reporting import UNKNOWN, Change, changing, say_missing, waiting_for, write_output
 from cli.addresses import address_option, json_option, no_answer
 from cli.status import PATIENCE_S, limit_option, more, report
 from lab.status import rabbit
@@ -50,8 +53,12 @@ def api_options(command: Command) -> Command:
     return api_option(vhost(command))
 
 
-def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None) -> Any:
-    """Return the API's answer at `path`, below `vhost` if one is given.  A `body` is posted.  Raises ClickException."""
+def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None, change: Change | None = None) -> Any:
+    """Return the API's answer at `path`, below `vhost` if one is given.  Raises ClickException.
+
+    A `body` is posted.  `change` is pending from then until the API has said what became of it.
+    """
+    change = change or Change("the request")
     parts = urlsplit(api)
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise click.BadParameter(f"{api!r} is no URL such as http://guest:guest@127.0.0.1:15672", param_hint="--api")
@@ -61,17 +68,37 @@ def ask(api: str, path: str, vhost: str | None = None, body: bytes | None = None
     login = f"{unquote(parts.username or 'guest')}:{unquote(parts.password or 'guest')}".encode()
     headers = {"Authorization": f"Basic {base64.b64encode(login).decode()}", "Content-Type": "application/json"}
 
+    def body_to_send() -> Iterator[bytes]:
+        change.sent()  # urllib asks for the body only when it is connected
+        yield body or b""
+
+    request = urllib.request.Request(url, None if body is None else body_to_send(), headers)
+    if body is not None:
+        request.add_header("Content-Length", str(len(body)))
+
     # A proxy in the environment cannot reach this machine's loopback, and would see the password.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({} if _is_local(parts.hostname) else None))
     try:
-        with opener.open(urllib.request.Request(url, body, headers), timeout=DEADLINE_S) as answer:
+        with waiting_for(address), opener.open(request, timeout=DEADLINE_S) as answer:
             content = answer.read()
+        found = json.loads(content) if content else None
     except urllib.error.HTTPError as error:
-        raise click.ClickException(reason_of(error)) from None
-    except OSError as error:
-        reason = getattr(error, "reason", error)
-        raise no_answer(f"cannot reach {address}: {getattr(reason, 'strerror', None) or reason}") from None
-    return json.loads(content) if content else None
+        reason = reason_of(error)
+        # A paused node of minirabbit refuses with 503.  If it pauses during a change, its reason says so.
+        is_paused = error.code == 503 and reason.startswith("service_unavailable")
+        if error.code < 500 or is_paused:
+            change.answered()
+        # minirabbit checks a whole import first.  RabbitMQ keeps what it has declared before the error.
+        is_minirabbit = "aiohttp" in error.headers.get("Server", "")
+        if body is not None and error.code == 400 and not is_minirabbit:
+            reason += f"; a part of {change.name} may have taken effect"
+        raise click.ClickException(reason) from None
+    except urllib.error.URLError as error:
+        raise no_answer(f"cannot reach {address}: {getattr(error.reason, 'strerror', None) or error.reason}") from None
+    except (OSError, HTTPException, ValueError) as error:
+        raise click.ClickException(f"no answer from {address}: {getattr(error, 'strerror', None) or error}") from None
+    change.answered()
+    return found
 
 
 def _is_local(host: str) -> bool:
@@ -88,7 +115,7 @@ def reason_of(error: urllib.error.HTTPError) -> str:
     try:
         said = json.loads(error.read())
         return f"{said['error']}: {said['reason']}"
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, OSError, HTTPException):
         return f"{error.code} {error.reason}"
 
 
@@ -112,7 +139,13 @@ def features(thing: dict[str, Any]) -> str:
 @json_option
 def status(api: str, limit: int, as_json: bool) -> None:
     """Show the fullest queues of minirabbit, its bindings, the totals, and the nodes of a cluster."""
-    read = cache(lambda: rabbit.read([api], PATIENCE_S, limit))
+
+    @cache
+    def read() -> dict[str, Any]:
+        found = rabbit.read([api], PATIENCE_S, limit)
+        if nodes := _uncounted_nodes(found):
+            found["missing_nodes"] = nodes
+        return found
 
     def paragraphs(found: dict[str, Any]) -> Iterator[str]:
         totals = found["totals"]
@@ -133,6 +166,18 @@ def status(api: str, limit: int, as_json: bool) -> None:
     report(read, paragraphs, as_json)
     if reason := read().get("cluster", {}).get("reason"):
         raise click.ClickException(printable(reason))
+    for node in read().get("missing_nodes", ()):
+        say_missing(f"the counts of the classic queues and clients of {printable(node)}", "that node does not answer")
+
+
+def _uncounted_nodes(found: dict[str, Any]) -> list[str]:
+    """Return the nodes for which a summary has 0 in place of their counts.  A paused node has no counts at all."""
+    cluster = found.get("cluster")
+    if not cluster:
+        return []
+    away = {node["name"] for node in cluster["nodes"] if not node["online"] or not cluster["serving"]}
+    silent = {queue["node"] for queue in found["queues"] if queue.get("state") == "down"}
+    return sorted(away | silent)
 
 
 def table_of_nodes(cluster: dict[str, Any]) -> str:
@@ -167,7 +212,7 @@ def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool, online: Coll
                 yield f"{queue['node']} ({why})"
             else:
                 yield queue["node"]
-        yield from ("-" if is_down else queue[name] for name in ("ready", "unacked", "consumers", "dead_lettered"))
+        yield from (UNKNOWN if is_down else queue[name] for name in ("ready", "unacked", "consumers", "dead_lettered"))
 
     node_column = ["on"] if is_cluster else []
     head = ("vhost", "queue", *node_column, "ready", "unacked", "consumers", "dead-lettered")
@@ -178,15 +223,21 @@ def table_of_queues(queues: list[dict[str, Any]], is_cluster: bool, online: Coll
 @api_options
 @json_option
 def queues(api: str, vhost: str | None, as_json: bool) -> None:
-    """List queues, with their ready and unacknowledged messages."""
+    """List queues, with their ready and unacknowledged messages.
+
+    A count that the broker does not give is shown as `-`, or as `down` if the queue's node does not answer.
+    """
 
     def row(queue: dict[str, Any]) -> tuple[object, ...]:
-        unknown = "down" if queue.get("state") == "down" else 0
+        unknown = "down" if queue.get("state") == "down" else UNKNOWN
         counts = (queue.get(name, unknown) for name in ("messages_ready", "messages_unacknowledged", "consumers"))
         return queue["vhost"], queue["name"], queue.get("type", "classic"), *counts, features(queue)
 
     head = ("vhost", "queue", "type", "ready", "unacked", "consumers", "declared")
-    report(lambda: ask(api, "queues", vhost), lambda found: [table(head, map(row, found))], as_json)
+    found = ask(api, "queues", vhost)
+    report(lambda: found, lambda found: [table(head, map(row, found))], as_json)
+    for node in sorted({str(queue.get("node")) for queue in found if queue.get("state") == "down"}):
+        say_missing(f"the counts of the queues on {printable(node)}", "that node does not answer")
 
 
 @click.command()
@@ -199,7 +250,8 @@ def exchanges(api: str, vhost: str | None, as_json: bool) -> None:
         return exchange["vhost"], exchange["name"] or "(default)", exchange["type"], features(exchange)
 
     head = ("vhost", "exchange", "type", "declared")
-    report(lambda: ask(api, "exchanges", vhost), lambda found: [table(head, map(row, found))], as_json)
+    found = ask(api, "exchanges", vhost)
+    report(lambda: found, lambda found: [table(head, map(row, found))], as_json)
 
 
 @click.command()
@@ -235,7 +287,7 @@ def export_definitions(file: Path | None, api: str, vhost: str | None) -> None:
     """
     text = json.dumps(ask(api, "definitions", vhost), indent=2, ensure_ascii=False)
     if file is None:
-        click.echo(text)
+        write_output(f"{text}\n".encode(errors="backslashreplace"))
         return
     try:
         file.touch(0o600)
@@ -256,7 +308,8 @@ def import_definitions(file: Any, api: str, vhost: str | None) -> None:
         parse_json(content)  # the server would say only `not_json`
     except ValueError as error:
         raise click.ClickException(f"the file is not valid JSON: {error}") from None
-    ask(api, "definitions", vhost, content)
+    with changing("the import", interrupted=1) as change:
+        ask(api, "definitions", vhost, content, change)
     click.echo("Imported the definitions.", err=True)
 
 

@@ -1,13 +1,25 @@
-"""`mini rabbit declare-exchange, declare-queue, bind`: build the routes of any RabbitMQ from a terminal.
+"""`mini rabbit declare-exchange, declare-queue, delete-queue, bind`: build the routes of any RabbitMQ from a terminal.
 
 All that they declare is durable, and they confirm it on stderr.  Errors and exit codes are those of messages.py.
 """
 
+import re
 from typing import Any
 
 import click
 
+from cli.rabbit._session import Session, run_session
 from cli.rabbit.messages import header, url_option, with_channel
+from lab.terminal import mini
+from minirabbit.errors import PreconditionFailed
+from minirabbit.wire.methods import QueueDelete, QueueDeleteOk
+
+_NUMERIC_ARGUMENTS = frozenset({
+    "x-consumer-timeout", "x-delivery-limit", "x-expires", "x-initial-cluster-size", "x-max-in-memory-bytes",
+    "x-max-in-memory-length", "x-max-length", "x-max-length-bytes", "x-max-priority", "x-message-ttl",
+    "x-queue-version", "x-quorum-initial-group-size", "x-stream-max-segment-size-bytes",
+})  # fmt: skip
+"""The arguments of a queue that are numbers.  A broker refuses a text for most, but ignores it for the first two."""
 
 arguments_option = click.option(
     "--argument",
@@ -40,7 +52,11 @@ Examples:
 @arguments_option
 def declare_exchange(name: str, url: str, kind: str, arguments: Arguments) -> None:
     """Create the durable exchange NAME, unless it exists with the same settings."""
-    with_channel(url, lambda channel: channel.declare_exchange(name, kind, durable=True, arguments=dict(arguments)))
+    with_channel(
+        url,
+        lambda channel: channel.declare_exchange(name, kind, durable=True, arguments=dict(arguments)),
+        change="the declaration",
+    )
     click.echo(f"Declared exchange {name}.", err=True)
 
 
@@ -51,7 +67,7 @@ Examples:
   mini rabbit declare-queue later --ttl-ms 5000 \\
       --dead-letter-exchange '' --dead-letter-key jobs
       # after five seconds, a message moves on to `jobs`
-  mini rabbit declare-queue prices --argument x-max-length:=2
+  mini rabbit declare-queue prices --argument x-max-length=2
 """
 
 
@@ -74,7 +90,10 @@ def declare_queue(
     ttl_ms: int | None,
     arguments: Arguments,
 ) -> None:
-    """Create the durable queue NAME, unless it exists with the same settings."""
+    """Create the durable queue NAME, unless it exists with the same settings.
+
+    The limits of a queue, such as x-max-length and x-delivery-limit, are sent as numbers also without `:=`.
+    """
     if not name:  # the broker would make up a name
         raise click.UsageError("the queue needs a NAME")
     options = {
@@ -83,8 +102,64 @@ def declare_queue(
         "x-message-ttl": ttl_ms,
     }
     given = {key: value for key, value in options.items() if value is not None}
-    with_channel(url, lambda channel: channel.declare_queue(name, durable=True, arguments=dict(arguments) | given))
+    run_session(url, lambda session: _declare_queue(session, name, dict(arguments) | given))
     click.echo(f"Declared queue {name}.", err=True)
+
+
+async def _declare_queue(session: Session, name: str, typed: dict[str, Any]) -> None:
+    """Declare a queue, with numbers for its numeric arguments.  A queue that has them as texts is accepted too."""
+    numbers = {key: int(value) for key, value in typed.items() if key in _NUMERIC_ARGUMENTS and _is_numeral(value)}
+
+    async def refusal_of(arguments: dict[str, Any]) -> str:
+        if session.channel.error is not None:
+            session.channel = await session.new_channel()
+        try:
+            await session.change(
+                "the declaration", session.channel.declare_queue(name, durable=True, arguments=arguments)
+            )
+        except PreconditionFailed as error:
+            return str(error)
+        return ""
+
+    refusal = await refusal_of(typed | numbers)
+    if not refusal:
+        return
+
+    # Releases up to 0.10.0 sent these numbers as texts, and a script may repeat such a declaration.
+    advice = f"`{mini()} rabbit delete-queue` deletes the queue with its messages, and then you can declare it again"
+    for key in numbers:
+        if f"inequivalent arg '{key}'" in refusal and not await refusal_of(typed):
+            click.echo(f"The queue has {key} as a text, which has no effect. {advice}.", err=True)
+            return
+
+    if re.search(r"received ('.*') but current is \1$", refusal):
+        refusal += f"; one of the two is a text. {advice}"
+    elif "invalid arg" in refusal and "longstr" in refusal:  # that is AMQP's type for a text
+        refusal += "; NAME:=JSON sends a value that is no text"
+    raise click.ClickException(refusal)
+
+
+def _is_numeral(value: object) -> bool:
+    """Return whether a value is the text of an integer that fits AMQP's 64 bits."""
+    return isinstance(value, str) and re.fullmatch(r"-?[0-9]{1,18}", value) is not None
+
+
+@click.command()
+@click.argument("name")
+@url_option
+def delete_queue(name: str, url: str) -> None:
+    """Delete the queue NAME, with its messages and bindings.  Exit code 1 if there is none."""
+    if not name:  # the broker would take the channel's last queue
+        raise click.UsageError("the queue needs a NAME")
+
+    async def work(session: Session) -> QueueDeleteOk:
+        await session.check_queue(name)  # the broker also confirms the deletion of a queue that it does not have
+        request = session.channel.ask(QueueDelete(queue=name), QueueDeleteOk)
+        return await session.change("the deletion", request, is_forwarded=True)
+
+    count = run_session(url, work).message_count
+    noun = "message" if count == 1 else "messages"
+    click.echo(f"Deleted queue {name}, with {count} {noun}.", err=True)
 
 
 BIND = """
@@ -107,6 +182,6 @@ Examples:
 @arguments_option
 def bind(queue: str, url: str, exchange: str, key: str, arguments: Arguments) -> None:
     """Let QUEUE get the messages of an exchange that match a key."""
-    with_channel(url, lambda channel: channel.bind(queue, exchange, key, dict(arguments)))
+    with_channel(url, lambda channel: channel.bind(queue, exchange, key, dict(arguments)), change="the binding")
     with_key = f" with key {key}" if key else ""
     click.echo(f"Bound queue {queue} to exchange {exchange}{with_key}.", err=True)

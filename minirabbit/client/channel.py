@@ -25,13 +25,25 @@ if TYPE_CHECKING:
 
 Answer = TypeVar("Answer", bound=Method)
 
+_CANCELLED = (
+    "the broker ended the consumer: either somebody has deleted the queue, or its node is down. "
+    "A durable queue returns with its node"
+)
+"""Basic.Cancel does not name its cause."""
+
 
 class PublishFailed(Exception):
-    """The broker did not take a message: no queue is bound for it, or a queue refused it."""
+    """The broker did not take a message: no queue is bound for it, or the broker sent a nack.
+
+    is_returned   no queue is bound, so the message is stored nowhere.  After a nack it may be: in the other queues of
+                  its exchange, or on a node that has failed
+    """
+
+    is_returned = False
 
 
 class QueueGone(Exception):
-    """The broker ended a consumer because its queue was deleted."""
+    """The broker ended a consumer because its queue was deleted, or because the queue's node is down."""
 
 
 class Conversation:
@@ -58,7 +70,9 @@ class Conversation:
     def _write(self, frames: bytes) -> None:
         if self.error is not None:
             raise self.error
-        self.connection._output.write(frames)
+        transport = self.connection._output.transport
+        if not transport.is_closing():  # the read loop will soon report the loss, and asyncio would log each write
+            transport.write(frames)
 
     def _next_reply(self) -> asyncio.Future[Any]:
         request: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
@@ -217,7 +231,7 @@ class Channel(Conversation):
                         break
             case m.BasicCancel():
                 if consumer := self._consumers.pop(method.consumer_tag, None):
-                    consumer._arrived.put_nowait(QueueGone("the queue was deleted"))
+                    consumer._arrived.put_nowait(QueueGone(_CANCELLED))
             case m.BasicGetOk():
                 self._handle_reply(Message(self, method, header, body))
             case m.ChannelClose():
@@ -235,7 +249,9 @@ class Channel(Conversation):
                 continue
             reason = refusal or "".join(publish.returned)
             if reason:
-                fail(publish.confirmed, PublishFailed(reason))
+                error = PublishFailed(reason)
+                error.is_returned = refusal is None
+                fail(publish.confirmed, error)
             else:
                 publish.confirmed.set_result(None)
 

@@ -58,7 +58,7 @@ def test_a_first_message_can_create_its_queue(run):
 @pytest.mark.slow
 def test_get_looks_and_takes_only_with_ack(run):
     run(publish, "--key", "jobs", "--lines", input="one\ntwo\n")
-    note = "Left in the queue; --ack removes what is printed.\n"
+    note = "Given back, which counts toward a delivery limit; --ack removes what is printed.\n"
     assert run(get, "jobs") == (0, f"one\n{note}")
     assert run(get, "jobs", "--count", "5") == (0, f"one\ntwo\n{note}")
     assert run(get, "jobs", "--ack") == (0, "one\n")

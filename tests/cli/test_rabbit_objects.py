@@ -2,6 +2,8 @@
 
 import json
 import socket
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 from click.testing import CliRunner
@@ -58,6 +60,12 @@ def test_what_was_imported_is_listed(run):
     assert "shop   news                topic    durable" in lines
 
 
+def test_a_count_that_the_api_omits_is_not_shown_as_zero(run, monkeypatch):
+    """RabbitMQ lists a new queue without counts, until its statistics have come."""
+    monkeypatch.setattr("cli.rabbit.objects.ask", lambda *_: [{"vhost": "/", "name": "new", "state": "running"}])
+    assert run("queues")[1][1].split() == ["/", "new", "classic", "-", "-", "-"]
+
+
 def test_an_export_can_be_imported_again(run, tmp_path):
     file = tmp_path / "definitions.json"
     assert run("export", str(file)) == (0, [])
@@ -79,6 +87,23 @@ def test_a_failure_is_one_line(run, words, how, said):
     code, lines = run(*words, **how)
     assert code in (1, 2)
     assert lines[-1].startswith(said)
+
+
+@pytest.mark.parametrize(
+    ("status", "ending"),
+    [(400, "a part of the import may have taken effect"), (500, "may still take effect"), (401, "no")],
+)
+def test_the_error_of_another_broker_says_what_became_of_an_import(run, status, ending):
+    class Broker(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            self.send_response(status, "no")
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Broker) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        code, lines = run("import", "-", input="{}", at=f"http://127.0.0.1:{server.server_port}")
+    assert (code, lines[-1].endswith(ending)) == (1, True), lines
 
 
 def test_a_wrong_password_is_told(run, api):
