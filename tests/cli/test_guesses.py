@@ -87,8 +87,10 @@ def test_a_lab_that_runs_without_its_socket_keeps_the_reason(refusal, tmp_path):
         ("redis unpause", "In a lab, type `mini resume redis`."),
         ("kafka topics create t --if-exists", "`mini kafka topics create --help` lists the options."),
         ("rabbit unbind", "For one binding, use a client such as pika."),
-        ("rabbit delete jobs", "`mini rabbit delete-queue NAME` deletes a queue."),
-        ("rabbit delete-exchange news", "For an exchange, use a client such as pika."),
+        (
+            "rabbit delete jobs",
+            "`mini rabbit delete-queue NAME` deletes a queue. For an exchange, use a client such as pika.",
+        ),
         ("rabbit list queues", "Did you mean 'queues'?"),
         ("rabbit declare-queue jobs --durable", "Durable is the default, so leave it out."),
         ("kv set carts ann milk", "Did you mean 'put'?"),
