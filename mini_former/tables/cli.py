@@ -80,6 +80,11 @@ NAMES: dict[str, dict[str, str]] = {
         "mini_infra.learn.lessons.raft.scenes": "cut_off election leader_of perform repair replication",
         "mini_infra.former.learn_commands": "hashing quorums siblings",
     },
+    "cli.rabbit.messages": {
+        "cli._reporting": "INTERRUPTED",
+        "cli.rabbit._publisher": "WINDOW",
+        "cli.rabbit._session": "place_of tell_of_alarm",
+    },
     "cli.rabbit.objects": {"lab.terminal": "columns=table"},
     "cli.simulate": {
         "cli.words": "Group",
