@@ -91,6 +91,7 @@ class Node:
         self.background = Background(on_vital_failure=lambda error: request_stop(1))
         self._loop = asyncio.get_running_loop()
         self.counts: dict[str, int] = defaultdict(int)
+        self.is_stopping = False  # the server sets this before it waits for the last requests
 
         # What the folder holds.
         self.view = view = View(settings, disk, random, place)

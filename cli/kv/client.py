@@ -6,8 +6,9 @@ import re
 import sys
 import time
 from collections.abc import Callable, Mapping
-from contextlib import nullcontext, suppress
+from contextlib import closing, nullcontext, suppress
 from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -22,7 +23,7 @@ from kvstore.keys import PARTITIONS
 from kvstore.options import address_of
 from lab.plurals import count_of
 from lab.processes.kv import Response, http
-from lab.status.kv import key_path, read
+from lab.status.kv import key_path
 from lab.terminal import printable, table
 from lab.up.control import NotRunning
 from lab.up.finding import nodes_of, running_lab
@@ -31,7 +32,6 @@ Address = tuple[str, int]
 Command = Callable[..., None]
 ANSWER_S = 30.0
 WATCH_S = 0.5
-_CONFIRM_S = 5.0
 PROPERTIES = ("n_val", *SWITCHES, *COUNTS)
 _MAY_APPEAR = "; the write may still appear"
 """How a node marks the error for a write that some replicas may have stored."""
@@ -405,39 +405,29 @@ def repair(node: Address) -> None:
 def leave(node: Address, no_wait: bool) -> None:
     """Make the node at --node hand over its keys, leave the ring, and stop.  That needs all members up.
 
-    The command fails if the node goes away before it has left.  Outside a lab, it cannot always tell, and says so.
+    The command fails if the node stops before it has left.
     """
     if not _is_named() and running_lab("kv"):  # the first node leaves, and not just any that lives
         node = _address("kv-1")
-    is_in_lab = _is_in_the_lab(node)
-    name = _document(_change("the leave", node, "POST", "/admin/leave"), "leaving")["leaving"]
-    try:
-        click.echo(f"{name} is leaving")
-        if no_wait:
-            return
 
-        # A node stops when it has left, but also when it is killed.  Only the other members know which it was, and
-        # only a lab knows their HTTP ports.
-        down = _follow_handover(node, name)
-        if is_in_lab:
-            _confirm_leave(name, _others_in_the_lab(node))
-            click.echo(f"{name} has left")
-        elif down:
-            raise OutcomeUnknown(f"{name} has stopped while it waited for {' '.join(down)}; keep its data", "the leave")
-        else:
-            click.echo(f"{name} no longer answers; `mini kv members` on another node shows whether it has left")
-    except KeyboardInterrupt:
-        say_after_interrupt(f"{name} goes on leaving the ring")
-        sys.exit(ABORTED)
+    # A node's port closes when it has left, but also when it is killed.  So ask it beforehand to say why it stops.
+    with closing(HTTPConnection(*node, timeout=ANSWER_S)) as exit_notice:
+        with suppress(OSError), waiting_for(_called(node)):  # the next request reports the failure
+            exit_notice.request("GET", "/admin/exit")
+        name = _document(_change("the leave", node, "POST", "/admin/leave"), "leaving")["leaving"]
+        try:
+            click.echo(f"{name} is leaving")
+            if not no_wait:
+                _follow_handover(node, name)
+                click.echo(_end_of_leave(exit_notice, name))
+        except KeyboardInterrupt:
+            say_after_interrupt(f"{name} goes on leaving the ring")
+            sys.exit(ABORTED)
 
 
-def _follow_handover(node: Address, name: str) -> list[str]:
-    """Show the progress of a leave until the node's port is closed.  Return the members for which it last waited.
-
-    Raises OutcomeUnknown if the node is silent, as a paused one is.
-    """
+def _follow_handover(node: Address, name: str) -> None:
+    """Show the progress of a leave until the node's port is closed.  Raises OutcomeUnknown if the node is silent."""
     last_line = ""
-    down: list[str] = []
     while True:
         try:
             with waiting_for(name):
@@ -445,25 +435,26 @@ def _follow_handover(node: Address, name: str) -> list[str]:
         except TimeoutError:
             raise OutcomeUnknown(f"{name} has not answered for {ANSWER_S:g} s", "the leave") from None
         except OSError:
-            return down
+            return
         line = count_of(stats["keys"], "keys to hand over")
-        down = sorted(set(stats["ring_members"]) - set(stats["up"]))
+        down = set(stats["ring_members"]) - set(stats["up"])
         if down:
-            line += f"; waiting for {' '.join(down)}"
+            line += f"; waiting for {' '.join(sorted(down))}"
         if line != last_line:
             click.echo(line, err=True)
             last_line = line
         time.sleep(0.5)
 
 
-def _confirm_leave(name: str, others: list[str]) -> None:
-    """Raise OutcomeUnknown unless the newest ring that the `others` know lacks the node `name`."""
-    with waiting_for("another member"):
-        members = [member["name"] for member in read(others, _CONFIRM_S)["nodes"]]
-    if not members:
-        raise OutcomeUnknown(f"{name} has stopped, and no other member answers; keep its data", "the leave")
-    if name in members:
-        raise OutcomeUnknown(f"{name} has stopped, but is still a member; keep its data", "the leave")
+def _end_of_leave(exit_notice: HTTPConnection, name: str) -> str:
+    """Return the last line of a leave, from the answer to `GET /admin/exit`.  Raises OutcomeUnknown if it has not left."""
+    with suppress(OSError, HTTPException, ValueError):
+        response = exit_notice.getresponse()
+        if response.status == HTTPStatus.NOT_FOUND:  # a node of 0.10.0 or older
+            return f"{name} no longer answers; `mini kv members` on another node shows whether it has left"
+        if json.load(response)["left"]:
+            return f"{name} has left"
+    raise OutcomeUnknown(f"{name} has stopped before it could confirm that it has left; keep its data", "the leave")
 
 
 @click.command()

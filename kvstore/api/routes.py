@@ -1,5 +1,6 @@
 """The table of the HTTP API, and the small handlers that are about the node and not about data."""
 
+import asyncio
 import re
 from collections.abc import Awaitable, Callable
 
@@ -15,6 +16,7 @@ from .call import Call
 
 Handler = Callable[[Call], Awaitable[web.StreamResponse]]
 
+_EXIT_POLL_S = 0.2
 RESOURCES = {
     "riak_kv_wm_buckets": "/buckets",
     "riak_kv_wm_bucket_type": "/types",
@@ -56,6 +58,15 @@ async def leave(call: Call) -> web.Response:
     """Make this node hand over its keys and stop.  The response comes before that is done."""
     call.node.changes.leave()
     return web.json_response({"leaving": call.node.view.name}, status=202)
+
+
+async def exit_notice(call: Call) -> web.Response:
+    """Answer when this node begins to stop, and say whether it has left its cluster.  A killed node gives no answer."""
+    node = call.node
+    # The transport is None if the client has gone.  No event tells of that, so this polls.
+    while not node.is_stopping and call.request.transport is not None:  # noqa: ASYNC110
+        await asyncio.sleep(_EXIT_POLL_S)
+    return web.json_response({"left": node.view.is_dismissed and node.view.leaving})
 
 
 async def remove(call: Call) -> web.Response:
@@ -109,6 +120,7 @@ ROUTES: dict[str, dict[str, Handler]] = {
     "/admin/ring": {"GET": ring},
     "/admin/status": {"GET": status},
     "/admin/leave": {"POST": leave},
+    "/admin/exit": {"GET": exit_notice},
     "/admin/remove": {"POST": remove},
     "/admin/repair": {"POST": repair},
     SHORT_KEY: OBJECT,

@@ -32,6 +32,7 @@ async def riak_site(node: Node) -> AsyncIterator[Address]:
         _, bound_port = site.addresses[0]  # for the port 0, the kernel has chosen one
         yield host, bound_port
     finally:
+        node.is_stopping = True
         await site.stop()
 
 

@@ -6,7 +6,6 @@ from uuid import uuid4
 
 import httpx
 
-from tests.contracts.commands.lab import Lab
 from tests.contracts.commands.rows import Condition, Rows
 from tests.waiting import until
 
@@ -192,25 +191,16 @@ def a_leave_whose_node_is_killed_fails(lab):
 
 
 @ROWS.add("leave", Condition.KILLED_DURING)
-def a_blocked_leave_whose_node_is_killed_fails_outside_a_lab_too(lab):
-    settle(lab)
-    lab.do("kill", "kv-2")
-    elsewhere = Lab(lab.folder / "elsewhere")
-    elsewhere.folder.mkdir()
-    (elsewhere.folder / "mini.toml").touch()  # the search for a lab ends here
-    leave = elsewhere.start(f"kv leave --node {lab.port('kv-4')}")
-    try:
-        leave.until(lambda: "waiting for kv-2" in leave.stderr)
-        lab.do("kill", "kv-4")
-        leave.end()
-    finally:
-        elsewhere.close_commands()
+def a_leave_whose_node_shuts_down_gracefully_fails_too(lab):
+    leave = blocked_leave(lab)
+    lab.do("stop", "kv-4")
+    leave.end()
     lab.do("start", "kv-4")
     unblock_leave(lab)
     assert (leave.code, leave.says_unknown) == (1, True), leave
 
 
-@ROWS.add("leave", Condition.KILLED_BEFORE)
+@ROWS.add("leave", Condition.KILLED_BEFORE, in_ci=True)
 def a_leave_succeeds_when_the_dead_member_returns(lab):
     leave = blocked_leave(lab)
     unblock_leave(lab)

@@ -27,9 +27,8 @@ class Command:
         self.line = line
         self._texts = {}  # of the closed files, for the report of a failed row
         python, *words = our_program("cli.main", *shlex.split(line))
-        if (
-            output is not None
-        ):  # the option rules out a fork (tests/forks), which would hide a failure of the last flush
+        if output is not None:
+            # Any option of Python rules out a fork (tests/forks), which would hide a failure of the last flush.
             words.insert(0, "-q")
         self.process = subprocess.Popen(
             [python, *words],
