@@ -98,8 +98,7 @@ def finder(pattern: str) -> Callable[[str], object]:
         raise re.error("too many brackets") from None
     except ValueError as error:
         raise re.error(reason_in(error)) from None
-    may_look_behind = "(?<" in by_re.pattern  # position sets would leave that to `re`, and count no steps
-    if is_simple or may_look_behind:
+    if is_simple:
         return _finder_of_any_syntax(by_re)
 
     def by_position_sets(name: str) -> bool:

@@ -26,6 +26,8 @@ Count = Callable[[int], None]
 
 ENDLESS = 1_000
 """The weight of a pattern for which `re` may need longer than anybody can wait."""
+_LOOKBEHIND_WEIGHT_MAX = 3
+"""A lookbehind is matched by `re`, which backtracks.  So it may make only this many choices."""
 
 FLAGS = re.compile(r"\(\?([ims]+)\)")
 ATOM = re.compile(r"\\x[0-9a-fA-F]{2}|\\[^\d]|\[\^?\]?(?:\\.|[^\]\\])*\]|[^\\\[(|)]", re.DOTALL)
@@ -50,7 +52,10 @@ class Part(NamedTuple):
 
 
 class NotUnderstood(ValueError):
-    """The pattern has something that this file does not know, such as a reference to a group."""
+    """The pattern has something that this file does not know, such as a reference to a group.
+
+    A lookbehind with many choices is refused in the same way.
+    """
 
 
 def parse(pattern: str, count: Count = lambda steps: None) -> Part:
@@ -133,6 +138,8 @@ def _piece(text: str, at: int, flags: int, count: Count) -> tuple[Part, int]:
     end += 1  # the closing bracket
     kind = opening[1]
     if kind in ("?<=", "?<!"):  # `re` allows only fixed lengths in a lookbehind; its steps are not counted
+        if part.weight > _LOOKBEHIND_WEIGHT_MAX:
+            raise NotUnderstood(text[at:end])
         return Part(_matched_by_re(text[at:end], flags), 0), end
     if kind in ("?=", "?!"):
         return Part(_looked_ahead(part.step, is_positive=kind == "?="), part.weight), end

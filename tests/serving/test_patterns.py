@@ -1,10 +1,13 @@
 """Patterns of operators, in Erlang's dialect."""
 
 import re
+from itertools import product
 
 import pytest
 
+from serving import _bounded_search
 from serving.patterns import compiled, finder, matches
+from serving.position_sets import NotUnderstood, parse
 
 
 @pytest.mark.parametrize(
@@ -61,3 +64,55 @@ def test_a_pattern_that_python_refuses_with_a_value_error_is_refused_as_invalid(
 def test_whatever_compiles_is_matched(pattern, found, not_found):
     compiled(pattern)
     assert (matches(pattern, found), matches(pattern, not_found)) == (True, False)
+
+
+QUEUE_NAMES = [
+    f"{service}.payments.settlement.europe.{first}{second}{ending}"
+    for service in ("orders", "mail", "amq", "retry", "jobs-7")
+    for first, second in product("vwxyz", repeat=2)
+    for ending in ("", ".dlq", ".retry.delay", ".orders.v2")
+]
+STEPS_FOR_A_NAME = 1_000
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("pattern", "matcher", "found"),
+    [
+        (".*", "re", 500),
+        (r"^orders\.", "re", 100),
+        (r"^(?!amq\.).*", "re", 400),
+        (r"^(amq\.gen.*|jobs-\d+\..*)$", "re", 100),
+        (r".*(?<!\.dlq)$", "re", 375),
+        (r"^(?<tenant>\w+)\.payments", "re", 400),
+        (r".*retry.*delay.*", "position sets", 125),
+        (r"^([a-z]+\.?)+$", "position sets", 300),
+        (r"^([a-z]+\.?)+(?<!\.dlq)$", "position sets", 200),
+        (r"^(\w+[.-]?)+(?<=\.dlq|elay)$", "position sets", 250),
+        (r"(?i:.*retry.*delay.*)", "re with a timer", 125),
+        (r"^(.+)\.(.+)\.\1", "re with a timer", 50),
+    ],
+)
+def test_an_ordinary_pattern_stays_with_its_quick_matcher_on_500_names(pattern, matcher, found, monkeypatch):
+    """The timer is cheap only if `re` finishes promptly.  With nested repetitions, each name would use up all its time."""
+    timed_names = []
+    steps = []
+
+    def search_as_if_timed(by_re, name, seconds):
+        assert matcher == "re with a timer"  # otherwise the next line may take years
+        timed_names.append(name)
+        return by_re.search(name) is not None
+
+    monkeypatch.setattr(_bounded_search, "_is_found_in_time", search_as_if_timed)
+    monkeypatch.setattr(_bounded_search.StepCounter, "count", lambda counter, more: steps.append(more))
+    find = finder.__wrapped__(pattern)  # a cached finder would not count here
+    assert sum(map(find, QUEUE_NAMES)) == found
+    assert timed_names == (QUEUE_NAMES if matcher == "re with a timer" else [])
+    assert bool(steps) == (matcher == "position sets")
+    assert sum(steps) <= STEPS_FOR_A_NAME * len(QUEUE_NAMES)
+
+
+@pytest.mark.parametrize("pattern", ["(?<=(a|a){39}b)", "(?<!" + "(a|a)" * 4 + ")", "(?<=a(?=(a+)+$))"])
+def test_position_sets_refuse_a_lookbehind_with_many_choices(pattern):
+    with pytest.raises(NotUnderstood):
+        parse(pattern)
