@@ -11,6 +11,10 @@ each round, so a dead broker's load moves to all other brokers instead of only i
 when each has been used once.  The start is random, so that topics with one partition do not all live on the first
 broker.
 
+In a round, each broker leads one partition.  The shift changes only between rounds, which count from the first new
+partition.  So a whole round gives all brokers as many replicas.  If racks differ in size, that is impossible.  Then
+the brokers of each rack get about as many.
+
 Brokers that are fenced or full get replicas only if there are too few others.  Such a replica is not in the ISR until its
 broker is back, or has room.
 
@@ -43,21 +47,34 @@ def place(
             f"The target replication factor of {replication_factor} cannot be reached because only "
             f"{len(registered)} broker(s) are registered."
         )
-    usable = in_turns_of_racks(fit_to_lead(registered))
+
+    # If racks differ in size, some positions in the order get more followers.  So each topic rotates the brokers of a rack.
+    has_racks = any(broker.rack for broker in registered)
+    steps_in_rack = random.getrandbits(30) if has_racks else 0
+    usable = in_turns_of_racks(fit_to_lead(registered), steps_in_rack)
     if not usable:
         raise CannotPlace("All brokers are currently fenced.")
     reserve = in_turns_of_racks(broker for broker in registered if broker not in usable)
 
     start = random.randrange(len(usable))
-    shift = random.randrange(len(usable))
+    # A leader has one possible follower fewer than there are brokers, so a single draw would favour the first shift.
+    shift = start + random.randrange(len(usable))
+
+    # Equal racks are balanced by the rotation alone.  Otherwise count how many new partitions each broker follows.
+    rack_sizes = Counter(broker.rack for broker in usable)
+    are_racks_unequal = len(set(rack_sizes.values())) > 1
+    followed: Counter[int] = Counter()
     placed = []
-    for turn in range(start + first, start + first + count):
+    for position in range(count):
+        turn = start + first + position
         leader, *others = _rotated(usable, turn)
-        round_number = turn // len(usable)
+        round_number = position // len(usable)
         followers = _rotated(others, shift + round_number)
-        replicas = _spread([leader], followers, replication_factor)
+        replicas = _spread([leader], followers, replication_factor, followed)
         if len(replicas) < replication_factor:
-            replicas = _spread(replicas, _rotated(reserve, turn), replication_factor)
+            replicas = _spread(replicas, _rotated(reserve, turn), replication_factor, followed)
+        if are_racks_unequal:
+            followed.update(broker.id for broker in replicas[1:])
         placed.append([broker.id for broker in replicas])
     return placed
 
@@ -68,17 +85,23 @@ def fit_to_lead(brokers: Iterable[Broker]) -> list[Broker]:
     return [broker for broker in active if not broker.is_full()] or active
 
 
-def in_turns_of_racks(brokers: Iterable[Broker]) -> list[Broker]:
-    """Return the first broker of each rack by id, then the second, and so on.  Brokers without a rack form one rack."""
+def in_turns_of_racks(brokers: Iterable[Broker], steps: int = 0) -> list[Broker]:
+    """Return the first broker of each rack by id, then the second, and so on.  Brokers without a rack form one rack.
+
+    steps   how far the brokers of each rack are rotated first
+    """
     by_rack: dict[str, list[Broker]] = defaultdict(list)
     for broker in sorted(brokers, key=lambda broker: broker.id):
         by_rack[broker.rack or ""].append(broker)
-    rounds = zip_longest(*(by_rack[rack] for rack in sorted(by_rack)))
+    rounds = zip_longest(*(_rotated(by_rack[rack], steps) for rack in sorted(by_rack)))
     return [broker for one_round in rounds for broker in one_round if broker is not None]
 
 
-def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> list[Broker]:
-    """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate."""
+def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int, followed: Counter[int]) -> list[Broker]:
+    """Fill `replicas` up to `wanted` from `candidates`.  Prefer the least used rack, then the earlier candidate.
+
+    Within the chosen rack, prefer the broker that follows the fewest partitions.
+    """
     if all(broker.rack is None for broker in candidates):
         missing = max(0, wanted - len(replicas))
         return [*replicas, *candidates[:missing]]
@@ -87,6 +110,9 @@ def _spread(replicas: list[Broker], candidates: list[Broker], wanted: int) -> li
     used = Counter(broker.rack for broker in chosen)
     while left and len(chosen) < wanted:
         best = min(left, key=lambda broker: 0 if broker.rack is None else used[broker.rack])
+        if best.rack is not None:
+            same_rack = [broker for broker in left if broker.rack == best.rack]
+            best = min(same_rack, key=lambda broker: followed[broker.id])
         left.remove(best)
         chosen.append(best)
         used[best.rack] += 1

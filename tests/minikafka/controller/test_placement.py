@@ -1,6 +1,7 @@
 """How evenly leaders and replicas are spread over brokers and racks, also after a broker dies."""
 
 from collections import Counter
+from itertools import combinations_with_replacement, product
 from random import Random
 
 import pytest
@@ -45,9 +46,64 @@ def test_a_full_round_gives_every_broker_as_many_leaders(racks):
     assert Counter(replicas[0] for replicas in placed) == dict.fromkeys(range(len(racks)), 6)
 
 
-def test_every_broker_holds_as_many_replicas():
-    placed = place(brokers("-----"), 0, 20, 3, Random(3))
-    assert Counter(broker for replicas in placed for broker in replicas) == dict.fromkeys(range(5), 12)
+def replica_counts(placed, ids):
+    counts = Counter(broker for replicas in placed for broker in replicas)
+    return [counts[id] for id in ids]
+
+
+EVEN_CLUSTERS = [*("-" * size for size in range(1, 8)), "ab", "abc", "aabb", "abcd", "aabbcc", "aaabbb", "aabbccdd"]
+
+
+@pytest.mark.parametrize("racks", EVEN_CLUSTERS)
+def test_whole_rounds_give_every_broker_as_many_replicas_also_if_they_are_added_later(racks):
+    size = len(racks)
+    random = Random(1)
+    for replicas, rounds, first in product(range(1, size + 1), (1, 2, 3), (0, 1, 5)):
+        placed = place(brokers(racks), first, rounds * size, replicas, random)
+        assert replica_counts(placed, range(size)) == [rounds * replicas] * size
+
+
+@pytest.mark.parametrize("size", range(2, 8))
+def test_only_the_last_incomplete_round_is_uneven(size):
+    random = Random(1)
+    for replicas, count in product(range(1, size + 1), range(1, 3 * size)):
+        counts = replica_counts(place(brokers("-" * size), 0, count, replicas, random), range(size))
+        rest = count % size
+        assert max(counts) - min(counts) <= min(replicas, rest, size - rest, size - replicas)
+
+
+@pytest.mark.parametrize("racks, fenced", [("-----", {1}), ("------", {0, 4}), ("aabbcc", {2, 3}), ("aaabbb", {0, 5})])
+def test_the_brokers_that_are_not_fenced_get_as_many_replicas(racks, fenced):
+    active = [id for id in range(len(racks)) if id not in fenced]
+    for replicas, seed in product(range(1, len(racks) + 1), range(5)):
+        placed = place(brokers(racks, fenced), 0, 4, replicas, Random(seed))
+        assert replica_counts(placed, active) == [min(replicas, 4)] * 4
+        assert replica_counts(placed, fenced) == [4 * max(0, replicas - 4) / len(fenced)] * len(fenced)
+
+
+@pytest.mark.parametrize("rack_count", [2, 3])
+def test_the_brokers_of_one_rack_get_about_as_many_replicas_if_the_racks_differ_in_size(rack_count):
+    random = Random(1)
+    for sizes in combinations_with_replacement((1, 2, 3), rack_count):
+        racks = "".join(name * size for name, size in zip("abc", sizes, strict=False))
+        for replicas, rounds in product(range(1, rack_count + 1), (1, 2, 5)):
+            placed = place(brokers(racks), 0, rounds * len(racks), replicas, random)
+            for name in set(racks):
+                counts = replica_counts(placed, [id for id, rack in enumerate(racks) if rack == name])
+                assert max(counts) - min(counts) <= 1
+
+
+def test_many_small_topics_favour_no_broker_of_a_larger_rack():
+    random = Random(1)
+    placed = [place(brokers("aaabbcc"), 0, 1, 3, random)[0] for _ in range(1500)]
+    assert replica_counts(placed, range(3)) == pytest.approx([500] * 3, rel=0.1)
+
+
+def test_over_many_short_topics_a_dead_brokers_partitions_fall_to_all_others():
+    random = Random(1)
+    placed = [replicas for _ in range(600) for replicas in place(brokers("---"), 0, 3, 2, random)]
+    successors = Counter(follower for leader, follower in placed if leader == 0)
+    assert successors == pytest.approx({1: 300, 2: 300}, rel=0.2)
 
 
 def test_what_a_dead_broker_led_falls_to_all_others():
