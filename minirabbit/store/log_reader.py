@@ -63,6 +63,10 @@ class LogReader:
             data = self._read_bytes(offset, head_size + BODY_OF.size)
             (body_of,) = BODY_OF.unpack_from(data, head_size)
             body = self._read_body(body_of)
+        elif body_size > READ_AHEAD:  # a large body is read by itself, so that it need not be copied out of the buffer
+            data = self._read_bytes(offset, head_size)
+            body_of = 0
+            body = self._read_bytes(offset + head_size, body_size)
         else:
             data = self._read_bytes(offset, head_size + body_size)
             body_of = 0

@@ -63,7 +63,8 @@ class Deliveries:
             self._header = header
             self._before_body = _bytes_before_body(self.channel, header, len(body), self.frame_max)
         if len(body) > self._body_max:
-            body = _split_body(self.channel, body, self.frame_max)
+            until_body = (self._before_tag, delivery(delivery_tag, redelivered), address, self._before_body)
+            return b"".join((*until_body, *_split_body(self.channel, body, self.frame_max), b"\xce"))
         return b"".join(
             (self._before_tag, delivery(delivery_tag, redelivered), address, self._before_body, body, b"\xce")
         )
@@ -97,7 +98,7 @@ def with_content(channel: int, payload: bytes, header: bytes, body: bytes, frame
     """Any method with its content; `payload` is the encoded method."""
     start = frame_start(METHOD, channel, len(payload))
     until_body = _bytes_before_body(channel, header, len(body), frame_max)
-    return b"".join((start, payload, until_body, _split_body(channel, body, frame_max), b"\xce"))
+    return b"".join((start, payload, until_body, *_split_body(channel, body, frame_max), b"\xce"))
 
 
 def _bytes_before_body(channel: int, header: bytes, body_size: int, frame_max: int) -> bytes:
@@ -109,14 +110,15 @@ def _bytes_before_body(channel: int, header: bytes, body_size: int, frame_max: i
     return raw + next_frame(END, BODY, channel, first_piece_size)
 
 
-def _split_body(channel: int, body: bytes, frame_max: int) -> bytes:
-    """Return the body with frame boundaries inserted, if it does not fit into one frame."""
+def _split_body(channel: int, body: bytes, frame_max: int) -> list[bytes | memoryview]:
+    """Return the pieces of a body, with a frame boundary between each two.  They are views, so nothing is copied yet."""
     piece_size = frame_max - OVERHEAD
-    pieces = [body[:piece_size]]
+    view = memoryview(body)
+    pieces: list[bytes | memoryview] = [view[:piece_size]]
     for start in range(piece_size, len(body), piece_size):
-        piece = body[start : start + piece_size]
+        piece = view[start : start + piece_size]
         pieces += (next_frame(END, BODY, channel, len(piece)), piece)
-    return b"".join(pieces)
+    return pieces
 
 
 def ack(channel: int, delivery_tag: int, multiple: bool = False) -> bytes:

@@ -4,11 +4,13 @@ import asyncio
 import errno
 import os
 from array import array
+from operator import attrgetter
 
 import pytest
 
 from minirabbit.store.contract import Store
 from minirabbit.store.definitions import Definitions
+from minirabbit.store.log_reader import READ_AHEAD
 from minirabbit.store.message_log import MessageLog
 from simulation.disk import DiskOptions
 from simulation.world import World
@@ -149,6 +151,18 @@ async def test_a_message_that_enters_a_queue_in_a_later_turn_is_written_again(fo
     log.flush()
     folder.open()
     assert folder.found == {1: [first], 2: [kept.number], 3: []}
+
+
+async def test_bodies_around_the_size_of_a_read_come_back_whole(folder):
+    log = folder.open()
+    sizes = [READ_AHEAD + 1, 1, READ_AHEAD, 3 * READ_AHEAD, READ_AHEAD - 1]
+    kept = [message(bytes([number]) * size, header=b"header %d" % number) for number, size in enumerate(sizes)]
+    for each in kept:
+        log.keep(each, 1)
+    log.flush()
+    found = [each for each, _, _ in log.read([each.number for each in kept], 1)]
+    parts = attrgetter("address", "header", "body")
+    assert list(map(parts, found)) == list(map(parts, kept))
 
 
 async def test_large_messages_are_read_a_few_at_a_time(folder):
