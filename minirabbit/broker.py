@@ -212,10 +212,15 @@ class Broker(Catalog):
     def _queues_in_memory(self) -> Iterator[Queue]:
         return self.real_queues()
 
+    def _large_header_bytes(self) -> int:
+        return self.large_headers.size_bytes
+
     def memory_bytes(self) -> int:
         """The bytes that messages hold in memory: waiting in queues, and delivered but not acknowledged."""
         delivered = (channel.unacked.values() for session in self.sessions for channel in session.channels.values())
-        return memory_of_messages(self._queues_in_memory(), delivered, self.alarms.paging_limit)
+        header_bytes = self._large_header_bytes()
+        room_bytes = self.alarms.paging_limit - header_bytes
+        return header_bytes + memory_of_messages(self._queues_in_memory(), delivered, room_bytes)
 
     def shrink_tables(self) -> None:
         """Give back the memory of tables that once held very many unacknowledged deliveries."""

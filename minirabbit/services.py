@@ -13,6 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.definitions.policies import Policies
+from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.timers import TURN_WORK, Timers
 from minirabbit.resources.alarms import Alarms
@@ -78,6 +79,7 @@ class Services:
         self.timers = Timers()
         self.timers.work_left = TURN_WORK
         self.counts = Counts()
+        self.large_headers = LargeHeaders()
         if alarms is None:  # not `or`: alarms are false as long as none is on
             alarms = Alarms(memory_limit=2**62, paging_ratio=0.5, disk_limit=0)
         self.alarms = alarms

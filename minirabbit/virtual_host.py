@@ -48,6 +48,7 @@ from minirabbit.wire.types import with_entries
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
+    from minirabbit.queues._large_headers import LargeHeaders
     from minirabbit.queues.consumers import Consumer
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
@@ -584,6 +585,11 @@ class VirtualHost:
     def memory_is_short(self) -> bool:
         """Whether new messages should wait in the log rather than in memory."""
         return self.broker.alarms.memory_is_short
+
+    @property
+    def large_headers(self) -> LargeHeaders:
+        """The memory of large headers, for the queues of all virtual hosts."""
+        return self.broker.large_headers
 
     def dead_letter(self, queue: Queue, message: Message, reason: str) -> None:
         """Send a message to the dead-letter exchange of `queue`, at the latest when this turn ends."""

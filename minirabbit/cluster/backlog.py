@@ -7,14 +7,12 @@ from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.entry import ENTRY_OCTETS
 from minirabbit.resources.paging import holders
 
 if TYPE_CHECKING:
     from minirabbit.cluster.replica import Replica
-
-SMALL_HEADER_BYTES = 128
-"""ENTRY_OCTETS has room for a content header of this size."""
 
 
 class Backlog:

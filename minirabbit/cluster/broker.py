@@ -80,6 +80,10 @@ class ClusterBroker(Broker):
     def _queues_in_memory(self) -> Iterator[Queue]:
         return chain(self.real_queues(), self.cluster.transit.lines.values())
 
+    def _large_header_bytes(self) -> int:
+        of_quorum_queues = self.cluster.replica.services.large_headers
+        return self.large_headers.size_bytes + of_quorum_queues.size_bytes
+
     def confirm(self, batch: int) -> None:
         self.cluster.home.answer_publishes(batch, is_durable=True)
 

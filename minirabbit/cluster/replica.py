@@ -48,6 +48,7 @@ from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.queue_server import Origin, QueueServer
 from minirabbit.errors import NotFound
 from minirabbit.handlers.table import HANDLERS
+from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.entry import ENTRY_OCTETS
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.timers import TURN_WORK
@@ -428,6 +429,7 @@ class Replica(QueueServer):
         self.incarnations = {}
         self.proxies = {}
         self.queues = {}
+        self.services.large_headers = LargeHeaders()
         self.owners = {key: Owner(key) for key in owners}
         self.broker.forget_definitions()
 

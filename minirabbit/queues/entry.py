@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
 
 ENTRY_OCTETS = 400
-"""What a message costs in memory beside its body: three Python objects, its header and its address."""
+"""What a message costs in memory beside its body: three Python objects, a small header and its address."""
 
 
 class Entry:
@@ -29,12 +29,14 @@ class Entry:
     expires_at_ms  when its time to live ends; 0 if it has none
     redelivered    whether it may have been delivered before
     deliveries     how many deliveries failed
+    large_header   the header that counts for the memory alarm (_large_headers.py); None if it is small
     """
 
     __slots__ = (
         "consumer",
         "deliveries",
         "expires_at_ms",
+        "large_header",
         "message",
         "number",
         "place",
@@ -53,6 +55,7 @@ class Entry:
         self.expires_at_ms = expires_at_ms
         self.redelivered = False
         self.deliveries = 0
+        self.large_header: bytes | None = None
 
     def __lt__(self, other: Entry) -> bool:
         """Whether this message comes before another one of the same priority.  The heap of requeued messages uses this."""

@@ -32,6 +32,7 @@ from mini_former import keep_former_names
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues._sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
@@ -159,6 +160,9 @@ class Queue(DeclaredQueue):
             self.log(entry)
             if entry.number:  # 0 in a broker that has no log
                 self.persistent_count += 1
+
+        if len(message.header) > SMALL_HEADER_BYTES:  # it counts for the memory alarm
+            self.host.large_headers.add(entry)
         return entry
 
     def log(self, entry: Entry) -> None:
@@ -268,7 +272,9 @@ class Queue(DeclaredQueue):
             del self.logged_unacked[entry.number]
 
     def _forget(self, entry: Entry) -> None:
-        """If the message is logged, record there that this queue no longer holds it."""
+        """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
+        if entry.large_header is not None:
+            self.host.large_headers.remove(entry)
         if entry.number and not self.deleted:
             self.store.settle(entry.number, self.number)
             # Only a statistic.  It leaves out the messages that were logged just to free memory (`page_out`).
@@ -312,7 +318,9 @@ class Queue(DeclaredQueue):
             self._end_delivery(entry)
             if entry.consumer is not None and entry.consumer.stalled:
                 stalled[entry.consumer] = None
-            if not self.deleted:
+            if self.deleted:
+                self._forget(entry)
+            else:
                 self._put_back(entry, lost)
             entry.consumer = None
 
@@ -512,6 +520,8 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self, expires_at_ms, priority)
         entry.number = message.number
         entry.deliveries = deliveries
+        if len(message.header) > SMALL_HEADER_BYTES:
+            self.host.large_headers.add(entry)
 
         # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
         # Those are the messages with a number below `doubtful_below`.
@@ -535,7 +545,7 @@ class Queue(DeclaredQueue):
 
     @property
     def memory_bytes(self) -> int:
-        """An estimate of the bytes that this queue's ready and unacknowledged messages take in memory."""
+        """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
         only_in_log = self.waiting.count_far()
         in_memory = self.ready - only_in_log + self.unacked
         body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes

@@ -82,6 +82,7 @@ class QuorumQueue(Queue):
             self.drop(entry, DELIVERY_LIMIT)
             return
 
+        self._show_count(entry, entry.deliveries + 1)
         if limit is not None or lost:
             # The message goes to the front, but behind those that came back before it: `place` orders them.
             self._last_position += 1
@@ -93,13 +94,17 @@ class QuorumQueue(Queue):
             entry.priority = NORMAL
             self._note_return(entry)
             self._append(entry)
-        entry.message = counted(entry.message, entry.deliveries)  # with the header `x-delivery-count`
+
+    def _show_count(self, entry: Entry, deliveries: int) -> None:
+        """Replace the message of an entry by a copy with the header `x-delivery-count`."""
+        entry.message = counted(entry.message, deliveries)
+        self.host.large_headers.add(entry)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
         """Return the entry for a message that was read back from the log, with its delivery count in the header."""
         entry = super().read_back(message, expires_at_ms, deliveries, priority)
         if deliveries:
-            entry.message = counted(message, deliveries)
+            self._show_count(entry, deliveries)
         return entry
 
     # -- publishers and consumers --------------------------------------------------------------------------------------

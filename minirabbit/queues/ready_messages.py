@@ -45,7 +45,7 @@ READ_MAX = 512
 """Messages that are read back together: few at first, since a queue may only want to know when its first message expires, and
 twice as many each time.  They are neighbours in the log, so this is one or a few reads."""
 READ_BYTES_EACH = 8192
-"""A read ends early if the bodies are larger than this on average."""
+"""A read ends early if the messages are larger than this on average."""
 
 BLOCK = 8192
 """Numbers in one array.  Memory is given back block by block."""
@@ -148,6 +148,8 @@ class Line:
         if entry.number:
             far.append(entry.number)
             queue.far_bytes += len(entry.message.body)
+            if entry.large_header is not None:
+                queue.host.large_headers.remove(entry)
         else:
             self.near.append(entry)
 
@@ -208,7 +210,7 @@ class Line:
             heappush(self.returned, entry)
 
     def _read(self, numbers: Sequence[int]) -> list[Entry]:
-        """Return entries for the first of these numbers: at least one, and all of them if the bodies are small."""
+        """Return entries for the first of these numbers: at least one, and all of them if the messages are small."""
         queue = self._queue
         read = queue.host.store.read(numbers, queue.number, self._at_once * READ_BYTES_EACH)
         self._at_once = min(2 * self._at_once, READ_MAX)
@@ -235,6 +237,8 @@ class Line:
         else:
             heappush(self.returned_far, (entry.place, entry.number))
         queue.far_bytes += len(entry.message.body)
+        if entry.large_header is not None:
+            queue.host.large_headers.remove(entry)
         self._at_once = READ_MIN
         return entry.message
 
@@ -280,6 +284,8 @@ class Line:
         numbers.extend(number for _, number in self.returned_far)
         self.far.move_into(numbers)
         self._queue.far_bytes = 0
+        for entry in filter(attrgetter("large_header"), self.in_memory()):
+            self._queue.host.large_headers.remove(entry)
         self.returned.clear()
         self.returned_far.clear()
         self.near.clear()

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
 
 PAGE_BYTES = 8 * 1024 * 1024
-"""How much one turn pages out.  Each message counts with its body and ENTRY_WORK, which bounds the time of the turn too."""
+"""How much one turn pages out.  Each message counts with its content and ENTRY_WORK, which also bounds the turn's time."""
 ENTRY_WORK = 8192
 ENTRIES_COMPARED_MAX = 20_000
 """How many entries are searched for shared bodies.  The others count in full, which can only overstate the memory."""
@@ -32,7 +32,7 @@ def holders(all_queues: Iterable[Queue]) -> list[Queue]:
 
 
 def memory_of_messages(all_queues: Iterable[Queue], delivered: Iterable[Iterable[Entry]], paging_limit: float) -> int:
-    """Return the bytes that waiting and unacknowledged messages hold in memory.
+    """Return the bytes that waiting and unacknowledged messages hold in memory, without their large headers.
 
     delivered   the unacknowledged deliveries of each channel
 
@@ -69,7 +69,7 @@ def page_out(queues: Iterable[Queue]) -> bool:
     turn, so that the log writes it only once and its memory is really free.
     """
     candidates = list(queues)
-    seen: dict[int, bytes] = {}  # this keeps the bodies alive, so that no other object gets the same id
+    seen: dict[int, bytes] = {}  # this keeps the objects alive, so that no other object gets the same id
     size_bytes = 0
     while candidates and size_bytes < PAGE_BYTES:
         this_round = candidates
@@ -79,9 +79,10 @@ def page_out(queues: Iterable[Queue]) -> bool:
             if message is not None:
                 candidates.append(queue)
                 size_bytes += ENTRY_WORK
-                if id(message.body) not in seen:
-                    size_bytes += len(message.body)
-                    seen[id(message.body)] = message.body
+                for part in (message.header, message.body):
+                    if id(part) not in seen:
+                        size_bytes += len(part)
+                        seen[id(part)] = part
                 if size_bytes > 4 * PAGE_BYTES:  # with very many queues, even one round would take too long
                     return True
     return bool(candidates)

@@ -88,7 +88,7 @@ class Store(Protocol):
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
         """The messages with these numbers, in this order.  Neighbours in the log are read together, so ask for hundreds.
 
-        The result is shorter than `numbers`, but never empty, if the bodies together exceed `octets_max` bytes.
+        The result is shorter than `numbers`, but never empty, if headers and bodies exceed `octets_max` bytes.
         """
 
     def flush(self) -> None:

@@ -225,7 +225,7 @@ class MessageLog:
         self._queue_dropped = True
 
     def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
-        """The messages with these numbers, or the first of them if their bodies are large."""
+        """The messages with these numbers, or the first of them if they are large."""
         found: list[Read] = []
         size_bytes = 0
         returned = self.deliveries.get(queue) or {}
@@ -237,7 +237,7 @@ class MessageLog:
             if expires_at_ms:
                 expires_at_ms = max(1, expires_at_ms - self._ahead_ms)
             found.append((message, expires_at_ms, returned.get(number, 0)))
-            size_bytes += len(message.body)
+            size_bytes += len(message.header) + len(message.body)
             if size_bytes > octets_max:
                 break
         return found

@@ -18,6 +18,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from minirabbit.message import Message, address_of
 from minirabbit.queues import ready_messages
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES, LargeHeaders
 from minirabbit.queues.consumers import Consumer, end_subscriptions
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.timers import Timers
@@ -157,7 +158,8 @@ class QueueMachine(RuleBasedStateMachine):
                 model.waiting[body] = Record(body, self.key_of_new(level), level, expires, persistent)
             text = None if expiration is None else str(expiration)
             mode = 2 if persistent else None
-            header = make_header(len(body), priority=priority or None, expiration=text, delivery_mode=mode)
+            trace = "t" * (self.count % 200)  # some headers are large, and some only with a delivery count
+            header = make_header(len(body), priority=priority or None, expiration=text, delivery_mode=mode, type=trace)
             message = Message(address_of("", "jobs"), header, body.encode(), persistent)
             self.arriving = body
             assert self.queue.publish(message, properties_of(header)) is not full
@@ -271,6 +273,13 @@ class QueueMachine(RuleBasedStateMachine):
         assert found == (len(model.waiting), sum(map(len, model.waiting)), len(model.held), sum(map(len, model.held)))
 
     @invariant()
+    def the_large_headers_in_memory_are_counted(self) -> None:
+        consumed = [entry for consumer in self.consumers for entry in consumer.entries.values()]
+        entries = [*self.queue.in_memory(), *self.taken.values(), *consumed]
+        sizes = [max(0, len(entry.message.header) - SMALL_HEADER_BYTES) for entry in entries]
+        assert self.host.large_headers.size_bytes == sum(sizes)
+
+    @invariant()
     def the_same_messages_died_for_the_same_reasons(self) -> None:
         assert [(body, reason) for _, body, reason in self.host.dead_letters] == self.model.dead
 
@@ -306,6 +315,7 @@ class RestartedQueueMachine(QueueMachine):
         self.consumers, self.taken = [], {}
 
         self.host.timers = Timers()
+        self.host.large_headers = LargeHeaders()
         self.host.queues -= 1
         self.queue = self.host.queue(durable=True, dead_letter_exchange="dead", **self.arguments)
         self.queue.recover(recovered)
