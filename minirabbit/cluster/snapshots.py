@@ -344,5 +344,5 @@ def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:
     entry.deliveries = deliveries
     entry.redelivered = deliveries > 0
     entry.place = place
-    queue.host.large_headers.add(entry)
+    queue.large_headers.add(entry)
     return entry

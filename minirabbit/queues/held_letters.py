@@ -75,7 +75,7 @@ class HeldLetters(Queue):
         )
         entry = Entry(letter, self, priority=HELD)
         self.log(entry)
-        self.host.large_headers.add(entry)
+        self.large_headers.add(entry)
         self._append(entry)
         self.forward_soon()
 

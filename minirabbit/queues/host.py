@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
-    from minirabbit.queues._large_headers import LargeHeaders
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
@@ -25,7 +24,6 @@ class QueueHost(Protocol):
     store            the message log (store/message_log.py)
     timers           one `Timers` for all queues
     memory_is_short  whether new messages should wait in the log rather than in memory
-    large_headers    the memory of large headers, for all queues
     version          the version of RabbitMQ whose rules hold now
     default_delivery_limit  the limit of a quorum queue that names none, or None
     """
@@ -42,8 +40,6 @@ class QueueHost(Protocol):
     def timers(self) -> Timers: ...
     @property
     def memory_is_short(self) -> bool: ...
-    @property
-    def large_headers(self) -> LargeHeaders: ...
     @property
     def version(self) -> Version: ...
     @property

@@ -32,7 +32,7 @@ from mini_former import keep_former_names
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES, LargeHeaders
 from minirabbit.queues._sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
@@ -73,8 +73,9 @@ class Queue(DeclaredQueue):
     """
 
     __slots__ = (
-        "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "logged_unacked", "may_expire", "ready",
-        "ready_bytes", "spared", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at", "waiting",
+        "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "large_headers", "logged_unacked",
+        "may_expire", "ready", "ready_bytes", "spared", "store", "subscribers", "timers", "unacked", "unacked_bytes",
+        "used_at", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -92,6 +93,8 @@ class Queue(DeclaredQueue):
         self.host = host
         self.store = host.store
         self.timers = host.timers
+        # A broker's queues share one sum for its memory alarm.  A host without an alarm need not have one.
+        self.large_headers: LargeHeaders = getattr(host, "large_headers", None) or LargeHeaders()
 
         # The ready messages.  Bytes are always those of the bodies.
         self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
@@ -162,7 +165,7 @@ class Queue(DeclaredQueue):
                 self.persistent_count += 1
 
         if len(message.header) > SMALL_HEADER_BYTES:  # it counts for the memory alarm
-            self.host.large_headers.add(entry)
+            self.large_headers.add(entry)
         return entry
 
     def log(self, entry: Entry) -> None:
@@ -274,7 +277,7 @@ class Queue(DeclaredQueue):
     def _forget(self, entry: Entry) -> None:
         """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
         if entry.large_header is not None:
-            self.host.large_headers.remove(entry)
+            self.large_headers.remove(entry)
         if entry.number and not self.deleted:
             self.store.settle(entry.number, self.number)
             # Only a statistic.  It leaves out the messages that were logged just to free memory (`page_out`).
@@ -521,7 +524,7 @@ class Queue(DeclaredQueue):
         entry.number = message.number
         entry.deliveries = deliveries
         if len(message.header) > SMALL_HEADER_BYTES:
-            self.host.large_headers.add(entry)
+            self.large_headers.add(entry)
 
         # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
         # Those are the messages with a number below `doubtful_below`.

@@ -98,7 +98,7 @@ class QuorumQueue(Queue):
     def _show_count(self, entry: Entry, deliveries: int) -> None:
         """Replace the message of an entry by a copy with the header `x-delivery-count`."""
         entry.message = counted(entry.message, deliveries)
-        self.host.large_headers.add(entry)
+        self.large_headers.add(entry)
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
         """Return the entry for a message that was read back from the log, with its delivery count in the header."""

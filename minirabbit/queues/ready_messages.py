@@ -149,7 +149,7 @@ class Line:
             far.append(entry.number)
             queue.far_bytes += len(entry.message.body)
             if entry.large_header is not None:
-                queue.host.large_headers.remove(entry)
+                queue.large_headers.remove(entry)
         else:
             self.near.append(entry)
 
@@ -238,7 +238,7 @@ class Line:
             heappush(self.returned_far, (entry.place, entry.number))
         queue.far_bytes += len(entry.message.body)
         if entry.large_header is not None:
-            queue.host.large_headers.remove(entry)
+            queue.large_headers.remove(entry)
         self._at_once = READ_MIN
         return entry.message
 
@@ -285,7 +285,7 @@ class Line:
         self.far.move_into(numbers)
         self._queue.far_bytes = 0
         for entry in filter(attrgetter("large_header"), self.in_memory()):
-            self._queue.host.large_headers.remove(entry)
+            self._queue.large_headers.remove(entry)
         self.returned.clear()
         self.returned_far.clear()
         self.near.clear()

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Any
 
 from minirabbit.message import Message, address_of
-from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.queue import Queue
@@ -81,7 +80,6 @@ class Host:
         self.store = MemoryLog()
         self.timers = Timers()
         self.memory_is_short = False
-        self.large_headers = LargeHeaders()
         self.version = DEFAULT_VERSION
         self.default_delivery_limit: int | None = None
         self.dead_letters: list[tuple[str, str, str]] = []  # queue, body, reason

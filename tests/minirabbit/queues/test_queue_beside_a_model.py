@@ -18,7 +18,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from minirabbit.message import Message, address_of
 from minirabbit.queues import ready_messages
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES, LargeHeaders
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.consumers import Consumer, end_subscriptions
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.timers import Timers
@@ -277,7 +277,7 @@ class QueueMachine(RuleBasedStateMachine):
         consumed = [entry for consumer in self.consumers for entry in consumer.entries.values()]
         entries = [*self.queue.in_memory(), *self.taken.values(), *consumed]
         sizes = [max(0, len(entry.message.header) - SMALL_HEADER_BYTES) for entry in entries]
-        assert self.host.large_headers.size_bytes == sum(sizes)
+        assert self.queue.large_headers.size_bytes == sum(sizes)
 
     @invariant()
     def the_same_messages_died_for_the_same_reasons(self) -> None:
@@ -315,7 +315,6 @@ class RestartedQueueMachine(QueueMachine):
         self.consumers, self.taken = [], {}
 
         self.host.timers = Timers()
-        self.host.large_headers = LargeHeaders()
         self.host.queues -= 1
         self.queue = self.host.queue(durable=True, dead_letter_exchange="dead", **self.arguments)
         self.queue.recover(recovered)
