@@ -44,8 +44,16 @@ def _import_lazily(name: str) -> Any:
     return getattr(import_module(LATER[name], __name__), name)
 
 
+def _has_starlette() -> bool:
+    """Return whether Starlette can be imported, without importing it."""
+    try:
+        return "starlette" in sys.modules or find_spec("starlette") is not None
+    except ImportError:  # an import hook forbids it
+        return False
+
+
 if not TYPE_CHECKING:  # a type checker would accept any misspelled name
     __getattr__ = _import_lazily
-    if "starlette" not in sys.modules and find_spec("starlette") is None:
+    if not _has_starlette():
         # `from ratelimit import *` imports every name of `__all__`, and routes.py needs Starlette.
         __all__ = [name for name in __all__ if LATER.get(name) != ".routes"]
