@@ -10,6 +10,9 @@ the store.  So those behind it get their turn too, as long as the costs of all t
     what the store has last called remaining        these hits would pass now
     what the limit admits during ROUND_TRIPS        these hits must be on their way, or the rate would drop
 
+Two events make a line stand aside.  If the store fails, all waiters get their turn, so that they learn of it together.
+And if a key gets room while its first waiter still sleeps, as after `reset`, a new caller does not wait for that sleeper.
+
 A line never waits itself.  It calls a function when a waiter gets its turn, and so it serves both threads and tasks.
 """
 
@@ -19,6 +22,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from math import inf
 
 from .decision import Decision
 from .limit import Limit
@@ -26,6 +30,8 @@ from .limit import Limit
 ROUND_TRIPS = 8
 """Hits reach the store at uneven times, and a small bucket cannot save a token that nobody asks for.  With a burst of 1, half
 as many round trips lose about 5 % of the rate."""
+_WAKING_S = 0.01
+"""A sleeper that wakes within this time is on time for its token, and must not be overtaken."""
 
 
 @dataclass(eq=False, slots=True)
@@ -41,7 +47,9 @@ class Line:
 
     def __init__(self, limit: Limit, round_trip_s: float) -> None:
         self._hits_per_s = 1000 * limit.rate / limit.per_ms
-        self._remaining = 0
+        self._remaining: float = 0
+        self._denied_cost = 0  # of the waiter that went to sleep last
+        self._wakes_at = -inf
         self._round_trip_s = round_trip_s
         self._with_turn: set[Waiter] = set()
         self._cost_of_turns = 0
@@ -72,12 +80,29 @@ class Line:
             self._round_trip_s = round_trip_s
             self._give_turns()
 
-    def pause_s(self, denial: Decision) -> float:
-        """Return how long to sleep after `denial`."""
-        retry_after_s = denial.retry_after_ms / 1000
-        if retry_after_s <= self._round_trip_s:  # with still shorter pauses, waiters would meet at the same tokens
-            return retry_after_s
-        return retry_after_s - self._round_trip_s / 2  # so much has passed while the reply was on its way
+    @contextmanager
+    def asking(self) -> Iterator[None]:
+        """Give all waiters their turn if the block fails.  Otherwise each would wait for its own timeout of the store."""
+        try:
+            yield
+        except Exception:
+            with _lock:
+                self._remaining = inf
+                self._give_turns()
+            raise
+
+    def begin_pause(self, denial: Decision, cost: int, now: float) -> float:
+        """Note that a waiter goes to sleep after `denial`, and return for how many seconds."""
+        pause_s = denial.retry_after_ms / 1000
+        if pause_s > self._round_trip_s:  # with still shorter pauses, waiters would meet at the same tokens
+            pause_s -= self._round_trip_s / 2  # so much has passed while the reply was on its way
+        self._denied_cost = cost
+        self._wakes_at = now + pause_s
+        return pause_s
+
+    def oversleeps(self, outlook: Decision, cost: int, now: float) -> bool:
+        """Return whether a waiter sleeps on, although the `outlook` for a hit of `cost` shows that its own would pass."""
+        return outlook.allowed and cost >= self._denied_cost and now + _WAKING_S < self._wakes_at
 
     def _give_turns(self) -> None:
         """Give the oldest waiters their turns, as far as there is room.  The caller holds the lock."""

@@ -251,7 +251,8 @@ class Limiter:
                     raise RateLimited(key, self.limit, outlook)
                 line.note(outlook, self._round_trip_s)
                 began = time.monotonic()
-                turn.wait(None if left_s is None else min(left_s, threading.TIMEOUT_MAX))
+                if not line.oversleeps(outlook, cost, began):
+                    turn.wait(None if left_s is None else min(left_s, threading.TIMEOUT_MAX))
                 if left_s is not None:
                     left_s -= time.monotonic() - began
                 denial = None  # it is out of date, so even a caller whose time is up tries once more
@@ -260,11 +261,12 @@ class Limiter:
                 if denial:
                     if passes_deadline(denial, left_s):
                         raise RateLimited(key, self.limit, denial)
-                    self._sleep(line.pause_s(denial))
+                    self._sleep(line.begin_pause(denial, cost, time.monotonic()))
                     if left_s is not None:
                         left_s -= denial.retry_after_ms / 1000
                 began = time.monotonic()
-                decision = self.hit(key, cost)
+                with line.asking():
+                    decision = self.hit(key, cost)
                 self._round_trip_s = time.monotonic() - began
                 line.note(decision, self._round_trip_s)
                 if decision.allowed:
@@ -391,17 +393,19 @@ class AsyncLimiter:
                 outlook = denial or await self.peek(key, cost)
                 check_deadline(outlook)
                 line.note(outlook, self._round_trip_s)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout_at(deadline):
-                        await turn.wait()
+                if not line.oversleeps(outlook, cost, loop.time()):
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout_at(deadline):
+                            await turn.wait()
                 denial = None  # it is out of date, so even a caller whose time is up tries once more
 
             while True:
                 if denial:
                     check_deadline(denial)
-                    await asyncio.sleep(line.pause_s(denial))
+                    await asyncio.sleep(line.begin_pause(denial, cost, loop.time()))
                 began = loop.time()
-                decision = await self.hit(key, cost)
+                with line.asking():
+                    decision = await self.hit(key, cost)
                 self._round_trip_s = loop.time() - began
                 line.note(decision, self._round_trip_s)
                 if decision.allowed:

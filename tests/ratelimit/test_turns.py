@@ -211,6 +211,26 @@ async def test_a_task_whose_store_fails_passes_the_turn_on():
 
 
 @virtual
+async def test_all_waiters_learn_of_a_frozen_store_after_two_of_its_timeouts():
+    limiter, waiters = await with_waiters(20)
+
+    async def time_out(asks, now_ms):
+        await asyncio.sleep(0.5)
+        raise TimeoutError
+
+    limiter.store.hit = time_out
+    failures = await asyncio.gather(*waiters, return_exceptions=True)
+    assert ({type(each) for each in failures}, round(now(), 1)) == ({TimeoutError}, 2)
+
+
+@virtual
+async def test_a_new_caller_does_not_wait_for_a_sleeper_after_a_reset():
+    limiter, (sleeper,) = await with_waiters(1)
+    limiter.store.inner.reset(ONE_A_SECOND, "k")
+    assert (await admitted_at(limiter), await sleeper) == (0, 1)
+
+
+@virtual
 async def test_what_was_given_back_is_used_although_the_first_waiter_still_sleeps():
     limiter, (first,) = await with_waiters(1, Limit(5, 5000))
     limiter.store.inner.reset(limiter.limit, "k")
