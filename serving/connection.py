@@ -49,6 +49,8 @@ PARTNER_CROWDED = "partner crowded"
 TURN = "the turn of the others"
 _TURNS_SKIPPED = 2
 """A connection that gives way skips so many turns of the loop: one reads the others' requests, and one writes the replies."""
+_OTHERS_BUSY_SECONDS = TURN_SECONDS / 4
+"""If the others have worked longer than this between two turns of a connection, it skips no turn the next time."""
 READ_AHEAD = 256 * 1024
 """Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
@@ -130,6 +132,8 @@ class Link(asyncio.BaseProtocol):
     """Input that the server has not seen yet, because the connection is held."""
     _worked = 0.0  # seconds, since the connection last gave way
     _has_given_way = False
+    _gave_way_at = 0.0
+    _are_others_busy = False  # when it last gave way
     _unsent = 0  # the output that was waiting when `is_delivering` last looked
     _hold_pauses_reading = False
 
@@ -374,7 +378,8 @@ class Link(asyncio.BaseProtocol):
         if TURN not in self._holds:
             self.hold(TURN)
             self._stop_reading()
-            self._skip_turns(_TURNS_SKIPPED)
+            self._gave_way_at = self.loop.time()
+            self._skip_turns(0 if self._are_others_busy else _TURNS_SKIPPED)
 
     def _skip_turns(self, count: int) -> None:
         """Let `count` turns of the loop pass, and go on in the one after them.  The loop does not sleep meanwhile."""
@@ -384,6 +389,7 @@ class Link(asyncio.BaseProtocol):
             self.loop.call_soon(self._next_turn)
 
     def _next_turn(self) -> None:
+        self._are_others_busy = self.loop.time() - self._gave_way_at > _OTHERS_BUSY_SECONDS
         try:
             self.resume(TURN)
         except Exception:  # the loop ends a connection whose `data_received` raises, and this is the same work

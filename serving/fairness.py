@@ -12,6 +12,7 @@ A connection yields (`give_way`) only between two requests.  So a transaction or
 The connection then skips two turns of the loop.  In the first, the loop reads the requests that have arrived meanwhile.
 In the second, the server writes their replies.  If the connection went on earlier, those replies would be ready, and still
 wait for all of its next TURN_SECONDS.  A turn in which nothing happens takes only microseconds.
+But busy clients would fill each skipped turn, and leave the connection a third of its share.  Beside them it skips none.
 
 Yielding has one danger.  A client may send everything and close without reading its replies.  Then our first replies
 break the connection while requests still wait.  These requests were received, so they are still carried out: those in

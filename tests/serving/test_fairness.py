@@ -7,7 +7,9 @@ import asyncio
 import select
 import socket
 import ssl
+import statistics
 import struct
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
@@ -122,6 +124,35 @@ async def test_a_reply_that_is_ready_leaves_before_the_next_turn_of_a_flood(kind
             await eventually(lambda: len(service.made) == 2 and service.made[1].ready.done())
             writer.write(requests(*range(15_000)))
             assert await within(has_reply)
+
+
+@both_kinds
+async def test_a_flood_skips_no_turn_of_the_loop_beside_a_busy_client(kind):
+    """The other client is a flood too, so each turn of the loop that one of them skipped would be long."""
+    turn = 0
+    turns_worked = set()
+
+    class Watched(kind):
+        def made(self):
+            self.loop.time = lambda: sum(len(each.numbers) for each in service.made) * TURN_SECONDS / REQUESTS_PER_TURN
+            super().made()
+
+        def frame_received(self, frame):
+            if self is service.made[0]:
+                turns_worked.add(turn)
+            super().frame_received(frame)
+
+    async with Service(OpenConnections(), Watched) as service:
+        _, first_writer, first = await service.dial()
+        _, second_writer, _ = await service.dial()
+        first_writer.write(requests(*range(40_000)))
+        second_writer.write(requests(*range(80_000)))
+        async with asyncio.timeout(30):
+            while len(first.numbers) < 40_000:
+                turn += 1
+                await asyncio.sleep(0)
+    gaps = [later - earlier for earlier, later in pairwise(sorted(turns_worked))]
+    assert statistics.median(gaps) == 1
 
 
 async def in_the_turn(number):
