@@ -39,6 +39,7 @@ EVICTING_US_MAX = 2_000  # the same limit as a time; the count is for the simula
 EVICTIONS_PER_CLOCK_READ = 16
 CANDIDATES_PER_HEADROOM_KEY = 200  # so the headroom takes at most half a percent of the keys that may be evicted
 HEADROOM_KEYS_MAX = 32
+_HEADROOM_SHARE_MAX = 0.005  # of the limit, because the next victims may be far larger than most keys
 ONLY_MAXMEMORY = frozenset({"maxmemory"})  # the guards of a server that has a limit, and is in no other special state
 
 
@@ -97,6 +98,7 @@ class Eviction:
         now_us = self.engine.clock.monotonic_us
         deadline_us = now_us() + EVICTING_US_MAX
         headroom_keys = self._headroom_keys()
+        headroom_bytes = self.limit * _HEADROOM_SHARE_MAX
         fits = False
         for evicted in range(1, EVICTIONS_MAX + 1):
             victim = self._random_victim() if "random" in self.policy else self._worst_victim()
@@ -108,9 +110,10 @@ class Eviction:
             self._remove(database, key)
 
             # Once the data fits, each further victim belongs to the headroom.
-            fits = fits or self.memory.used() <= self.limit
+            free_bytes = self.limit - self.memory.used()
+            fits = free_bytes >= 0
             if fits:
-                if not headroom_keys:
+                if not headroom_keys or free_bytes >= headroom_bytes:
                     return True
                 headroom_keys -= 1
             if evicted % EVICTIONS_PER_CLOCK_READ == 0 and now_us() > deadline_us:

@@ -120,6 +120,18 @@ def test_a_tie_is_broken_neither_by_the_name_nor_by_the_database(policy):
 
 
 @pytest.mark.heavy
+def test_the_headroom_takes_no_further_large_value():
+    redis = at_its_limit("volatile-ttl", 0, 4000)
+    redis("CONFIG", "SET", "maxmemory", 10**9)
+    redis("SELECT", 1)
+    for number in range(20):
+        redis("SET", f"large:{number}", "v" * 100_000, "EX", 10)
+    redis("CONFIG", "SET", "maxmemory", redis.engine.eviction.used() - 1)
+    redis("GET", "large:0")
+    assert len(redis.engine.databases[1]) == 19
+
+
+@pytest.mark.heavy
 def test_equal_scores_do_not_let_some_buckets_grow_long():
     redis = at_its_limit("allkeys-lfu", 1450)
     write(redis, [f"written:{number:05}" for number in range(6000)])
