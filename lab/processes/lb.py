@@ -153,7 +153,8 @@ _POOL = re.compile(
         )*""",
     re.MULTILINE | re.VERBOSE,
 )
-_READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["']backends\.txt["']""")
+_READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["'](\./)?backends\.txt["']""")
+_ON_LOOPBACK = re.compile(r"(?P<start>127\.0\.0\.1:)(?P<port>\d+)")
 _ADDRESS = re.compile(r"""(?P<start>\baddress *= *["']127\.0\.0\.1:)(?P<port>\d+)""")
 
 
@@ -208,7 +209,8 @@ def _with_key(content: str, table: str, key: str, value: str) -> str:
 def _with_demo_ports(content: str, before: Sequence[int], now: Sequence[int]) -> str:
     """Return the text of lb.toml with the present address of each demo backend, so that a weight stays with its backend.
 
-    Only an `address` in a pool that reads backends.txt stands for a demo backend.  All other addresses are the reader's.
+    The pool `demo` is the lab's own.  Elsewhere, only an `address` in a pool that reads backends.txt stands for a demo
+    backend, and all other addresses are the reader's.
     """
     moved = {str(old): str(new) for old, new in zip(before, now, strict=False)}
 
@@ -216,6 +218,8 @@ def _with_demo_ports(content: str, before: Sequence[int], now: Sequence[int]) ->
         return address["start"] + moved.get(address["port"], address["port"])
 
     def with_moved_ports(pool: re.Match[str]) -> str:
+        if pool["name"] == "demo":
+            return _ON_LOOPBACK.sub(with_moved_port, pool[0])
         return _ADDRESS.sub(with_moved_port, pool[0]) if _READS_DEMO_BACKENDS.search(pool[0]) else pool[0]
 
     return _POOL.sub(with_moved_ports, content)

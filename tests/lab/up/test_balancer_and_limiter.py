@@ -69,6 +69,7 @@ def test_an_uncommented_weight_stays_with_its_backend_at_the_next_start():
         ('backends = [{ address = "127.0.0.1:9001", weight = 3 }]', 9001),
         ('backends_file = "backends.txt"\nbackends = ["127.0.0.1:9001"]', 9001),
         ('backends_file = "backends.txt"\n[[pools.mine.backends]]\naddress = "127.0.0.1:9001"\nweight = 3', 9002),
+        ('backends_file = "./backends.txt"\nbackends = [{ address = "127.0.0.1:9001", weight = 3 }]', 9002),
     ],
 )
 @pytest.mark.parametrize("next_to", ["[pools.demo]", "fall = 2 }\n"], ids=["above", "below"])
@@ -78,6 +79,13 @@ def test_an_address_moves_only_if_it_stands_for_a_demo_backend(pool, port, next_
     edit(next_to, table + next_to if next_to.startswith("[") else next_to + table)
     lb_command(8080, Path(), 9002, admin=8404)
     assert table.replace("9001", str(port)) in Path("lb.toml").read_text()
+
+
+def test_a_demo_backend_that_the_demo_pool_lists_in_place_of_its_file_moves():
+    lb_command(8080, Path(), 9001, admin=8404)
+    edit('backends_file = "backends.txt"', 'backends = ["127.0.0.1:9001"]')
+    lb_command(8080, Path(), 9002, admin=8404)
+    assert 'backends = ["127.0.0.1:9002"]' in Path("lb.toml").read_text()
 
 
 def test_a_deleted_lb_toml_comes_back_with_the_settings():
