@@ -7,7 +7,7 @@ it is idle.  It gets another chance because its peak fades with time (health/res
 
 The formula fails for a frozen backend: it gives no samples, so its peak fades until it looks like the fastest.  We add two
 rules.  The wait of a client that gives up raises the peak.  And while requests wait for a silent backend, its peak does not
-fade below that of the other backend that was drawn.  If both are silent, as in a burst after a pause, neither peak fades.
+fade below that of the other backend that was drawn.  In a burst after a pause, both are silent, and neither peak fades.
 """
 
 from collections.abc import Sequence
@@ -33,7 +33,8 @@ class PeakEwma(Algorithm):
             peak = backend.times.peak(now)
             if may_be_frozen(backend):
                 peak = max(peak, backend.times.unfaded_peak)
-                if not all(map(may_be_frozen, drawn)):
+                is_burst = all(may_be_frozen(each) and each.times.was_asked_lately(now) for each in drawn)
+                if not is_burst:
                     highest_peak = max(each.times.peak(now) for each in drawn)
                     peak = min(peak, highest_peak)
             return peak * (backend.active + 1) / backend.weight

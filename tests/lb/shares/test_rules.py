@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from lb.balancing.least_response_time import LeastResponseTime
 from lb.balancing.peak_ewma import PeakEwma
 from lb.config.explaining import explain
 from lb.config.reading import read_configuration
@@ -41,6 +42,17 @@ def test_a_peak_fades_beside_an_open_stream_but_not_beside_an_unanswered_request
     silent.active = 1
     silent.unanswered = unanswered
     assert (PeakEwma(members, Random(1)).choose(members, b"", now=60) is silent) == is_chosen
+
+
+@pytest.mark.parametrize("algorithm", [LeastResponseTime, PeakEwma])
+def test_a_backend_with_a_long_poll_is_measured_again_after_one_slow_response(algorithm):
+    once_slow, other = members = backends(1, 1)
+    once_slow.times.add(0.6, now=0)
+    other.times.add(0.01, now=58)
+    other.times.asked_at = 58
+    once_slow.active = once_slow.unanswered = 1
+    other.active = other.unanswered = 2
+    assert algorithm(members, Random(1)).choose(members, b"", now=60) is once_slow
 
 
 @pytest.mark.parametrize("algorithm", ["ip_hash", "ring_hash", pytest.param("maglev", marks=pytest.mark.heavy)])

@@ -29,8 +29,10 @@ BUGS = {
         least_response_time._correct, "* best_mean", "* backend.times.mean"
     ),
     "failing http least_response_time": Change(least_response_time._correct, "(backend.active + 1)", "backend.active"),
-    "slow_in_bursts http least_response_time": Change(least_response_time._correct, "not backend.unanswered", "True"),
-    "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not all(map(may_be_frozen, drawn))", "True"),
+    "slow_in_bursts http least_response_time": Change(
+        least_response_time._correct, "not backend.times.was_asked_lately(now)", "True"
+    ),
+    "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not is_burst", "True"),
     "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_answer_due()", "False"),
     "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered > 0", "False"),
     "weights http two_choices": Change(Algorithm.draw_two, "not self._weights_differ", "True"),
