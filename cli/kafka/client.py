@@ -1,6 +1,6 @@
 """What the tools of `mini kafka` share: the options for the address and authentication, and the reporting of failures.
 
-Exit codes: 0 done, 1 the cluster refused or cannot be reached, 2 the command line makes no sense, 130 Ctrl-C.
+Exit codes: 0 done, 1 refused or unknown, 2 the command line makes no sense, 130 Ctrl-C.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ from typing import Any, BinaryIO, TypeVar
 
 import click
 
+from cli._reporting import EXPLAIN_S, INTERRUPTED, say_waiting
 from cli.addresses import Nodes, address_option, no_answer
 from lab.terminal import printable
 from minikafka.client.cluster import Address, Cluster, Timeouts, parse_bootstrap
@@ -23,8 +24,8 @@ from serving.readers import read_properties
 T = TypeVar("T")
 Command = TypeVar("Command", bound=Callable[..., Any])
 
-INTERRUPTED = 130
-EXPLAIN_S = 2.0
+_LONG_WAIT_S = 8.0
+"""No wait on a healthy cluster takes this long.  A new group waits 3 s for members, and a rebalance one heartbeat."""
 PATIENCE_S = 3.0
 """How long to wait for a topic.  It may have been created a moment ago, or by our own request."""
 
@@ -96,10 +97,12 @@ def with_cluster(
     *,
     auto_create: bool = False,
     is_stuck: Callable[[], bool] = lambda: True,
+    long_wait: Callable[[list[str]], list[str]] | None = None,
 ) -> T:
     """Connect to the cluster and return the result of `work`.  A failure ends the program with a line on stderr.
 
     is_stuck   is asked every few seconds.  If it says yes, stderr tells what is wrong with the cluster
+    long_wait  takes those faults, and returns the reasons to give once the command has been stuck for long
     """
 
     async def run() -> T:
@@ -111,7 +114,7 @@ def with_cluster(
             auto_create=auto_create,
             dialler=dialler(),
         )
-        explaining = asyncio.create_task(explain_waits(bootstrap, is_stuck))
+        explaining = asyncio.create_task(explain_waits(bootstrap, is_stuck, long_wait))
         try:
             async with cluster:
                 return await work(cluster)
@@ -128,15 +131,21 @@ def with_cluster(
         sys.exit(INTERRUPTED)
 
 
-async def explain_waits(bootstrap: list[Address], is_stuck: Callable[[], bool]) -> None:
+async def explain_waits(
+    bootstrap: list[Address], is_stuck: Callable[[], bool], long_wait: Callable[[list[str]], list[str]] | None = None
+) -> None:
     """Say on stderr why a command waits, and say it again when the reason changes."""
     last_text = ""
+    stuck_s = 0.0
     while True:
         await asyncio.sleep(EXPLAIN_S)
-        reasons = await troubles_of(bootstrap) if is_stuck() else []
+        stuck_s = stuck_s + EXPLAIN_S if is_stuck() else 0.0
+        reasons = await troubles_of(bootstrap) if stuck_s else []
+        if stuck_s >= _LONG_WAIT_S:
+            reasons = long_wait(reasons) if long_wait else reasons or ["the cluster has not completed the request yet"]
         text = "; ".join(reasons)
         if text and text != last_text:
-            click.echo(f"Waiting: {text}", err=True)
+            say_waiting(text)
         last_text = text
 
 

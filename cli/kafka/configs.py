@@ -8,13 +8,17 @@ from typing import TypeVar
 
 import click
 
+from cli._reporting import say_missing
 from cli.addresses import json_option
+from cli.kafka._faults import NO_ANSWER, sending
+from cli.kafka._listing import fenced_brokers, listed_groups
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.status import print_json
 from cli.words import Group
 from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
+from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import DescribeConfigsResponse
 
 Command = TypeVar("Command", bound=Callable[..., None])
@@ -109,10 +113,19 @@ def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str
     """Show settings, and where each comes from."""
     kind, name = entity(**who)  # type: ignore[arg-type]
 
+    is_complete = True
+
     async def work(cluster: Cluster) -> dict[str, list[admin.Config]]:
-        return await admin.describe_configs(
-            cluster, KINDS[kind], [name] if name is not None else await names_of(cluster, kind)
-        )
+        nonlocal is_complete
+        if name is not None:
+            return await admin.describe_configs(cluster, KINDS[kind], [name])
+        if kind == "groups":
+            groups, is_complete = await listed_groups(cluster)
+            return await _describe_each(cluster, kind, [group.group_id for group in groups])
+        if kind == "brokers":
+            for broker in await fenced_brokers(cluster):
+                say_missing(f"the settings of broker {broker}", "it is fenced")
+        return await _describe_each(cluster, kind, await names_of(cluster, kind))
 
     values = {}
     for each, found in with_cluster(bootstrap, work).items():
@@ -125,6 +138,22 @@ def describe(bootstrap: list[Address], show_all: bool, as_json: bool, **who: str
                 click.echo(printable(line))
     if as_json:
         print_json(values)
+    if not is_complete:
+        raise SystemExit(1)
+
+
+async def _describe_each(cluster: Cluster, kind: str, names: list[str]) -> dict[str, list[admin.Config]]:
+    """Return the settings of listed resources, without the topics that are gone and the brokers that do not answer."""
+    found: dict[str, list[admin.Config]] = {}
+    for name in names:
+        try:
+            found |= await admin.describe_configs(cluster, KINDS[kind], [name])
+        except KafkaError as error:
+            if kind == "brokers" and name and error.code in NO_ANSWER:
+                say_missing(f"the settings of broker {name}", "it does not answer")
+            elif error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                raise
+    return found
 
 
 def joined(ctx: click.Context, parameter: click.Parameter, values: tuple[str, ...]) -> str:
@@ -149,7 +178,8 @@ def alter(bootstrap: list[Address], add_config: str, delete_config: str, **who: 
     whose = name
 
     async def work(cluster: Cluster) -> None:
-        await admin.alter_configs(cluster, KINDS[kind], whose, changes)
+        with sending(cluster, "the change of the settings"):
+            await admin.alter_configs(cluster, KINDS[kind], whose, changes)
 
     with_cluster(bootstrap, work)
     if name:

@@ -1,20 +1,23 @@
 """`mini kafka consume TOPIC`: records become lines, as with kafka-console-consumer.
 
 Without `--group` it reads every partition and commits nothing.  With `--group` it shares the partitions with the other
-members and commits its offsets, so that the next consumer continues from there.
+members and commits its offsets, so that the next consumer continues from there.  It commits only the
+records that it has printed.
 """
 
 import asyncio
 import json
-import signal
 import sys
-import threading
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 
 import click
 
-from cli.kafka.client import PATIENCE_S, bootstrap_option, with_cluster
+from cli._reporting import EXPLAIN_S, say_failure, say_waiting, unknown_outcome
+from cli.kafka._faults import TERMINATED, by_reason, cancel_at_sigterm, reason_for_doubt, say_missing_partitions
+from cli.kafka._output import interruptible_output
+from cli.kafka.client import PATIENCE_S, bootstrap_option, text_of, with_cluster
+from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
@@ -24,6 +27,10 @@ from minikafka.wire.errors import KafkaError
 
 POLL_S = 60.0
 """The longest wait of one poll.  A poll returns as soon as records arrive."""
+_SLOW_JOIN = (
+    "the group has not admitted this member yet.  If another member has died, the group waits until its session expires,"
+    " by default for 45 s"
+)
 
 EPILOG = """
 \b
@@ -126,45 +133,95 @@ def consume(
     )
     line = json_line if as_json else line
     count = 0
-    reading = False
+    running: Consumer | None = None
 
     async def work(cluster: Cluster) -> None:
-        nonlocal count, reading
+        nonlocal running
         known = await cluster.topic(topic, PATIENCE_S)
         async with AsyncExitStack() as stack:
             # Join the group, or choose the partitions here.
             consumer: Consumer
             if group is not None:
-                _cancel_at_sigterm()
+                cancel_at_sigterm()
                 member = MemberSettings(assignors=(assignor,), instance_id=instance_id)
-                consumer = await stack.enter_async_context(GroupConsumer(cluster, group, [topic], settings, member))
+                consumer = GroupConsumer(cluster, group, [topic], settings, member)
+                consumer.on_failed_commit = _say_failed_commit
+                await stack.enter_async_context(consumer)
             else:
                 consumer = await stack.enter_async_context(Consumer(cluster, settings))
                 partitions = range(len(known.partitions)) if partition is None else [partition]
                 await consumer.assign({(topic, index): start for index in partitions})
+                if partition is None:
+                    consumer.background.start(_read_added_partitions(consumer, topic, len(partitions)), "partitions")
+            running = consumer
+            consumer.background.start(cluster.keep_fresh(), "metadata")
+
+            # Prepare to tell the user what is not printed.
+            consumer.background.start(_explain_outages(consumer), "outages")
+            stack.callback(lambda: say_missing_partitions(cluster, "any further records", consumer.unavailable))
             may_skip_records = group is not None or (offset is None and not from_beginning)
             if may_skip_records and sys.stderr.isatty():
                 explain = _prepare_explanation(consumer, topic)
                 stack.callback(lambda: explain(count))
-            # Print records until the count or the timeout is reached.
-            loop = asyncio.get_running_loop()
-            reading = True
-            while max_messages is None or count < max_messages:
-                most = 500 if max_messages is None else min(500, max_messages - count)
-                asked = loop.time()
-                records = await consumer.poll(timeout or POLL_S, most)
-                sys.stdout.buffer.write(b"".join([line(record) for record in records]))
-                sys.stdout.buffer.flush()
-                count += len(records)
-                if not records and timeout and loop.time() - asked >= timeout:
-                    return
+            await print_records(consumer, stack.enter_context(interruptible_output()))
+
+    async def print_records(consumer: Consumer, write: Callable[[bytes], None]) -> None:
+        """Print records until the count or the timeout is reached."""
+        nonlocal count
+        loop = asyncio.get_running_loop()
+        while max_messages is None or count < max_messages:
+            most = 500 if max_messages is None else min(500, max_messages - count)
+            asked = loop.time()
+            records = await consumer.poll(timeout or POLL_S, most)
+            write(b"".join([line(record) for record in records]))  # if this raises, they are not committed
+            count += len(records)
+            if not records and timeout and loop.time() - asked >= timeout:
+                return
+
+    def is_joining() -> bool:
+        return isinstance(running, GroupConsumer) and running.member.must_join
+
+    def long_wait(faults: list[str]) -> list[str]:
+        return [*faults, _SLOW_JOIN if is_joining() else "reading has not begun yet"]
 
     try:
-        with_cluster(bootstrap, work, is_stuck=lambda: not reading)
+        with_cluster(bootstrap, work, is_stuck=lambda: running is None or is_joining(), long_wait=long_wait)
     except asyncio.CancelledError:
-        sys.exit(128 + signal.SIGTERM)  # what a shell reports for a process that this signal has ended
+        sys.exit(TERMINATED)
     finally:
         click.echo(f"Processed a total of {count} messages", err=True)
+
+
+async def _read_added_partitions(consumer: Consumer, topic: str, count: int) -> None:
+    """Read the partitions that appear in the cached metadata beyond the first `count`, from their beginning."""
+    while True:
+        await asyncio.sleep(1.0)
+        if known := consumer.cluster.topics.get(topic):
+            consumer.positions.update({(topic, index): 0 for index in range(count, len(known.partitions))})
+            count = max(count, len(known.partitions))
+
+
+async def _explain_outages(consumer: Consumer) -> None:
+    """Say which partitions have been unavailable for a few seconds, and say it again when that changes."""
+    before: set[TopicPartition] = set()
+    said: dict[str, str] = {}
+    while True:
+        await asyncio.sleep(EXPLAIN_S)
+        lasting = {partition: error for partition, error in consumer.unavailable.items() if partition in before}
+        before = set(consumer.unavailable)
+        outages = by_reason(consumer.cluster, lasting)
+        for reason, names in outages.items():
+            if said.get(reason) != names:
+                say_waiting(f"{names} cannot be read, because {reason}")
+        said = outages
+
+
+def _say_failed_commit(error: KafkaError) -> None:
+    if isinstance(error, InDoubt):
+        outcome = f"{reason_for_doubt(error)}; {unknown_outcome('the commit')}"
+    else:
+        outcome = f"{text_of(error).rstrip('.')}; the offsets are not committed"
+    say_failure(f"{outcome}.  The group may read the last records again")
 
 
 def _prepare_explanation(consumer: Consumer, topic: str) -> Callable[[int], None]:
@@ -192,13 +249,6 @@ def _prepare_explanation(consumer: Consumer, topic: str) -> Callable[[int], None
     # In the background, a partition without a leader delays neither the reading nor Ctrl-C.
     consumer.background.start(find_oldest(), "oldest offsets")
     return explain
-
-
-def _cancel_at_sigterm() -> None:
-    """Let SIGTERM cancel the running task, as Ctrl-C does, so that a member commits and leaves its group."""
-    task = asyncio.current_task()
-    if task is not None and threading.current_thread() is threading.main_thread():  # no other thread gets signals
-        task.get_loop().add_signal_handler(signal.SIGTERM, task.cancel)
 
 
 def begin(offset: str | None, from_beginning: bool) -> int:

@@ -2,7 +2,9 @@
 
 import click
 
+from cli._reporting import MAY_TAKE_EFFECT
 from cli.addresses import json_option
+from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.kafka.topics import known_topics
 from cli.status import limit_option, more, print_json
@@ -31,13 +33,20 @@ def elect(
         raise click.UsageError("--partition needs the name of a topic")
 
     async def work(cluster: Cluster) -> dict[TopicPartition, ErrorCode]:
-        if not topics:
-            return await admin.elect_leaders(cluster, unclean=unclean)
-        found = await known_topics(cluster, topics, False)
-        places = [(topic.name, each.index) for topic in found for each in topic.partitions]
-        if partition is not None:
-            places = [(topic.name, partition) for topic in found]
-        return await admin.elect_leaders(cluster, places, unclean=unclean)
+        places = None
+        if topics:
+            found = await known_topics(cluster, topics, False)
+            places = [(topic.name, each.index) for topic in found for each in topic.partitions]
+            if partition is not None:
+                places = [(topic.name, partition) for topic in found]
+        with sending(cluster, "the election") as is_in_doubt:
+            results = await admin.elect_leaders(cluster, places, unclean=unclean)
+        if is_in_doubt():
+            click.echo(
+                f"An attempt got no clear answer, so an election that is not listed as done {MAY_TAKE_EFFECT}.",
+                err=True,
+            )
+        return results
 
     results = with_cluster(bootstrap, work)
     elected = [place for place, code in sorted(results.items()) if not code]

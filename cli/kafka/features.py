@@ -3,10 +3,12 @@
 import click
 
 from cli.addresses import json_option
+from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.status import print_json
 from cli.words import Group
-from minikafka.client.cluster import Address, Cluster, raise_for
+from minikafka.client import admin
+from minikafka.client.cluster import Address, Cluster
 from minikafka.controller.features import FEATURES, UPGRADE
 from minikafka.wire.messages.cluster import ApiVersionsRequest, UpdateFeaturesRequest
 
@@ -45,8 +47,8 @@ def upgrade(bootstrap: list[Address]) -> None:
     ]
 
     async def work(cluster: Cluster) -> None:
-        response = await cluster.ask_controller(UpdateFeaturesRequest(feature_updates=updates))
-        raise_for(response.error_code, response.error_message)
+        with sending(cluster, "the upgrade"):
+            await admin.ask_controller(cluster, UpdateFeaturesRequest(feature_updates=updates))
 
     with_cluster(bootstrap, work)
     for update in updates:

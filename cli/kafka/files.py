@@ -1,9 +1,11 @@
 """`mini kafka dump-log FILE...` prints Kafka's files, and `mini kafka show Produce 9` prints the code of a message."""
 
+import sys
 from pathlib import Path
 
 import click
 
+from cli._reporting import write_output
 from durable.real_disk import RealDisk
 from minikafka.log.dump import DumpOptions, dump_file
 from minikafka.wire.show import show as show_message
@@ -42,7 +44,7 @@ def dump_log(names: tuple[Path, ...], files: str, deep: bool, print_data: bool, 
     faults = 0
     for path in paths:
         try:
-            faults += dump_file(RealDisk(), str(path), click.echo, options)
+            faults += dump_file(RealDisk(), str(path), _print_line, options)
         except OSError as error:
             raise click.ClickException(f"{path}: {error.strerror or error}") from None
         except ValueError as error:
@@ -50,6 +52,11 @@ def dump_log(names: tuple[Path, ...], files: str, deep: bool, print_data: bool, 
     if faults:
         noun = "fault" if faults == 1 else "faults"
         raise click.ClickException(f"{faults} {noun} found")
+
+
+def _print_line(line: str) -> None:
+    """Print a line.  A failure raises OutputFailed, which is no OSError, so it is not blamed on the file."""
+    write_output(f"{line}\n".encode(sys.stdout.encoding, "backslashreplace"))
 
 
 @click.command()

@@ -11,7 +11,10 @@ from datetime import datetime, timedelta, timezone
 
 import click
 
+from cli._reporting import OutcomeUnknown, or_unknown, say_failure, say_missing, unknown_outcome
 from cli.addresses import json_option
+from cli.kafka._faults import EARLIER_ATTEMPT, say_missing_partitions, sending
+from cli.kafka._listing import listed_groups
 from cli.kafka.client import bootstrap_option, text_of, with_cluster
 from cli.status import print_json
 from cli.words import Group
@@ -19,10 +22,11 @@ from lab.terminal import printable
 from mini_former import keep_former_names
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
-from minikafka.client.group_member import decode_share
-from minikafka.client.offsets import LATEST, TopicPartition, offsets_at
+from minikafka.client.group_member import PROTOCOL_TYPE, decode_share
+from minikafka.client.offsets import LATEST, TopicPartition, available_offsets
 from minikafka.client.reset_offsets import Target, check_inactive, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.messages.groups import DescribeGroupsResponse
 from serving.clock import SystemClock
 
 NUMBER = r"(?:\d+(?:\.\d*)?|\.\d+)"
@@ -57,7 +61,7 @@ def groups() -> None:
 @json_option
 def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool, with_type: bool = False) -> None:
     """Print the names of all groups."""
-    found = with_cluster(bootstrap, admin.list_groups)
+    found, is_complete = with_cluster(bootstrap, listed_groups)
     if as_json:
         print_json([{"group": group.group_id, "state": group.group_state, "type": group.group_type} for group in found])
     elif with_state or with_type:
@@ -71,6 +75,8 @@ def list_groups(bootstrap: list[Address], with_state: bool, as_json: bool, with_
     else:
         for group in found:
             click.echo(printable(group.group_id))
+    if not is_complete:
+        raise SystemExit(1)
 
 
 @groups.command()
@@ -98,26 +104,46 @@ def describe(names: tuple[str, ...], bootstrap: list[Address], all_groups: bool,
             click.echo()
             print_table(head, rows)
 
-    async def work(cluster: Cluster) -> None:
-        for name in names or [group.group_id for group in await admin.list_groups(cluster)]:
-            group = await known_group(cluster, name)
-            if group.group_state == "Empty":
-                click.echo(f"\nConsumer group '{printable(name)}' has no active members.", err=True)
-            elif group.group_state in ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"):
-                click.echo(f"\nWarning: Consumer group '{printable(name)}' is rebalancing.", err=True)
-            if what == "offsets":
-                show(OFFSET_COLUMNS, await offset_rows(cluster, group))
-            elif what == "members":
-                show(MEMBER_COLUMNS, member_rows(group))
-            else:
-                broker = cluster.brokers[await cluster.coordinator(name)]
-                where = f"{broker.host}:{broker.port} ({broker.node_id})"
-                row = [name, where, group.protocol_data or "-", group.group_state, len(group.members)]
-                show(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], [row])
+    async def describe_one(cluster: Cluster, name: str) -> None:
+        group = await known_group(cluster, name)
+        if group.group_state == "Empty":
+            click.echo(f"\nConsumer group '{printable(name)}' has no active members.", err=True)
+        elif group.group_state in ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"):
+            click.echo(f"\nWarning: Consumer group '{printable(name)}' is rebalancing.", err=True)
+        if what == "offsets":
+            show(OFFSET_COLUMNS, await offset_rows(cluster, group))
+        elif what == "members":
+            show(MEMBER_COLUMNS, member_rows(group))
+        else:
+            broker = cluster.brokers[await cluster.coordinator(name)]
+            where = f"{broker.host}:{broker.port} ({broker.node_id})"
+            row = [name, where, group.protocol_data or "-", group.group_state, len(group.members)]
+            show(["GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"], [row])
 
-    with_cluster(bootstrap, work)
-    if as_json:
+    async def work(cluster: Cluster) -> bool:
+        """Describe each group that can be described, and return whether that was all of them."""
+        chosen = list(names)
+        is_complete = True
+        if all_groups:
+            found, is_complete = await listed_groups(cluster)
+            chosen = [group.group_id for group in found]
+        for name in chosen:
+            try:
+                await describe_one(cluster, name)
+            except KafkaError as error:
+                if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
+                    say_missing(f"the group '{printable(name)}'", f"of {text_of(error)}")
+                    is_complete = False
+                elif not all_groups:  # a listed group may have been deleted since
+                    say_failure(text_of(error))
+                    is_complete = False
+        return is_complete
+
+    is_complete = with_cluster(bootstrap, work)
+    if as_json and (described or is_complete):
         print_json(described)
+    if not is_complete:
+        raise SystemExit(1)
 
 
 @groups.command()
@@ -130,10 +156,14 @@ def delete(names: tuple[str, ...], bootstrap: list[Address]) -> None:
         failed = False
         for name in names:
             try:
-                await admin.delete_group(cluster, name)
+                with sending(cluster, f"the deletion of group '{name}'"):
+                    await admin.delete_group(cluster, name)
                 click.echo(f"Deleted group {name}.")
+            except OutcomeUnknown as error:
+                say_failure(error.message)
+                failed = True
             except KafkaError as error:
-                click.echo(f"Error: group '{name}' could not be deleted: {text_of(error)}", err=True)
+                say_failure(f"group '{name}' could not be deleted: {text_of(error)}")
                 failed = True
         return failed
 
@@ -177,7 +207,7 @@ class Topics:
 @click.option("--to-latest", is_flag=True)
 @click.option("--to-current", is_flag=True, help="Keep the committed offsets.")
 @click.option("--to-offset", type=click.IntRange(min=0))
-@click.option("--shift-by", type=int, help="Forward, or back if negative.")
+@click.option("--shift-by", type=int, help="Forward from the committed offset, or back if negative.")
 @click.option(
     "--to-datetime",
     metavar="YYYY-MM-DDThh:mm:ss[.sss]",
@@ -225,7 +255,8 @@ def reset_offsets(
         partitions = await which.places(cluster, committed)
         wanted = await new_offsets(cluster, partitions, committed, target)
         if execute and wanted:
-            await admin.commit_offsets(cluster, group, wanted)
+            with sending(cluster, "the reset"):
+                await admin.commit_offsets(cluster, group, wanted)
         rows = [[group, topic, partition, offset] for (topic, partition), offset in sorted(wanted.items())]
         print_table(["GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"], rows)
         if not execute:
@@ -250,7 +281,10 @@ def delete_offsets(group: str, bootstrap: list[Address], topics: tuple[str, ...]
 
     async def work(cluster: Cluster) -> dict[TopicPartition, KafkaError]:
         partitions = await Topics(topics, False).places(cluster, ())
-        refused = await admin.delete_offsets(cluster, group, partitions)
+        with sending(cluster, "the deletion of the offsets") as is_in_doubt:
+            refused = await admin.delete_offsets(cluster, group, partitions)
+        if refused and is_in_doubt():
+            say_failure(f"{EARLIER_ATTEMPT}; {unknown_outcome('the deletion of the other offsets')}")
         rows = [
             [topic, partition, f"Error: {refused[topic, partition]}" if (topic, partition) in refused else "Successful"]
             for topic, partition in partitions
@@ -281,10 +315,12 @@ async def known_group(cluster: Cluster, name: str) -> admin.Group:
 async def offset_rows(cluster: Cluster, group: admin.Group) -> list[list[object]]:
     """Return a row for each partition that is committed or assigned."""
     committed = await admin.committed_offsets(cluster, group.group_id)
-    readers = {partition: member for member in group.members for partition in decode_share(member.member_assignment)}
+    readers = {partition: member for member in group.members for partition in _partitions_of(group, member)}
     partitions = sorted({*committed, *readers})
     await cluster.refresh(sorted({topic for topic, _ in partitions}))
-    ends = await offsets_at(cluster, [partition for partition in partitions if partition[0] in cluster.topics], LATEST)
+    existing = [(topic, index) for topic, index in partitions if topic in cluster.topics]
+    ends, errors = await available_offsets(cluster, dict.fromkeys(existing, LATEST))
+    say_missing_partitions(cluster, "the lag", errors)
     rows: list[list[object]] = []
     for partition in partitions:
         current = committed[partition].offset if partition in committed else None
@@ -296,10 +332,15 @@ async def offset_rows(cluster: Cluster, group: admin.Group) -> list[list[object]
     return rows
 
 
+def _partitions_of(group: admin.Group, member: DescribeGroupsResponse.Group.Member) -> list[TopicPartition]:
+    """Return a member's partitions.  Other kinds of groups, such as Kafka Connect's, assign other things."""
+    return decode_share(member.member_assignment) if group.protocol_type == PROTOCOL_TYPE else []
+
+
 def member_rows(group: admin.Group) -> list[list[object]]:
     rows: list[list[object]] = []
     for member in sorted(group.members, key=lambda member: member.member_id):
-        assignment = decode_share(member.member_assignment)
+        assignment = _partitions_of(group, member)
         rows.append(
             [
                 group.group_id,
@@ -327,7 +368,7 @@ def print_table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
     """Print rows in aligned columns, with "-" for None.  As in Kafka's tool, a row is never wrapped."""
     lines = [list(head)]
     for row in rows:
-        lines.append(["-" if cell is None else printable(str(cell)) for cell in row])
+        lines.append([printable(str(or_unknown(cell))) for cell in row])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:
         cells = [cell.ljust(width) for cell, width in zip(line, widths, strict=True)]

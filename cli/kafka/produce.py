@@ -2,6 +2,8 @@
 
 Lines are read by a thread of their own, which waits when the producer's buffer is full; it may be left behind in the
 middle of a read when Ctrl-C ends the program.
+
+A record is written, refused, or in doubt.  One that is in doubt may be in the log, so sending it again may duplicate it.
 """
 
 import asyncio
@@ -17,9 +19,13 @@ from functools import partial
 
 import click
 
+from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
+from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
 from cli.kafka.client import PATIENCE_S, bootstrap_option, setting, text_of, with_cluster
+from lab.plurals import count_of
+from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
-from minikafka.client.producer import Producer, ProducerSettings, Promise
+from minikafka.client.producer import RECORD_OVERHEAD, Producer, ProducerSettings, Promise
 from minikafka.records.compression import Codec
 from minikafka.wire.errors import KafkaError
 from serving.clock import SystemClock
@@ -28,6 +34,9 @@ READ_BYTES = 64 * 1024
 PIECES_AHEAD = 16
 PROGRESS_RECORDS = 1000  # progress is shown only after a multiple of this many records
 PROGRESS_S = 1.0  # and at most once in this time
+_PENDING_RECORDS = 20_000
+"""Reading pauses while this many records have no outcome.  Otherwise it would leave the sender no time to run."""
+_INTERRUPTED = "the command was interrupted"
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
 EPILOG = """
@@ -133,32 +142,49 @@ def produce(
     tally = Tally()
 
     async def work(cluster: Cluster) -> None:
-        # Send each line without waiting for its response.  Leaving the block waits for all responses.
-        await cluster.topic(topic, PATIENCE_S)
-        async with Producer(cluster, SystemClock(), settings) as producer:
-            number = tally.sent = 0
-            async for lines in records_of(body):
-                for line in lines:
-                    number += 1
-                    if not line and separator is not None:
-                        continue  # an empty line has neither key nor value
-                    try:
-                        key, value = parted(line, separator, number)
-                    except click.ClickException:
-                        await producer.flush()  # the earlier lines are still written
-                        raise
-                    tally.sent += 1
-                    future = await producer.send(
-                        topic,
-                        None if value == null else value,
-                        key=None if key == null else key,
-                        partition=partition,
-                        headers=encoded,
-                    )
-                    future.add_done_callback(tally.count)
+        cancel_at_sigterm()
+        known = await cluster.topic(topic, PATIENCE_S)
+        # The limit must let each partition fill a batch, or batches would have to wait for the end of --linger-ms.
+        pending_max = max(_PENDING_RECORDS, 2 * len(known.partitions) * batch_size // RECORD_OVERHEAD)
+        refreshing = asyncio.create_task(cluster.keep_fresh())
+        try:
+            async with Producer(cluster, SystemClock(), settings) as producer:
+                await send_all(producer, pending_max)
+        except asyncio.CancelledError:
+            tally.is_interrupted = True
+            raise
+        finally:
+            refreshing.cancel()
+
+    async def send_all(producer: Producer, pending_max: int) -> None:
+        """Send each line without waiting for its response."""
+        number = tally.sent = 0
+        async for lines in records_of(body):
+            for line in lines:
+                number += 1
+                if not line and separator is not None:
+                    continue  # an empty line has neither key nor value
+                try:
+                    key, value = parted(line, separator, number)
+                except click.ClickException:
+                    await producer.flush()  # the earlier lines are still written
+                    raise
+                if tally.sent - tally.ended >= pending_max:
+                    await tally.until_ended(tally.sent - pending_max // 2)
+                tally.sent += 1
+                future = await producer.send(
+                    topic,
+                    None if value == null else value,
+                    key=None if key == null else key,
+                    partition=partition,
+                    headers=encoded,
+                )
+                future.add_done_callback(tally.count)
 
     try:
         with_cluster(bootstrap, work, auto_create=True, is_stuck=tally.is_stuck)
+    except asyncio.CancelledError:
+        sys.exit(TERMINATED)
     finally:
         tally.report()
     if tally.failures:
@@ -166,38 +192,79 @@ def produce(
 
 
 class Tally:
-    """Counts the outcomes of records, and shows the progress of a long run on stderr."""
+    """Counts the outcomes of records.  On stderr, it reports each failure once, and the progress of a long run."""
 
     def __init__(self) -> None:
         self.sent = -1  # until the producer has started
-        self.produced = self._ended_before = 0
+        self.ended = 0
+        self.produced = 0
         self.failures: Counter[str] = Counter()
+        self.is_interrupted = False
+        self._ended_before = 0
         self._shown_at = time.monotonic()
+        self._awaited = 0  # the value of `ended` at which `_has_ended` is set
+        self._has_ended = asyncio.Event()
+        self._refused: Counter[str] = Counter()  # the failures that are not reported yet, by their reason
+        self._in_doubt: Counter[str] = Counter()
+        self._next_report_at = 0.0
 
     def count(self, promise: Promise) -> None:
+        self.ended += 1
+        if self.ended == self._awaited:
+            self._has_ended.set()
         if promise.cancelled():
             return
         if error := promise.exception():
-            self.failures[text_of(error) if isinstance(error, KafkaError) else repr(error)] += 1
+            self._count_failure(error)
             return
         self.produced += 1
         if self.produced % PROGRESS_RECORDS == 0 and time.monotonic() - self._shown_at >= PROGRESS_S:
             self._shown_at = time.monotonic()
             click.echo(f"{self.produced:,} records so far", err=True)
 
+    async def until_ended(self, count: int) -> None:
+        """Wait until `count` records have their outcome."""
+        if self.ended < count:
+            self._awaited = count
+            self._has_ended.clear()
+            await self._has_ended.wait()
+
+    def _count_failure(self, error: BaseException) -> None:
+        """Count a failure, and report it at once.  Failures that follow within a second share one later line."""
+        if not self._refused and not self._in_doubt and not self.is_interrupted:
+            delay_s = max(self._next_report_at - time.monotonic(), 0.0)
+            asyncio.get_running_loop().call_later(delay_s, self._report_failures)
+        reason = text_of(error) if isinstance(error, KafkaError) else repr(error)
+        self.failures[reason] += 1
+        if isinstance(error, InDoubt):
+            self._in_doubt[_INTERRUPTED if self.is_interrupted else reason_for_doubt(error)] += 1
+        else:
+            self._refused[_INTERRUPTED if self.is_interrupted else reason] += 1
+
+    def _report_failures(self) -> None:
+        for reason, count in self._refused.items():
+            click.echo(f"{count_of(count, 'records')} not written: {reason}", err=True)
+        for reason, count in self._in_doubt.items():
+            outcome = unknown_outcome(f"the write of {count_of(count, 'records')}")
+            if reason == _INTERRUPTED:
+                say_after_interrupt(outcome)
+            else:
+                say_failure(f"{reason}; {outcome}")
+        self._refused.clear()
+        self._in_doubt.clear()
+        self._next_report_at = time.monotonic() + PROGRESS_S
+
     def is_stuck(self) -> bool:
         """Return whether the start or some records are waited for, and no record has ended since the last call."""
         before = self._ended_before
-        self._ended_before = self.produced + self.failures.total()
-        return before == self._ended_before != self.sent
+        self._ended_before = self.ended
+        return before == self.ended != self.sent
 
     def report(self) -> None:
+        """Report the last failures, and how many records are written."""
+        self._report_failures()
         if self.produced:
-            noun = "record" if self.produced == 1 else "records"
-            click.echo(f"Produced a total of {self.produced:,} {noun}", err=True)
-        for text, count in self.failures.items():
-            noun = "record" if count == 1 else "records"
-            click.echo(f"{count} {noun} not written: {text}", err=True)
+            click.echo(f"Produced a total of {count_of(self.produced, 'records')}", err=True)
 
 
 def parted(line: bytes, separator: bytes | None, number: int) -> tuple[bytes | None, bytes]:

@@ -11,7 +11,9 @@ from typing import Any
 
 import click
 
+from cli._reporting import UNKNOWN, say_after_interrupt, say_failure
 from cli.addresses import json_option
+from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.kafka.status import words
 from cli.status import limit_option, more, print_json
@@ -27,8 +29,9 @@ POLL_S = 0.5
 LAGGING_POLLS = 10
 """How many polls a broker may take to learn that a reassignment has ended.  After that, it counts as cancelled."""
 INTERRUPTED = (
-    "The reassignments go on, and a throttle stays.  The same command waits for them, and --cancel cancels them."
+    "the reassignments go on, and a throttle stays.  The same command waits for them, and --cancel cancels them."
 )
+_THROTTLE_STAYS = "a throttle may still be in force, and --cancel removes it"
 
 Report = dict[str, Any]
 
@@ -77,7 +80,8 @@ def rebalance(
         return report
 
     try:
-        report = with_cluster(bootstrap, work)
+        # Copying may take long on a healthy cluster, so only faults are explained.
+        report = with_cluster(bootstrap, work, long_wait=lambda faults: faults)
     except CannotPlan as error:
         raise click.ClickException(str(error)) from None
     if as_json:
@@ -135,7 +139,8 @@ class Rebalance:
         targets = {(row["topic"], row["partition"]): row["to"] for row in report["moves"]}
         await self._reassign(before, targets, rate, start=True)
         places = [place for place in await self._partitions() if self._is_chosen(place)]
-        await reassignment.elect_preferred(self.cluster, places)
+        with sending(self.cluster, "the election of the preferred leaders"):
+            await reassignment.elect_preferred(self.cluster, places)
         return report
 
     def _is_chosen(self, partition: tuple[str, int]) -> bool:
@@ -146,25 +151,47 @@ class Rebalance:
     async def cancel(self) -> list[Report]:
         """Cancel and return the reassignments in progress, and remove the throttle."""
         before, targets = await reassignment.under_way(self.cluster)
-        await reassignment.reassign(self.cluster, dict.fromkeys(targets))
-        await reassignment.remove_throttle(self.cluster)
+        with sending(self.cluster, "the cancellation"):
+            await reassignment.reassign(self.cluster, dict.fromkeys(targets))
+        await self._remove_throttle()
         return rows_of(before, targets)
 
     async def _reassign(self, before: Assignment, targets: Assignment, rate: int | None, start: bool) -> None:
         """Throttle the reassignments, start them if `start` says so, and wait until they have reached their targets."""
+        is_moving = not start
         try:
             if rate and targets:
-                await reassignment.set_throttle(self.cluster, before, targets, rate)
+                with sending(self.cluster, "the throttle"):
+                    await reassignment.set_throttle(self.cluster, before, targets, rate)
             if start and targets:
-                await reassignment.reassign(self.cluster, targets, resizes=bool(self.replication_factor))
+                with sending(self.cluster, "the reassignment"):
+                    await reassignment.reassign(self.cluster, targets, resizes=bool(self.replication_factor))
+                is_moving = True
             await self._watch(targets)
         except asyncio.CancelledError:
-            click.echo(INTERRUPTED, err=True)
-            rate = None
+            if is_moving:
+                say_after_interrupt(INTERRUPTED)
+            elif rate:
+                say_after_interrupt(_THROTTLE_STAYS)
             raise
-        finally:
-            if rate and not (await reassignment.under_way(self.cluster))[1]:
-                await reassignment.remove_throttle(self.cluster)
+        except (KafkaError, click.ClickException):
+            if rate:
+                try:
+                    await self._remove_throttle_if_idle()
+                except (KafkaError, click.ClickException):  # the first failure is the one to report
+                    say_failure(_THROTTLE_STAYS)
+            raise
+        if rate:
+            await self._remove_throttle_if_idle()
+
+    async def _remove_throttle_if_idle(self) -> None:
+        _, moving = await reassignment.under_way(self.cluster)
+        if not moving:
+            await self._remove_throttle()
+
+    async def _remove_throttle(self) -> None:
+        with sending(self.cluster, "the removal of the throttle"):
+            await reassignment.remove_throttle(self.cluster)
 
     async def _watch(self, targets: Assignment) -> None:
         """Show the progress until these partitions are at their targets."""
@@ -182,9 +209,10 @@ class Rebalance:
                     continue  # the controller goes on with the reassignments when it is back
                 left = {place: held for place, held in targets.items() if place in now and now[place].replicas != held}
                 left |= {place: moving[place] for place in moving.keys() & targets.keys()}
-                megabytes = await reassignment.bytes_to_copy(self.cluster, left) / 1e6
+                missing_bytes, silent_brokers = await reassignment.backlog(self.cluster, left)
+                megabytes = UNKNOWN if silent_brokers else f"{missing_bytes / 1e6:.1f}"
                 moved = f"{len(targets) - len(left)} of {count_of(len(targets), 'partitions')}"
-                show(f"Moved {moved}; {megabytes:.1f} MB to copy.")
+                show(f"Moved {moved}; {megabytes} MB to copy.")
                 still_polls = still_polls + 1 if moving.keys().isdisjoint(left) else 0
                 if left and still_polls > LAGGING_POLLS:
                     raise click.ClickException("somebody else has cancelled or changed the reassignments")

@@ -5,6 +5,7 @@ from textwrap import fill
 
 import click
 
+from cli._reporting import say_missing
 from cli.addresses import json_option
 from cli.kafka import client
 from cli.kafka.client import bootstrap_option, dialler
@@ -13,6 +14,7 @@ from lab.status import kafka
 from lab.status.kafka import Status
 from lab.terminal import WIDTH, printable, table
 from minikafka.client.cluster import Address
+from minikafka.topic_names import some_of
 
 PATIENCE_S = 2.0
 """A broker that has not answered in this time is shown as silent."""
@@ -43,11 +45,21 @@ def status(
         if topic and not found["topics"]:
             raise click.ClickException(f"there is no topic {topic!r}")
         found["voters"] = with_states(found["voters"])
+        _say_what_is_missing(found, topic)
         return found | (
             {"records": kafka.last_records(addresses, topic, RECORDS, PATIENCE_S, dialler())} if topic else {}
         )
 
     report(read, lambda found: paragraphs(found, limit), as_json)
+
+
+def _say_what_is_missing(found: Status, topic: str | None) -> None:
+    """Name the groups and the records that are left out.  The tables have no cell in which they could show that."""
+    for broker in found["groups_unknown"]:
+        say_missing(f"any groups of broker {broker}", "it has not listed them")
+    unread = [f"{topic}-{each['index']}" for each in found["partitions"] if each["high_watermark"] is None]
+    if topic and unread:
+        say_missing(f"the last records of {some_of(unread)}", "no leader answers")
 
 
 def with_states(voters: list[Status]) -> list[Status]:

@@ -1,11 +1,13 @@
 """`mini kafka topics list|create|describe|alter|delete`: what kafka-topics.sh does, and prints."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 
 import click
 
 from cli.addresses import json_option
+from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, setting, with_cluster
 from cli.status import print_json
 from cli.words import Group
@@ -106,19 +108,20 @@ def create(
         raise click.UsageError("--replica-assignment says how many partitions and replicas there are")
 
     async def work(cluster: Cluster) -> bool:
-        try:
-            await admin.create_topic(
-                cluster,
-                name,
-                partitions=partitions or -1,
-                replication_factor=replication_factor or -1,
-                assignments=replica_assignment or (),
-                configs=dict(configs),
-            )
-        except KafkaError as error:
-            if error.code == ErrorCode.TOPIC_ALREADY_EXISTS and if_not_exists:
-                return False
-            raise
+        with sending(cluster, f"the creation of {name}"):
+            try:
+                await admin.create_topic(
+                    cluster,
+                    name,
+                    partitions=partitions or -1,
+                    replication_factor=replication_factor or -1,
+                    assignments=replica_assignment or (),
+                    configs=dict(configs),
+                )
+            except KafkaError as error:
+                if error.code == ErrorCode.TOPIC_ALREADY_EXISTS and if_not_exists:
+                    return False
+                raise
         return True
 
     if with_cluster(bootstrap, work):
@@ -177,7 +180,11 @@ def describe(
         # Ask the cluster.
         found = await known_topics(cluster, names, if_exists)
         found = [topic for topic in found if not (exclude_internal and topic.internal)]
-        settings = await admin.describe_configs(cluster, admin.TOPIC, [topic.name for topic in found])
+        settings: dict[str, list[admin.Config]] = {}
+        for topic in found:
+            with _unless_deleted(may_be_gone=if_exists or not names):
+                settings |= await admin.describe_configs(cluster, admin.TOPIC, [topic.name])
+        found = [topic for topic in found if topic.name in settings]
         eligible = await admin.eligible_leaders(cluster, [topic.name for topic in found])
 
         # Print what passes the filters.
@@ -213,7 +220,12 @@ def describe(
 @click.argument("name")
 @bootstrap_option
 @click.option("--partitions", type=click.IntRange(min=1), required=True, help="The new total number of partitions.")
-@click.option("--replica-assignment", type=assignment, metavar="1:2,2:3", help="Brokers of the added partitions.")
+@click.option(
+    "--replica-assignment",
+    type=assignment,
+    metavar="1:2,2:3",
+    help="Brokers of the added partitions, or of all.  Existing ones do not move.",
+)
 @click.option("--if-exists", is_flag=True, help="Do not fail if the topic does not exist.")
 def alter(
     name: str,
@@ -225,10 +237,15 @@ def alter(
     """Add partitions.  Keys move to other partitions from then on."""
 
     async def work(cluster: Cluster) -> bool:
-        if await known_topics(cluster, [name], if_exists):
-            await admin.add_partitions(cluster, name, partitions, replica_assignment)
-            return True
-        return False
+        found = await known_topics(cluster, [name], if_exists)
+        if not found:
+            return False
+        added = replica_assignment
+        if added and len(added) == partitions:  # Kafka's script takes the existing partitions too, and ignores them
+            added = added[len(found[0].partitions) :]
+        with sending(cluster, f"the addition of partitions to {name}"):
+            await admin.add_partitions(cluster, name, partitions, added)
+        return True
 
     if with_cluster(bootstrap, work):
         click.echo(f"Topic {name} has {count_of(partitions, 'partitions')}.")
@@ -243,10 +260,21 @@ def delete(names: tuple[str, ...], bootstrap: list[Address], if_exists: bool) ->
 
     async def work(cluster: Cluster) -> None:
         for topic in await known_topics(cluster, names, if_exists):
-            await admin.delete_topic(cluster, topic.name)
-            click.echo(f"Deleted topic {topic.name}.")
+            with sending(cluster, f"the deletion of {topic.name}"), _unless_deleted(may_be_gone=if_exists):
+                await admin.delete_topic(cluster, topic.name)
+                click.echo(f"Deleted topic {topic.name}.")
 
     with_cluster(bootstrap, work)
+
+
+@contextmanager
+def _unless_deleted(may_be_gone: bool) -> Iterator[None]:
+    """Skip the rest of the block if its topic has been deleted meanwhile, and `may_be_gone` allows that."""
+    try:
+        yield
+    except KafkaError as error:
+        if not (may_be_gone and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+            raise
 
 
 async def known_topics(cluster: Cluster, names: Sequence[str], if_exists: bool) -> list[Topic]:

@@ -75,6 +75,7 @@ def read(
     """Return the brokers, the voters, the controller, the first `limit` partitions, the groups, and totals.
 
     The partitions are those of `topic`, or of all topics except Kafka's internal ones.  What no node has told is None.
+    `groups_unknown` lists the brokers whose groups may be missing.
     Raises ConnectionError if no broker answers.
     """
     return asyncio.run(reading(addresses, patience_s, limit, topic, dialler))
@@ -160,6 +161,7 @@ class Nodes:
         self.dialler = dialler
         self._refusal = ""  # why TLS or authentication failed
         self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
+        self.groups_unknown: set[int] = set()  # the brokers that may coordinate groups, and have not told them all
         self._connections: dict[Address, ClientConnection | None] = {}  # None if the attempt has failed
         self._metadata_offsets: dict[Address, int] = {}  # of the nodes that answer; the highest is the freshest
         self._cluster_id = ""
@@ -390,6 +392,7 @@ async def cluster_of(nodes: Nodes, limit: int, topic: str | None) -> Status:
         "topics": [{"name": each.name, "partitions": len(each.partitions)} for each in topics[:limit]],
         "partitions": [partition_row(key) for key in shown],
         "groups": groups,
+        "groups_unknown": sorted(nodes.groups_unknown),
         "totals": {
             "topics": len(topics),
             "partitions": len(partitions),
@@ -430,6 +433,8 @@ async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
     if nodes.brokers[broker].is_fenced:
         return 0, []
     listed = await nodes.ask(broker, ListGroupsRequest())
+    if not listed or listed.error_code:
+        nodes.groups_unknown.add(broker)
     if not listed or not listed.groups:
         return 0, []
     count = len(listed.groups)
@@ -444,6 +449,7 @@ async def groups_of(nodes: Nodes, broker: int) -> tuple[int, list[Status]]:
         consumer = await nodes.ask(broker, ConsumerGroupDescribeRequest(group_ids=consumer_names))
     committed = await _committed_offsets(nodes, broker, names)
     if not classic or committed is None:
+        nodes.groups_unknown.add(broker)
         return count, []
 
     described = classic.groups + (consumer.groups if consumer else [])

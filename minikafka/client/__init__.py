@@ -4,5 +4,5 @@ It uses the broker's wire declarations.  connection.py is one socket and agrees 
 broker to ask.  Each task has a module: partitioner.py, producer.py, consumer.py with group_member.py and assignors.py,
 admin.py.
 
-A *lane* is one of the two connections to a broker.
+A *lane* is one of the connections to a broker.
 """

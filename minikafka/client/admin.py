@@ -10,6 +10,7 @@ Source: Kafka's `KafkaAdminClient`; KIP-4, KIP-195, KIP-222, KIP-226, KIP-339, K
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -241,17 +242,39 @@ async def ask_controller(cluster: Cluster, request: Any) -> Any:
 
 async def list_groups(cluster: Cluster, states: Iterable[str] = ()) -> list[ListGroupsResponse.Group]:
     """Return the groups of all brokers, sorted by name.  Raises KafkaError."""
+    groups, errors = await available_groups(cluster, cluster.timeouts.total, states)
+    if errors:
+        raise errors[min(errors)]
+    return groups
+
+
+async def available_groups(
+    cluster: Cluster, wait_s: float, states: Iterable[str] = ()
+) -> tuple[list[ListGroupsResponse.Group], dict[int, KafkaError]]:
+    """Return the groups that the brokers list within `wait_s`, sorted by name, and the error of each broker that fails."""
     request = ListGroupsRequest(states_filter=list(states))
-    groups: list[ListGroupsResponse.Group] = []
-    for node in sorted(cluster.brokers):
+    timeout_s = min(wait_s, cluster.timeouts.request)
+    groups: dict[str, ListGroupsResponse.Group] = {}
+    errors: dict[int, KafkaError] = {}
 
-        async def attempt(node: int = node) -> ListGroupsResponse:
-            response: ListGroupsResponse = await cluster.ask(node, request)
-            raise_for(response.error_code)
-            return response
+    async def attempt() -> None:
+        # The groups of a broker that has failed move to the others, so each attempt asks all brokers.
+        groups.clear()
+        errors.clear()
+        for node in sorted(cluster.brokers):
+            try:
+                response: ListGroupsResponse = await cluster.ask(node, request, timeout_s)
+                raise_for(response.error_code)
+                groups.update({group.group_id: group for group in response.groups})
+            except KafkaError as error:
+                errors[node] = error
+        if errors:
+            await cluster.refresh([])
+            raise errors[min(errors)]
 
-        groups += (await cluster.retrying(attempt)).groups
-    return sorted(groups, key=lambda group: group.group_id)
+    with suppress(KafkaError):
+        await cluster.retrying(attempt, wait_s)
+    return [groups[name] for name in sorted(groups)], errors
 
 
 async def describe_group(cluster: Cluster, group: str) -> Group:

@@ -5,9 +5,10 @@
                                                             ask_controller        topics and settings
                                                             ask_coordinator       a group
 
-A client's cached metadata is always a little old.  It is refreshed after errors, not on a timer: NOT_LEADER_OR_FOLLOWER
-shows that it is wrong, so the next attempt fetches it again.  `retrying` repeats a request after every error that the
-error table marks as retriable, with exponential backoff.
+A client's cached metadata is always a little old.  It is refreshed after errors: NOT_LEADER_OR_FOLLOWER shows that it
+is wrong, so the next attempt fetches it again.  `retrying` repeats a request after every error that the error table
+marks as retriable, with exponential backoff.  An added partition causes no error, so a client that runs for long also
+needs the timer of `keep_fresh`.
 
 The client never connects to the controller.  Since KRaft any broker forwards requests to it (KIP-590), and Metadata
 names a broker for that.
@@ -20,15 +21,18 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
 from types import TracebackType
 from typing import Any, TypeVar
 
 from mini_former import keep_former_names
+from minikafka.client import _outcomes
 from minikafka.client.connection import ClientConnection, connect
 from minikafka.network.peer_link import PeerLink
 from minikafka.security.sockets import Dialler
+from minikafka.wire.apis import APIS
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.groups import FindCoordinatorRequest, FindCoordinatorResponse
 from minikafka.wire.messages.metadata import MetadataRequest, MetadataResponse
@@ -42,7 +46,8 @@ GROUP = 0  # the key type of FindCoordinator for a consumer group
 
 DATA = "data"
 COORDINATION = "coordination"
-"""The two lanes to a broker.  Responses come in order, so on a shared connection a heartbeat would wait behind a fetch."""
+_METADATA = "metadata"
+"""The lanes to a broker.  Responses come in order, so on a shared connection a heartbeat would wait behind a fetch."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +117,8 @@ class Cluster:
         self.topics: dict[str, Topic] = {}
         self.cluster_id: str | None = None
         self.controller_id = -1
+        self.changes_in_doubt = 0
+        """How many admin changes and commits were sent, and have no response that says whether they were carried out."""
         self._connections: dict[tuple[int, str], ClientConnection] = {}
         self._dialling: dict[tuple[int, str], asyncio.Lock] = {}
         self._coordinators: dict[str, int] = {}
@@ -141,7 +148,19 @@ class Cluster:
     async def ask(self, node_id: int, request: Any, timeout_s: float | None = None, lane: str = DATA) -> Any:
         """Return one broker's response.  Raises KafkaError: NETWORK_EXCEPTION if it is unreachable, REQUEST_TIMED_OUT."""
         connection = await self.connection(node_id, lane)
-        return await connection.ask(request, self.timeouts.request if timeout_s is None else timeout_s)
+        return await self._exchange(connection, request, self.timeouts.request if timeout_s is None else timeout_s)
+
+    async def _exchange(self, connection: ClientConnection, request: Any, timeout_s: float) -> Any:
+        """Send a request and return its response.  A change is in doubt until a response tells its outcome."""
+        api = APIS[request.__api_key__]
+        if api.name not in _outcomes.RESULTS:
+            return await connection.ask(request, timeout_s)
+        connection.version_for(api)  # a request that cannot be sent is not in doubt
+        self.changes_in_doubt += 1
+        response = await connection.ask(request, timeout_s)
+        if _outcomes.is_conclusive(api.name, response):
+            self.changes_in_doubt -= 1
+        return response
 
     async def ask_any(self, request: Any) -> Any:
         """Return the response of any broker.  Try the known brokers first, then the bootstrap addresses.
@@ -163,7 +182,7 @@ class Cluster:
                 failures.append(f"{host}:{port}: {_reason(error)}")
                 continue
             try:
-                return await connection.ask(request, self.timeouts.request)
+                return await self._exchange(connection, request, self.timeouts.request)
             except KafkaError as error:
                 failures.append(f"{host}:{port}: {error}")
             finally:
@@ -255,6 +274,27 @@ class Cluster:
         response: MetadataResponse = await self.ask_any(
             MetadataRequest(topics=names, allow_auto_topic_creation=self.auto_create)
         )
+        return self._remember(response, has_all_topics=names is None)
+
+    async def keep_fresh(self, every_s: float = 5.0) -> None:
+        """Fetch the metadata of the cached topics again and again, until cancelled.  This creates no topic.
+
+        Kafka's clients do so every five minutes (`metadata.max.age.ms`), which is too long for an experiment.
+        """
+        names = set(self.topics)
+        while True:
+            await asyncio.sleep(every_s)
+            names.update(self.topics)  # a deleted topic leaves the cache, but it may be created again
+            topics = [MetadataRequest.Topic(name=name) for name in sorted(names)]
+            request = MetadataRequest(topics=topics, allow_auto_topic_creation=False)
+            for node in sorted(self.brokers, key=self._broker_rank):
+                with suppress(KafkaError):
+                    response = await self.ask(node, request, every_s, _METADATA)
+                    self._remember(response, has_all_topics=False)
+                    break
+
+    def _remember(self, response: MetadataResponse, has_all_topics: bool) -> dict[str, KafkaError]:
+        """Put a response into the cache, and return the errors of its topics.  Raises LEADER_NOT_AVAILABLE."""
         if not response.brokers:
             raise KafkaError(ErrorCode.LEADER_NOT_AVAILABLE, "the broker knows of no brokers yet")
 
@@ -264,7 +304,7 @@ class Cluster:
         self.cluster_id = response.cluster_id
         self.controller_id = response.controller_id
 
-        if names is None:
+        if has_all_topics:
             self.topics = {}
         errors = {}
         for topic in response.topics:

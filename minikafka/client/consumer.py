@@ -12,6 +12,8 @@ batches are skipped.  With `read_committed`, so are the records of the aborted t
 
 A leader fills its response in the order of the request.  So a partition that has got records moves to the end (KIP-74).
 
+A partition that cannot be read holds up no other.  It is listed in `unavailable`, and tried until it answers again.
+
 Left out: fetch sessions (KIP-227), the nearest replica (KIP-392), truncation found by leader epochs (KIP-320).
 
 Source: Kafka's `Fetcher`, `CompletedFetch`; KIP-98.
@@ -28,7 +30,7 @@ from types import TracebackType
 from typing import NamedTuple
 
 from minikafka.client.cluster import Cluster, Pauses, raise_for
-from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, find_offsets
+from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, available_offsets
 from minikafka.records.batch import BadBatch, read_records, walk
 from minikafka.records.marker import ABORT, read_marker
 from minikafka.records.record import Header
@@ -38,6 +40,7 @@ from serving.background import Background
 
 CONSUMER = -1  # the replica id of a fetch that comes from no follower
 NO_SESSION = -1  # the session epoch of a fetch without a session
+_SILENCE_S = 1.0  # a leader whose response is overdue by this much counts as unavailable
 
 
 class Consumed(NamedTuple):
@@ -84,6 +87,11 @@ class Consumer:
         """The next offset to read in each assigned partition."""
         self.ends: dict[TopicPartition, int] = {}
         """The high watermarks, or last stable offsets, from the latest responses."""
+        self.unavailable: dict[TopicPartition, KafkaError] = {}
+        """The assigned partitions that cannot be read now, each with its latest error."""
+        self._to_look_up: dict[TopicPartition, int] = {}  # EARLIEST or LATEST, until a leader has told that offset
+        self._is_looking_up = False
+        self._last_asked: dict[TopicPartition, int] = {}  # the leader that has got each partition's latest fetch
         self._fetched: deque[Fetched] = deque()
         self._ready: deque[deque[Consumed]] = deque()  # one deque for each partition of each response
         self._served: dict[TopicPartition, None] = {}  # the partitions that have got records, the latest one last
@@ -107,22 +115,27 @@ class Consumer:
         await self.background.stop()
 
     async def assign(self, starts: Mapping[TopicPartition, int]) -> None:
-        """Read these partitions and no others, each from an offset, or from EARLIEST or LATEST.  Raises KafkaError."""
+        """Read these partitions and no others, each from an offset, or from EARLIEST or LATEST.  Raises KafkaError.
+
+        If a partition's leader cannot tell EARLIEST or LATEST now, the partition gets its position later.
+        """
         for topic in sorted({topic for topic, _ in starts}):
             await self.cluster.topic(topic)
         for topic, partition in starts:
             if not 0 <= partition < len(self.cluster.topics[topic].partitions):
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
 
-        found = await find_offsets(
-            self.cluster,
-            {topic_partition: start for topic_partition, start in starts.items() if start in (EARLIEST, LATEST)},
-            self.settings.read_committed,
-        )
+        wanted = {partition: start for partition, start in starts.items() if start in (EARLIEST, LATEST)}
+        found, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed)
+        for error in errors.values():
+            if not error.code.retriable:
+                raise error
         self.positions = {
-            topic_partition: found[topic_partition].offset if topic_partition in found else start
-            for topic_partition, start in starts.items()
+            partition: found.get(partition, start) for partition, start in starts.items() if partition not in errors
         }
+        self.unavailable = errors
+        self._to_look_up.clear()
+        self._look_up_later({partition: wanted[partition] for partition in errors})
         self._fetched.clear()
         self._ready.clear()
         self._served.clear()
@@ -130,13 +143,16 @@ class Consumer:
 
     def seek(self, place: TopicPartition, offset: int) -> None:
         """Continue to read the partition at `offset`."""
-        assert place in self.positions
+        assert place in self.positions or place in self._to_look_up
+        self._to_look_up.pop(place, None)
         self.positions[place] = offset
         self._ready = deque(records for records in self._ready if place_of(records[0]) != place)
 
     def at_end(self) -> bool:
         """Return whether every partition has been read up to the end that its leader last reported."""
-        return not self._ready and all(
+        if self._ready or self._to_look_up:
+            return False
+        return all(
             partition in self.ends and position >= self.ends[partition]
             for partition, position in self.positions.items()
         )
@@ -186,14 +202,15 @@ class Consumer:
         next_try: float | None = None
         leaderless: list[TopicPartition] = []
         for partition in self._in_fetch_order():
-            if partition in buffered:
+            if partition in buffered or partition in self._to_look_up:
                 continue
             if (not_before := self._not_before.get(partition, 0.0)) > now:
                 next_try = not_before if next_try is None else min(next_try, not_before)
                 continue
             try:
                 by_leader.setdefault(self.cluster.leader(*partition), []).append(partition)
-            except KafkaError:
+            except KafkaError as error:
+                self.unavailable[partition] = error
                 self._pause(partition)
                 leaderless.append(partition)
 
@@ -203,7 +220,8 @@ class Consumer:
             if leader not in self._asking:
                 self._asking.add(leader)
                 offsets = {partition: self.positions[partition] for partition in partitions}
-                self.background.start(self._fetch(leader, offsets), "fetch")
+                self._last_asked.update(dict.fromkeys(partitions, leader))
+                self.background.start(self._fetch(leader, offsets, self._request(offsets)), "fetch")
         return next_try
 
     def _in_fetch_order(self) -> list[TopicPartition]:
@@ -211,12 +229,22 @@ class Consumer:
         never_served = [partition for partition in self.positions if partition not in self._served]
         return never_served + [partition for partition in self._served if partition in self.positions]
 
-    async def _fetch(self, leader: int, offsets: dict[TopicPartition, int]) -> None:
+    async def _fetch(self, leader: int, offsets: dict[TopicPartition, int], request: FetchRequest) -> None:
         """Fetch once from a leader, buffer what it sends, and wake `poll`."""
+
+        def is_awaited(partition: TopicPartition) -> bool:
+            # If a new leader was asked meanwhile, both could send the same records.
+            return self._last_asked[partition] == leader and partition in self.positions
+
+        def note_silence() -> None:
+            silence = KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered")
+            self.unavailable.update(dict.fromkeys(filter(is_awaited, offsets), silence))
+
         failed: dict[TopicPartition, KafkaError] = {}
+        max_wait_s = self.settings.max_wait_ms / 1000
+        overdue = self._loop.call_later(max_wait_s + _SILENCE_S, note_silence)
         try:
-            request = self._request(offsets)
-            timeout_s = self.settings.max_wait_ms / 1000 + self.cluster.timeouts.request
+            timeout_s = max_wait_s + self.cluster.timeouts.request
             response: FetchResponse = await self.cluster.ask(leader, request, timeout_s)
             raise_for(response.error_code)
             names = {topic.topic_id: topic.topic for topic in request.topics}  # newer versions answer by id
@@ -226,11 +254,13 @@ class Consumer:
                     partition = (name, each.partition_index)
                     if each.error_code:
                         failed[partition] = KafkaError(error_named(each.error_code))
-                    else:
+                    elif is_awaited(partition):
                         self._buffer_fetched(Fetched(partition, offsets[partition], each))
         except KafkaError as error:
             failed = {partition: error for partition in offsets}
-        await self._recover(failed, offsets)
+        finally:
+            overdue.cancel()
+        await self._recover({partition: error for partition, error in failed.items() if is_awaited(partition)}, offsets)
         self._asking.discard(leader)
         self._arrived.set()
 
@@ -260,6 +290,7 @@ class Consumer:
         partition = fetched.place
         data = fetched.data
         self._pauses.pop(partition, None)
+        self.unavailable.pop(partition, None)
         if self.positions.get(partition) != fetched.offset:
             return
         self.ends[partition] = data.last_stable_offset if self.settings.read_committed else data.high_watermark
@@ -273,41 +304,57 @@ class Consumer:
     ) -> None:
         """Pause each failed partition.  Then refresh its metadata, reset its position, or let `poll` raise its error."""
         stale = []
-        out_of_range = []
         for partition, error in failed.items():
             if self.positions.get(partition) != offsets[partition]:
                 continue
             self._pause(partition)
             if error.code == ErrorCode.OFFSET_OUT_OF_RANGE and self.settings.reset is not None:
-                out_of_range.append(partition)
+                self._look_up_later({partition: self.settings.reset})
             elif not error.code.retriable:
                 topic, index = partition
                 self._failure = KafkaError(error.code, f"{topic}-{index}, offset {offsets[partition]}: {error}")
-            elif error.code.refreshes_metadata:
-                stale.append(partition)
+            else:
+                self.unavailable[partition] = error
+                if error.code.refreshes_metadata:
+                    stale.append(partition)
         if stale:
             await self._refresh(stale)
-        if out_of_range:
-            await self._reset(out_of_range)
 
     async def _refresh(self, partitions: Iterable[TopicPartition]) -> None:
         with suppress(KafkaError):  # if no broker answers, we try again after the pause
             await self.cluster.refresh(sorted({topic for topic, _ in partitions}))
         self._arrived.set()
 
-    async def _reset(self, partitions: Iterable[TopicPartition]) -> None:
-        """Move the positions to the start or the end of their logs, as the setting `reset` says."""
-        assert self.settings.reset is not None
-        targets = dict.fromkeys(partitions, self.settings.reset)
-        try:
-            found = await find_offsets(self.cluster, targets, self.settings.read_committed)
-        except KafkaError as error:
-            self._failure = error
-            return
-        for partition, each in found.items():
-            if partition in self.positions:
-                self.positions[partition] = each.offset
-                self._not_before.pop(partition, None)
+    def _look_up_later(self, starts: Mapping[TopicPartition, int]) -> None:
+        """Move the positions of these partitions to EARLIEST or LATEST, as soon as their leaders tell those offsets."""
+        self._to_look_up.update(starts)
+        if self._to_look_up and not self._is_looking_up:
+            self._is_looking_up = True
+            self.background.start(self._look_up(), "offsets")
+
+    async def _look_up(self) -> None:
+        """Ask for the offsets of `_to_look_up` until none is left."""
+        pauses = Pauses(self.cluster.random)
+        while self._to_look_up:
+            wanted = dict(self._to_look_up)
+            found, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed)
+            for partition, start in wanted.items():
+                if self._to_look_up.get(partition) != start:  # a seek or another assignment has come between
+                    continue
+                if partition in found:
+                    del self._to_look_up[partition]
+                    self.positions[partition] = found[partition]
+                    self.unavailable.pop(partition, None)
+                    self._not_before.pop(partition, None)
+                elif errors[partition].code.retriable:
+                    self.unavailable[partition] = errors[partition]
+                else:
+                    self._failure = errors[partition]
+            self._arrived.set()
+            if errors:
+                await asyncio.sleep(pauses.next_s())
+                await self._refresh(errors)
+        self._is_looking_up = False
 
     def _pause(self, partition: TopicPartition) -> None:
         pauses = self._pauses.setdefault(partition, Pauses(self.cluster.random))

@@ -80,6 +80,16 @@ class GroupMember:
         self.generation = -1
         self.must_join = True
         self.failure: KafkaError | None = None  # an error that joining again cannot cure, such as being fenced
+        self._assigned_counts: dict[str, int] = {}  # how many partitions of each topic we have assigned as the leader
+
+    def has_unassigned_partitions(self) -> bool:
+        """Return whether this member leads, and a topic has grown since it assigned the partitions.
+
+        The coordinator does not watch the topics.  It begins a rebalance when the leader joins again.
+        """
+        topics = self.cluster.topics
+        counts = self._assigned_counts
+        return any(name in topics and len(topics[name].partitions) > count for name, count in counts.items())
 
     async def join(self) -> list[TopicPartition]:
         """Join the next generation and return our assignment.  Raises KafkaError."""
@@ -98,8 +108,11 @@ class GroupMember:
         self.member_id = joined.member_id
         self.generation = joined.generation_id
         assignments: dict[str, list[TopicPartition]] = {}
-        if joined.leader == joined.member_id and not joined.skip_assignment:
+        self._assigned_counts = {}
+        if joined.leader == joined.member_id:
             assignments = await self._assign(joined)
+        if joined.skip_assignment:  # a static leader has returned: it watches the topics, but the assignments stay
+            assignments = {}
         synced: SyncGroupResponse = await self._ask(
             SyncGroupRequest(
                 group_id=self.group,
@@ -152,6 +165,9 @@ class GroupMember:
             for topics in subscriptions.values()
             for topic in topics
             if topic in self.cluster.topics
+        }
+        self._assigned_counts = {
+            topic: partitions.get(topic, 0) for topics in subscriptions.values() for topic in topics
         }
         return ASSIGNORS[joined.protocol_name or ""](subscriptions, partitions)
 

@@ -5,12 +5,14 @@ Source: KIP-79 (ListOffsets by time), KIP-734 (the largest timestamp).
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from mini_former.attributes import keep_former_names
-from minikafka.client.cluster import Cluster
-from minikafka.wire.errors import KafkaError, error_named
+from minikafka.client.cluster import Cluster, Pauses
+from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsResponse
 
 TopicPartition = tuple[str, int]
@@ -20,6 +22,9 @@ TopicPartition = tuple[str, int]
 LATEST = -1
 EARLIEST = -2
 MAX_TIMESTAMP = -3
+
+_FAILOVER_S = 5.0
+"""How long `available_offsets` waits for a leader that fails.  By then, another replica usually leads."""
 
 
 class Found(NamedTuple):
@@ -57,6 +62,58 @@ async def find_offsets(
         return found
 
     return await cluster.retrying(attempt)
+
+
+async def available_offsets(
+    cluster: Cluster, wanted: Mapping[TopicPartition, int], read_committed: bool = False
+) -> tuple[dict[TopicPartition, int], dict[TopicPartition, KafkaError]]:
+    """Return the offsets that the leaders tell within a few seconds, and an error for each other partition.
+
+    The arguments are those of `find_offsets`.  A partition without a leader is not waited for.
+    """
+    offsets: dict[TopicPartition, int] = {}
+    errors: dict[TopicPartition, KafkaError] = {}
+
+    async def ask(leader: int, timestamps: dict[TopicPartition, int]) -> None:
+        silence = KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered")
+        errors.update(dict.fromkeys(timestamps, silence))
+        try:
+            response: ListOffsetsResponse = await cluster.ask(leader, _request(timestamps, read_committed))
+        except KafkaError as error:
+            errors.update(dict.fromkeys(timestamps, error))
+            return
+        for topic in response.topics:
+            for each in topic.partitions:
+                partition = (topic.name, each.partition_index)
+                if each.error_code:
+                    errors[partition] = KafkaError(error_named(each.error_code))
+                else:
+                    offsets[partition] = each.offset
+                    errors.pop(partition, None)
+
+    async def ask_all_leaders() -> bool:
+        """Ask for the offsets that are still missing, and return whether another attempt may find more."""
+        by_leader: dict[int, dict[TopicPartition, int]] = {}
+        for partition, timestamp in wanted.items():
+            if partition not in offsets:
+                try:
+                    by_leader.setdefault(cluster.leader(*partition), {})[partition] = timestamp
+                except KafkaError as error:
+                    errors[partition] = error
+        await asyncio.gather(*(ask(leader, timestamps) for leader, timestamps in by_leader.items()))
+        failed = [partition for asked in by_leader.values() for partition in asked if partition in errors]
+        return any(errors[partition].code.retriable for partition in failed)
+
+    if not wanted:
+        return offsets, errors
+    pauses = Pauses(cluster.random)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_FAILOVER_S):
+            while await ask_all_leaders():
+                await asyncio.sleep(pauses.next_s())
+                with suppress(KafkaError):
+                    await cluster.refresh(sorted({topic for topic, _ in errors}))
+    return offsets, errors
 
 
 async def offsets_at(cluster: Cluster, places: Iterable[TopicPartition], when: int) -> dict[TopicPartition, int]:

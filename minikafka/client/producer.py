@@ -13,8 +13,8 @@ sequence numbers to refuse batches that arrive too early.)
 
 Idempotence (KIP-98).  A batch whose response was lost is sent again, and would be in the log twice.  The leader
 recognises the duplicate by its producer id and its sequence number in the partition, and answers with the first copy's
-offset.  A batch that is given up may or may not have been written.  That may leave a gap in the sequence, so later
-batches use a new producer id.
+offset.  A batch that is given up may or may not have been written, and its futures then fail with `InDoubt`.  That may
+leave a gap in the sequence, so later batches use a new producer id.
 
 Source: Kafka's `RecordAccumulator`, `Sender`; KIP-98, KIP-480.  Next: consumer.py.
 """
@@ -30,6 +30,7 @@ from types import TracebackType
 from typing import NamedTuple
 
 from mini_former.attributes import keep_former_names
+from minikafka.client._outcomes import AFTER_THE_WRITE, InDoubt
 from minikafka.client.cluster import Cluster, Pauses, raise_for
 from minikafka.client.partitioner import Partitioner
 from minikafka.records.batch import build_batch
@@ -100,6 +101,7 @@ class Batch:
     bytes: bytes | bytearray = b""  # built for the first attempt; retries send the same bytes
     sequence: int = -1
     producer_id: int = -1
+    attempts_in_doubt: int = 0  # the attempts that were sent, and that the leader has not clearly refused
 
 
 @dataclass
@@ -139,12 +141,14 @@ class Producer:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if error is None:
-            await self.flush()
-        await self._background.stop()
-        for queue in self._queues.values():
-            for batch in queue.batches:
-                self._fail(batch, KafkaError(ErrorCode.NETWORK_EXCEPTION, "the producer was closed"))
+        try:
+            if error is None:
+                await self.flush()
+        finally:  # also if the flush is cancelled, every record gets its outcome
+            await self._background.stop()
+            for queue in self._queues.values():
+                for batch in queue.batches:
+                    self._fail(batch, KafkaError(ErrorCode.NETWORK_EXCEPTION, "the producer was closed"))
 
     # -- records in ---------------------------------------------------------------------------------------------------
 
@@ -332,6 +336,8 @@ class Producer:
                     self._complete_futures(partition, self._queues[partition], batch, response)
                 else:
                     failed[partition] = KafkaError(error_named(response.error_code), response.error_message)
+                    if response.error_code not in AFTER_THE_WRITE:
+                        batch.attempts_in_doubt -= 1
         except KafkaError as error:
             failed = {partition: error for partition, _ in request}
         await self._retry_or_fail(failed)
@@ -352,14 +358,16 @@ class Producer:
             timeout_ms=settings.request_timeout_ms,
             topic_data=[ProduceRequest.Topic(name=name, partition_data=parts) for name, parts in topics.items()],
         )
+        connection = await self.cluster.connection(leader)
         if settings.acks == 0:
-            connection = await self.cluster.connection(leader)
             connection.tell(message)
             assumed_success = ProduceResponse.Topic.Partition(base_offset=-1)
             return {topic_partition: assumed_success for topic_partition, _ in request}
 
+        for _, batch in request:
+            batch.attempts_in_doubt += 1
         timeout_s = settings.request_timeout_ms / 1000 + GRACE_S
-        response: ProduceResponse = await self.cluster.ask(leader, message, timeout_s)
+        response: ProduceResponse = await connection.ask(message, timeout_s)
         return {
             (topic.name, result.index): result for topic in response.responses for result in topic.partition_responses
         }
@@ -413,9 +421,10 @@ class Producer:
         self._buffer_freed.set()
 
     def _fail(self, batch: Batch, error: KafkaError) -> None:
+        kind = InDoubt if batch.attempts_in_doubt else KafkaError
         for future in batch.promises:
             if not future.done():
-                future.set_exception(KafkaError(error.code, str(error)))
+                future.set_exception(kind(error.code, str(error)))
                 future.exception()  # marks it as retrieved, so asyncio does not warn if nobody awaits the future
         batch.settled.set_result(None)
 

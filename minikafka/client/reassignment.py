@@ -62,6 +62,12 @@ async def reassign(cluster: Cluster, targets: Mapping[TopicPartition, list[int] 
 
 async def bytes_to_copy(cluster: Cluster, targets: Assignment) -> int:
     """Return how many bytes the `targets` lack, compared with the largest replica.  A silent broker counts as complete."""
+    missing_bytes, _ = await backlog(cluster, targets)
+    return missing_bytes
+
+
+async def backlog(cluster: Cluster, targets: Assignment) -> tuple[int, set[int]]:
+    """Return how many bytes the `targets` lack on the brokers that answer, and those of their brokers that are silent."""
     sizes: dict[TopicPartition, dict[int, int]] = defaultdict(dict)
     answered = set()
     topics = [
@@ -83,7 +89,8 @@ async def bytes_to_copy(cluster: Cluster, targets: Assignment) -> int:
         largest = max(size_by_broker.values())
         for broker in answered.intersection(targets[partition]):
             missing_bytes += largest - size_by_broker.get(broker, 0)
-    return missing_bytes
+    silent = {broker for replicas in targets.values() for broker in replicas} - answered
+    return missing_bytes, silent
 
 
 async def elect_preferred(cluster: Cluster, places: Iterable[TopicPartition]) -> None:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from minikafka.client import admin
 from minikafka.client.cluster import Cluster
 from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, offsets_at
+from minikafka.topic_names import some_of
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 INACTIVE = ("Empty", "Dead")
@@ -40,7 +41,13 @@ async def new_offsets(
     committed: Mapping[TopicPartition, admin.Committed],
     target: Target,
 ) -> dict[TopicPartition, int]:
-    """Return the offset of `target` in each partition.  An offset outside of the log is moved to its nearest end."""
+    """Return the offset of `target` in each partition.  An offset outside of the log is moved to its nearest end.
+
+    Raises KafkaError, also if a partition that is to be shifted has no committed offset.
+    """
+    uncommitted = [f"{topic}-{index}" for topic, index in partitions if (topic, index) not in committed]
+    if target.shift and uncommitted:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"there is no committed offset to shift for {some_of(uncommitted)}")
     await cluster.refresh(sorted({topic for topic, _ in partitions}))
     first = await offsets_at(cluster, partitions, EARLIEST)
     last = await offsets_at(cluster, partitions, LATEST)

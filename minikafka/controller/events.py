@@ -11,7 +11,7 @@ import logging
 from collections import defaultdict
 
 from minikafka.controller import brokers, elections
-from minikafka.controller.image import NO_LEADER, Broker, Delta, MetadataImage
+from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, Delta, MetadataImage, PartitionRegistration
 from minikafka.topic_names import some_of
 
 logger = logging.getLogger("minikafka.controller")
@@ -22,6 +22,7 @@ DECIDED_BY = {
     "unfenced": brokers.unfence,
     "stopping": brokers.next_standing,
     "leader elected": elections.elect,
+    "unclean election": elections.elect,
     "no leader": elections.elect,
     "out of sync": elections.change,
     "in sync": elections.change,
@@ -47,6 +48,7 @@ def tell(delta: Delta, image: MetadataImage) -> None:
     elected: dict[int, list[str]] = defaultdict(list)
     left: dict[int, list[str]] = defaultdict(list)
     joined: dict[int, list[str]] = defaultdict(list)
+    unclean = []
     leaderless = []
     began = []
     ended = []
@@ -60,6 +62,8 @@ def tell(delta: Delta, image: MetadataImage) -> None:
             leaderless.append(name)
         elif new.leader != old.leader:
             elected[new.leader].append(f"{name} (epoch {new.leader_epoch})")
+            if _may_lose_records(old, new):
+                unclean.append(name)
         if new.moving and new.target != old.target:
             began.append(f"{name} (to {list(new.target)})")
         elif not new.moving and (old.moving or new.replicas != old.replicas):
@@ -76,12 +80,21 @@ def tell(delta: Delta, image: MetadataImage) -> None:
         logger.info("A move has ended for %s", some_of(ended), extra=_event("move ended"))
     for broker, names in sorted(elected.items()):
         logger.info("Broker %d now leads %s", broker, some_of(names), extra=_event("leader elected"))
+    if unclean:
+        text = "The election was unclean for %s: committed records may be lost"
+        logger.warning(text, some_of(unclean), extra=_event("unclean election"))
     if leaderless:
         logger.warning("No replica may lead %s", some_of(leaderless), extra=_event("no leader"))
     for broker, names in sorted(left.items()):
         logger.info("Broker %d is out of sync for %s", broker, some_of(names), extra=_event("out of sync"))
     for broker, names in sorted(joined.items()):
         logger.info("Broker %d is in sync again for %s", broker, some_of(names), extra=_event("in sync"))
+
+
+def _may_lose_records(old: PartitionRegistration, new: PartitionRegistration) -> bool:
+    """Return whether the new leader may lack committed records that another replica has, and must now drop."""
+    was_safe = new.leader in old.isr or new.leader in old.elr
+    return new.leader_recovery_state == RECOVERING and not was_safe and len(new.replicas) > 1
 
 
 def tell_of_broker(before: Broker | None, now: Broker) -> None:

@@ -357,6 +357,8 @@ class Membership:
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
         elif member.is_new or not member.waits:
+            text = "Member %.100r of group %.100r is removed, because its session has expired"
+            logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
             self._forget(group, member_id)
             self._rebalance_after_removal(group)
 

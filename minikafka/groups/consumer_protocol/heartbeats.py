@@ -193,8 +193,8 @@ class Heartbeats:
             results.append(result)
         change.write(lambda error: reply(left(results, answer_for(error))))
 
-    def _remove(self, change: Change, member_id: str, why: str) -> None:
-        logger.info("Member %.100r of group %.100r %s", member_id, change.group.group_id, why)
+    def _remove(self, change: Change, member_id: str, why: str, event: str = "") -> None:
+        logger.info("Member %.100r of group %.100r %s", member_id, change.group.group_id, why, extra={"event": event})
         change.remove(member_id)
         change.raise_epoch()
 
@@ -233,7 +233,8 @@ class Heartbeats:
                 return
             if timeout == "session" or group.current[member_id].revoking:
                 change = Change(self.membership, group)
-                self._remove(change, member_id, f"is fenced after its {timeout} timeout")
+                event = "session expired" if timeout == "session" else ""
+                self._remove(change, member_id, f"is fenced after its {timeout} timeout", event)
                 change.write()
                 self._fence_after(RETRY_MS, timeout, group_id, member_id)  # in case the log refuses the removal
 
