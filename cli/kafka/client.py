@@ -91,13 +91,18 @@ def dialler() -> Dialler:
     return context.meta.get("dialler", UNPROTECTED) if context else UNPROTECTED
 
 
+def explain_long_wait(faults: list[str]) -> list[str]:
+    """Return the reasons for a long wait.  Not every fault can be seen from outside, so there is always one."""
+    return faults or ["the cluster has not completed the request yet"]
+
+
 def with_cluster(
     bootstrap: list[Address],
     work: Callable[[Cluster], Awaitable[T]],
     *,
     auto_create: bool = False,
     is_stuck: Callable[[], bool] = lambda: True,
-    long_wait: Callable[[list[str]], list[str]] | None = None,
+    long_wait: Callable[[list[str]], list[str]] = explain_long_wait,
 ) -> T:
     """Connect to the cluster and return the result of `work`.  A failure ends the program with a line on stderr.
 
@@ -132,7 +137,9 @@ def with_cluster(
 
 
 async def explain_waits(
-    bootstrap: list[Address], is_stuck: Callable[[], bool], long_wait: Callable[[list[str]], list[str]] | None = None
+    bootstrap: list[Address],
+    is_stuck: Callable[[], bool],
+    long_wait: Callable[[list[str]], list[str]] = explain_long_wait,
 ) -> None:
     """Say on stderr why a command waits, and say it again when the reason changes."""
     last_text = ""
@@ -142,7 +149,7 @@ async def explain_waits(
         stuck_s = stuck_s + EXPLAIN_S if is_stuck() else 0.0
         reasons = await troubles_of(bootstrap) if stuck_s else []
         if stuck_s >= _LONG_WAIT_S:
-            reasons = long_wait(reasons) if long_wait else reasons or ["the cluster has not completed the request yet"]
+            reasons = long_wait(reasons)
         text = "; ".join(reasons)
         if text and text != last_text:
             say_waiting(text)

@@ -16,7 +16,7 @@ import click
 from cli._reporting import EXPLAIN_S, say_failure, say_waiting, unknown_outcome
 from cli.kafka._faults import TERMINATED, by_reason, cancel_at_sigterm, reason_for_doubt, say_missing_partitions
 from cli.kafka._output import interruptible_output
-from cli.kafka.client import PATIENCE_S, bootstrap_option, text_of, with_cluster
+from cli.kafka.client import PATIENCE_S, bootstrap_option, explain_long_wait, text_of, with_cluster
 from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings
@@ -133,10 +133,10 @@ def consume(
     )
     line = json_line if as_json else line
     count = 0
-    running: Consumer | None = None
+    reading: Consumer | None = None  # set while records are printed
 
     async def work(cluster: Cluster) -> None:
-        nonlocal running
+        nonlocal reading
         known = await cluster.topic(topic, PATIENCE_S)
         async with AsyncExitStack() as stack:
             # Join the group, or choose the partitions here.
@@ -153,7 +153,6 @@ def consume(
                 await consumer.assign({(topic, index): start for index in partitions})
                 if partition is None:
                     consumer.background.start(_read_added_partitions(consumer, topic, len(partitions)), "partitions")
-            running = consumer
             consumer.background.start(cluster.keep_fresh(), "metadata")
 
             # Prepare to tell the user what is not printed.
@@ -163,7 +162,11 @@ def consume(
             if may_skip_records and sys.stderr.isatty():
                 explain = _prepare_explanation(consumer, topic)
                 stack.callback(lambda: explain(count))
-            await print_records(consumer, stack.enter_context(interruptible_output()))
+            reading = consumer
+            try:
+                await print_records(consumer, stack.enter_context(interruptible_output()))
+            finally:
+                reading = None
 
     async def print_records(consumer: Consumer, write: Callable[[bytes], None]) -> None:
         """Print records until the count or the timeout is reached."""
@@ -179,13 +182,13 @@ def consume(
                 return
 
     def is_joining() -> bool:
-        return isinstance(running, GroupConsumer) and running.member.must_join
+        return isinstance(reading, GroupConsumer) and reading.is_joining
 
     def long_wait(faults: list[str]) -> list[str]:
-        return [*faults, _SLOW_JOIN if is_joining() else "reading has not begun yet"]
+        return [*faults, _SLOW_JOIN] if is_joining() else explain_long_wait(faults)
 
     try:
-        with_cluster(bootstrap, work, is_stuck=lambda: running is None or is_joining(), long_wait=long_wait)
+        with_cluster(bootstrap, work, is_stuck=lambda: reading is None or is_joining(), long_wait=long_wait)
     except asyncio.CancelledError:
         sys.exit(TERMINATED)
     finally:

@@ -24,7 +24,7 @@ from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.group_member import PROTOCOL_TYPE, decode_share
 from minikafka.client.offsets import LATEST, TopicPartition, available_offsets
-from minikafka.client.reset_offsets import Target, check_inactive, new_offsets
+from minikafka.client.reset_offsets import Target, check_inactive, check_shiftable, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import DescribeGroupsResponse
 from serving.clock import SystemClock
@@ -253,6 +253,8 @@ def reset_offsets(
         await check_inactive(cluster, group)
         committed = await admin.committed_offsets(cluster, group)
         partitions = await which.places(cluster, committed)
+        if shift_by == 0:  # as a Target, this is the same as --to-current
+            check_shiftable(partitions, committed)
         wanted = await new_offsets(cluster, partitions, committed, target)
         if execute and wanted:
             with sending(cluster, "the reset"):

@@ -52,8 +52,11 @@ class GroupConsumer(Consumer):
         self.committed: dict[TopicPartition, int] = {}
         self.on_failed_commit: Callable[[KafkaError], None] = lambda _: None
         """Is called if an automatic commit fails.  The consumer goes on, but its records may be read again."""
+        self.is_joining = False
+        """Whether a poll waits for a rebalance, or for the offsets at which it goes on."""
         self._commit_due = 0.0
         self._committing: asyncio.Task[None] | None = None  # the periodic commit
+        self._keeps_failing = False  # whether a periodic commit has failed since the last success
         self._doubts_at_last_commit = cluster.changes_in_doubt
         self._unfinished: list[Consumed] = []  # the records of the last poll, which the caller may still be processing
         self._first_counts: dict[str, int] = {}  # how many partitions each topic had at our first join
@@ -104,7 +107,9 @@ class GroupConsumer(Consumer):
             if self.member.has_unassigned_partitions():
                 self.member.must_join = True
             if self.member.must_join:
+                self.is_joining = True
                 await self._join()
+                self.is_joining = False
                 deadline = self._loop.time() + timeout_s
             if self.commit_every_s is not None and self._loop.time() >= self._commit_due:
                 await self._start_periodic_commit(self.commit_every_s)
@@ -142,6 +147,7 @@ class GroupConsumer(Consumer):
             instance_id=member.settings.instance_id,
         )
         self.committed.update(offsets)
+        self._keeps_failing = False
         self._doubts_at_last_commit = self.cluster.changes_in_doubt
 
     async def _start_periodic_commit(self, every_s: float) -> None:
@@ -158,10 +164,11 @@ class GroupConsumer(Consumer):
         except KafkaError as error:
             if error.code in AGAIN:
                 self.member.must_join = True
-            elif error.code.retriable:
-                self._report_failed_commit(error)
-            else:
+            elif not error.code.retriable:
                 self.member.failure = error
+            elif not self._keeps_failing:
+                self._keeps_failing = True
+                self._report_failed_commit(error)
 
     async def _commit_before_rebalance(self) -> None:
         """Commit, also while a rebalance is being prepared.  If that fails, others read again what we have read."""

@@ -35,6 +35,13 @@ async def check_inactive(cluster: Cluster, group: str) -> None:
         raise KafkaError(ErrorCode.NON_EMPTY_GROUP, reason)
 
 
+def check_shiftable(partitions: list[TopicPartition], committed: Mapping[TopicPartition, admin.Committed]) -> None:
+    """Raise INVALID_REQUEST if a partition has no committed offset.  Any default could make the group skip records."""
+    uncommitted = [f"{topic}-{index}" for topic, index in partitions if (topic, index) not in committed]
+    if uncommitted:
+        raise KafkaError(ErrorCode.INVALID_REQUEST, f"there is no committed offset to shift for {some_of(uncommitted)}")
+
+
 async def new_offsets(
     cluster: Cluster,
     partitions: list[TopicPartition],
@@ -45,9 +52,8 @@ async def new_offsets(
 
     Raises KafkaError, also if a partition that is to be shifted has no committed offset.
     """
-    uncommitted = [f"{topic}-{index}" for topic, index in partitions if (topic, index) not in committed]
-    if target.shift and uncommitted:
-        raise KafkaError(ErrorCode.INVALID_REQUEST, f"there is no committed offset to shift for {some_of(uncommitted)}")
+    if target.shift:
+        check_shiftable(partitions, committed)
     await cluster.refresh(sorted({topic for topic, _ in partitions}))
     first = await offsets_at(cluster, partitions, EARLIEST)
     last = await offsets_at(cluster, partitions, LATEST)

@@ -14,7 +14,11 @@ from cli.kafka import WORDS
 from cli.main import main
 from lab.processes.child import ROOT, free_ports, our_program
 from lab.processes.kafka import mini_kafka_cluster
+from minikafka.client import admin
 from minikafka.client.consumer import Consumer
+from minikafka.client.producer import Producer
+from minikafka.wire.messages.groups import DescribeGroupsResponse
+from tests.waiting import until
 
 NOBODY = "127.0.0.1:1"
 
@@ -135,7 +139,7 @@ def test_what_cannot_be_written_is_counted_and_ends_in_an_error(mini):
     mini("topics create tiny --partitions 1 --config max.message.bytes=200")
     code, _, error = mini("produce tiny --batch-size 1", f"fits\n{'x' * 500}\n")
     assert code == 1
-    assert error.startswith("Produced a total of 1 record\n1 record not written: MESSAGE_TOO_LARGE: ")
+    assert re.fullmatch("1 record not written: MESSAGE_TOO_LARGE: .*\nProduced a total of 1 record\n", error)
     assert mini("consume tiny --from-beginning --timeout-ms 300")[1] == "fits\n"
     code, _, error = mini("produce tiny --key-separator :", "no separator\n")
     assert (code, error) == (1, "Error: No key separator found on line number 1: no separator\n")
@@ -261,6 +265,66 @@ def test_a_record_can_be_an_argument_on_either_side_of_the_topic_flag(mini):
     assert printed == "one\ntwo\n"
 
 
+@pytest.mark.slow
+def test_a_shift_of_a_partition_without_a_commit_is_refused_and_commits_nothing(mini):
+    mini("topics create shifted --partitions 2")
+    mini("produce shifted one --partition 0")
+    mini("groups reset-offsets shifting --topic shifted:0 --to-latest --execute")
+    for shift in (-1, 0):
+        code, out, error = mini(f"groups reset-offsets shifting --topic shifted --shift-by {shift} --execute")
+        assert (code, out, "shifted-1" in error) == (1, "", True)
+    assert [row["current_offset"] for row in json.loads(mini("groups describe shifting --json")[1])] == [1]
+    mini("groups delete shifting")
+
+
+@pytest.mark.slow
+def test_an_assignment_may_name_the_added_partitions_or_all(mini):
+    mini("topics create placed --partitions 1")
+    assert mini("topics alter placed --partitions 2 --replica-assignment 1")[0] == 0
+    assert mini("topics alter placed --partitions 3 --replica-assignment 1,1,1")[0] == 0
+    assert mini("topics alter placed --partitions 6 --replica-assignment 1,1")[0] == 1
+
+
+@pytest.mark.slow
+def test_all_groups_are_described_beside_a_connect_group_and_a_deleted_one(mini, monkeypatch):
+    async def describe_group(cluster, name):
+        if name == "a-connect":
+            worker = DescribeGroupsResponse.Group.Member(member_id="worker", member_assignment=b"\x00\x02\xff")
+            return admin.Group(group_id=name, group_state="Stable", protocol_type="connect", members=[worker])
+        if name == "b-deleted":
+            await admin.delete_group(cluster, name)
+        return await described(cluster, name)
+
+    mini("topics create shared --partitions 1")
+    for group in ("a-connect", "b-deleted", "c-plain"):
+        mini(f"groups reset-offsets {group} --topic shared --to-latest --execute")
+    described = admin.describe_group
+    monkeypatch.setattr(admin, "describe_group", describe_group)
+    code, out, _ = mini("groups describe --all-groups --json")
+    assert (code, [row["group"] for row in json.loads(out) if row["topic"] == "shared"]) == (
+        0,
+        ["a-connect", "c-plain"],
+    )
+    mini("groups delete a-connect c-plain")
+
+
+@pytest.mark.slow
+def test_a_producer_reads_only_so_far_ahead_of_its_acknowledgements(mini, monkeypatch):
+    futures, pending = [], []
+
+    async def counting_send(*arguments, **options):
+        futures.append(await send(*arguments, **options))
+        pending.append(sum(not future.done() for future in futures))
+        return futures[-1]
+
+    send = Producer.send
+    monkeypatch.setattr(Producer, "send", counting_send)
+    monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
+    mini("topics create ahead --partitions 1")
+    assert mini("produce ahead --batch-size 200", "x\n" * 300)[::2] == (0, "Produced a total of 300 records\n")
+    assert max(pending) == 20
+
+
 # -- real processes ---------------------------------------------------------------------------------------------------
 
 
@@ -307,6 +371,46 @@ def test_a_producer_waits_at_the_terminal_and_hears_ctrl_c(mini, kafka):
     assert mini("consume typed --from-beginning --max-messages 1 --timeout-ms 10000")[1] == "while it waits\n"
     producer.send_signal(signal.SIGINT)
     assert producer.wait(20) == 130
+
+
+@pytest.mark.slow
+def test_a_refusal_is_reported_before_the_input_ends_and_only_once(mini, kafka):
+    mini("topics create strict --partitions 1 --config max.message.bytes=100")
+    with started("produce", "strict", "--address", kafka.bootstrap, stdin=subprocess.PIPE) as producer:
+        producer.stdin.write("x" * 200 + "\n")
+        producer.stdin.flush()
+        assert producer.stderr.readline().startswith("1 record not written: MESSAGE_TOO_LARGE")
+        producer.terminate()
+        assert (producer.wait(20), producer.stderr.read()) == (143, "")
+
+
+@pytest.mark.slow
+def test_running_commands_notice_added_partitions_and_a_deleted_topic(mini, kafka):
+    def type_keys():
+        producer.stdin.write("".join(f"{key}:x\n" for key in range(8)))
+        producer.stdin.flush()
+
+    def has_reached_the_new_partition():
+        type_keys()
+        return mini("consume grown --partition 1 --offset 0 --count 1 --timeout 0.5")[1]
+
+    mini("topics create grown --partitions 1")
+    address = ("--address", kafka.bootstrap)
+    with (
+        started("produce", "grown", "--key-separator", ":", *address, stdin=subprocess.PIPE) as producer,
+        started("consume", "grown", "--from-beginning", "--print-partition", *address) as consumer,
+    ):
+        try:
+            type_keys()
+            assert consumer.stdout.readline() == "Partition:0\tx\n"
+            mini("topics alter grown --partitions 2")
+            until(has_reached_the_new_partition)
+            assert "Partition:1\tx\n" in consumer.stdout
+            mini("topics delete grown")
+            assert any("the topic does not exist" in line for line in consumer.stderr)
+        finally:
+            producer.kill()
+            consumer.kill()
 
 
 @pytest.mark.slow

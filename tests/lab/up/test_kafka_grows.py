@@ -86,7 +86,7 @@ def test_a_broker_joins_gets_its_share_and_the_first_is_emptied(mini):
         # After Ctrl-C the move goes on.  The next run waits for it, with its own throttle, and removes that.
         with slow_move() as command:
             command.send_signal(signal.SIGINT)
-            assert "The reassignments go on" in command.communicate(timeout=60)[1] and command.returncode == 130
+            assert "the reassignments go on" in command.communicate(timeout=60)[1] and command.returncode == 130
         assert survey()["throttled"]
         mini("kafka rebalance --execute --throttle 100000000")
         until(lambda: (load("replicas"), load("leaders")) == ([3, 3, 3, 3], [1, 1, 1, 1]))

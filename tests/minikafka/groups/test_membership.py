@@ -157,6 +157,15 @@ def test_a_silent_member_is_out_after_its_session_timeout_and_the_others_rebalan
     assert harness.heartbeat(leader, generation) is ErrorCode.REBALANCE_IN_PROGRESS
 
 
+def test_an_expired_session_is_an_event(caplog):
+    caplog.set_level("INFO")
+    harness = Harness()
+    (member,), _ = harness.stable(1)
+    harness.run(10_000)
+    (text,) = [each.getMessage() for each in caplog.records if getattr(each, "event", "") == "session expired"]
+    assert member in text
+
+
 def test_members_that_wait_for_an_answer_do_not_expire():
     harness = Harness()
     (leader, slow), generation = harness.stable(2)
