@@ -33,7 +33,7 @@ def elect(
         raise click.UsageError("--partition needs the name of a topic")
 
     async def work(cluster: Cluster) -> dict[TopicPartition, ErrorCode]:
-        places = None
+        places = None  # this means all partitions
         if topics:
             found = await known_topics(cluster, topics, False)
             places = [(topic.name, each.index) for topic in found for each in topic.partitions]
@@ -48,6 +48,7 @@ def elect(
             )
         return results
 
+    # Hold the elections, and print the failures first.
     results = with_cluster(bootstrap, work)
     elected = [place for place, code in sorted(results.items()) if not code]
     failed = [(*place, code.name) for place, code in sorted(results.items()) if code]

@@ -75,6 +75,7 @@ async def available_offsets(
     errors: dict[TopicPartition, KafkaError] = {}
 
     async def ask(leader: int, timestamps: dict[TopicPartition, int]) -> None:
+        # The partitions count as failed until the response comes, because the time may run out before.
         silence = KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered")
         errors.update(dict.fromkeys(timestamps, silence))
         try:
@@ -104,6 +105,7 @@ async def available_offsets(
         failed = [partition for asked in by_leader.values() for partition in asked if partition in errors]
         return any(errors[partition].code.retriable for partition in failed)
 
+    # Ask all leaders at once, so that a silent one holds up no other.  Repeat that while a failover may be under way.
     if not wanted:
         return offsets, errors
     pauses = Pauses(cluster.random)
