@@ -10,6 +10,7 @@
 Scripts read the standard output, so all explanations go to the standard error.
 """
 
+import errno
 import os
 import sys
 import threading
@@ -100,6 +101,8 @@ class OutputFailed(click.ClickException):
 
 def write_output(data: bytes) -> None:
     """Write all of `data` to the standard output, and flush it.  Raises OutputFailed."""
+    if sys.stdout is None:  # the command was started with `>&-`
+        raise OutputFailed(OSError(errno.EBADF, os.strerror(errno.EBADF)))
     try:
         rest = data
         while rest:  # without a buffer, as under `python -u`, a write may take only a part

@@ -39,6 +39,8 @@ def run_session(url: str, work: Callable[["Session"], Awaitable[Result]]) -> Res
         if session.is_interrupted or isinstance(error, KeyboardInterrupt):
             if session.pending:
                 say_after_interrupt(unknown_outcome(session.pending))
+            if session.signal_number != signal.SIGINT:
+                signal.raise_signal(session.signal_number)  # its default action is back, and ends the process
             sys.exit(INTERRUPTED)
         if session.pending:
             raise OutcomeUnknown(session.reason_of(error), session.pending) from None
@@ -85,13 +87,14 @@ class Session:
         self.connection: Connection | None = None
         self.pending = ""
         self.is_interrupted = False
+        self.signal_number: int = signal.SIGINT  # of the interruption
         self._is_ending = False
         self._is_blocked = False
         self._has_explained = False
 
     async def run(self, work: Callable[["Session"], Awaitable[Result]]) -> Result:
         """Connect, return the result of `work`, and close the connection."""
-        with self._cancelled_by_ctrl_c():
+        with self._cancelled_by_signals():
             try:
                 self.connection = await self.answer_to(connect(self.url, name="mini rabbit"))
                 self.connection.on_blocked = tell_of_alarm
@@ -200,14 +203,13 @@ class Session:
             self._is_blocked = False
 
     @contextmanager
-    def _cancelled_by_ctrl_c(self) -> Iterator[None]:
-        """Let Ctrl-C cancel the current task.
+    def _cancelled_by_signals(self) -> Iterator[None]:
+        """Let Ctrl-C, SIGTERM and SIGHUP cancel the current task, so that it can acknowledge what it has printed.
 
         A cancellation reaches a task only at an `await`, and a full pipe may keep it from getting there.  So a timer
         then ends the blocking call.  That does not happen at once, because a printed message should be acknowledged.
         """
-        is_main_thread = threading.current_thread() is threading.main_thread()
-        if not is_main_thread or not callable(signal.getsignal(signal.SIGINT)):  # a background job ignores Ctrl-C
+        if threading.current_thread() is not threading.main_thread():  # no other thread gets signals
             yield
             return
         task = asyncio.current_task()
@@ -222,13 +224,19 @@ class Session:
             if self._is_blocked:
                 raise TimeoutError
 
-        def on_ctrl_c(*_: object) -> None:
+        def on_signal(number: int, _: object) -> None:
             self.is_interrupted = True
+            self.signal_number = number
             loop.call_soon_threadsafe(cancel)
             former_handlers.setdefault(signal.SIGALRM, signal.signal(signal.SIGALRM, end_blocking_call))
             signal.setitimer(signal.ITIMER_REAL, POLL_S, POLL_S)
 
-        former_handlers[signal.SIGINT] = signal.signal(signal.SIGINT, on_ctrl_c)
+        # A background job ignores Ctrl-C, and a command under `nohup` ignores SIGHUP.  That must stay so.
+        if callable(signal.getsignal(signal.SIGINT)):
+            former_handlers[signal.SIGINT] = signal.signal(signal.SIGINT, on_signal)
+        for ending in (signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(ending) is signal.SIG_DFL:
+                former_handlers[ending] = signal.signal(ending, on_signal)
         try:
             yield
         finally:

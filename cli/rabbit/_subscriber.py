@@ -1,7 +1,8 @@
 """How `mini rabbit consume` prints and acknowledges messages, and tells an empty queue from a silent broker.
 
 Each acknowledgement makes room for another delivery.  A delivery that is not printed goes back, and that counts toward
-a quorum queue's delivery limit.  So the last acknowledgements of `--count` wait until the consumer is cancelled.
+a quorum queue's delivery limit.  So the last acknowledgements of `--count` wait until the consumer is cancelled,
+unless the messages come slowly.
 """
 
 import asyncio
@@ -82,19 +83,20 @@ class Subscriber:
         self._held.clear()
 
     async def _watch_while_idle(self) -> None:
-        """While no message comes, acknowledge what is printed, and check every few seconds that the broker answers."""
+        """Acknowledge what has been held for long.  While no message comes, check now and then that the broker answers."""
         session = self._session
         idle_s = 0.0
         with suppress(*FAILURES):  # the consumer raises the same error
             while True:
                 printed = self._printed
                 await asyncio.sleep(POLL_S)
+                if self._printed - printed < self._prefetch:  # the queue has run empty, and the rest may take hours
+                    self._acknowledge_held()
                 if self._printed != printed:
                     idle_s = 0.0
                     continue
-                self._acknowledge_held()  # the next message may take hours
                 idle_s += POLL_S
-                if idle_s >= EXPLAIN_S:
+                if idle_s >= EXPLAIN_S or session.pending:
                     # This request changes nothing, and needs no permission.
                     await session.answer_to(session.channel.ask(BasicQos(prefetch_count=self._prefetch), BasicQosOk))
                     if self._printed == printed:

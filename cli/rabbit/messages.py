@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import click
 
-from cli._reporting import OutputFailed, write_output
+from cli._reporting import write_output
 from cli.addresses import address_option
 from cli.rabbit._publisher import Publisher
 from cli.rabbit._session import Session, run_session
@@ -374,8 +374,8 @@ def purge(queue: str, url: str) -> None:
     noun = "message" if count == 1 else "messages"
     result = f"{count} {noun} removed from {queue!r}"
     try:
-        write_output(f"{result}\n".encode())
-    except OutputFailed:
+        click.echo(result)
+    except OSError:
         click.echo(result, err=True)  # the command fails, but the purge is done
         raise
 

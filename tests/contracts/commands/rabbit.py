@@ -3,6 +3,7 @@
 import json
 import os
 import select
+import signal
 import socket
 import threading
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -375,6 +376,19 @@ def ctrl_c_acknowledges_what_is_printed(lab):
     consume.until(lambda: consume.stdout == "one\ntwo\n")
     assert consume.interrupt().code == 130
     assert take_all(lab, "printed") == []
+
+
+@ROWS.add("consume", Condition.CTRL_C, in_ci=True)
+def sigterm_acknowledges_what_a_stopped_reader_has_got(lab):
+    fill(lab, "terminated", "small", "x" * 2**20)  # the second is more than a pipe holds
+    reading, writing = os.pipe()
+    with open(reading, "rb", buffering=0) as pipe, open(writing, "wb") as output:
+        consume = lab.start("rabbit consume terminated --count 2", output)
+        assert pipe.readline() + pipe.read(1) == b"small\nx"
+        consume.process.terminate()
+        assert consume.wait().code == -signal.SIGTERM, consume
+    until_ready(lab, "terminated", 1)
+    take_all(lab, "terminated")
 
 
 @ROWS.add("consume get", Condition.CTRL_C, in_ci=True)
