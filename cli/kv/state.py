@@ -33,6 +33,8 @@ def _read(addresses: list[str]) -> Document:
 def _unasked(addresses: list[str], nodes: list[Document]) -> Iterator[str]:
     """Yield a remark if the cluster has more members than there are addresses."""
     if len(addresses) < len(nodes):
+        if silent := _silent(addresses, nodes):  # it may be no member any more, and then it has no row
+            yield f"No answer came from {', '.join(silent)}."
         were = "was" if len(addresses) == 1 else "were"
         yield f"Only {len(addresses)} of {len(nodes)} nodes {were} asked.  --node takes several ports, with commas."
 

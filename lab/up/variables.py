@@ -77,6 +77,10 @@ def current_master(rows: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | Non
     if not replicas:
         return None
 
+    # Sentinels may watch several masters.  Then a promoted replica may have the data of another one.
+    if any(row["role"] == "redis" and row is not first for row in peers):
+        replicas = []
+
     # A former master that has just returned still calls itself master.  So the one that most nodes name counts.
     masters = []
     votes: Counter[str] = Counter()  # by port
@@ -87,7 +91,7 @@ def current_master(rows: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | Non
         elif node.get("master"):
             votes[node["master"].rpartition(":")[2]] += 1
     if not masters:
-        raise LookupError(f"neither {first['name']} nor a replica answers as the master")
+        raise LookupError(f"{first['name']} does not answer as the master, and no replica is known to have replaced it")
     return max(masters, key=lambda row: votes[str(row["port"])])
 
 
