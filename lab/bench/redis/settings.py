@@ -23,6 +23,7 @@ from lab.processes.child import ChildError
 from lab.processes.peer import Peer
 
 PIPELINE = 100  # requests
+_QUEUED_SETS = PIPELINE - 2  # with MULTI and EXEC, they fill a pipeline
 KEYS = 25_000  # that each server is given first; they do not fit into SMALL_LIMIT
 SMALL_LIMIT = "3mb"
 VALUE = b"x" * 100
@@ -69,7 +70,7 @@ def transaction(number: int) -> list[Command]:
 
 def sets_in_transaction(number: int) -> list[Command]:
     """Return a pipeline of SETs within MULTI and EXEC, as redis-py's `pipeline()` sends it by default."""
-    sets: list[Command] = [(b"SET", b"app:%d:%d" % (number, place), VALUE) for place in range(PIPELINE)]
+    sets: list[Command] = [(b"SET", b"app:%d:%d" % (number, place), VALUE) for place in range(_QUEUED_SETS)]
     return [(b"MULTI",), *sets, (b"EXEC",)]
 
 
@@ -80,7 +81,7 @@ LOADS: dict[Load, str] = {
     get: f"GETs of {len(VALUE)} bytes",
     set_new: f"SETs of a new key with {len(VALUE)} bytes",
     transaction: "Transactions (MULTI, INCR of a new key, EXPIRE, EXEC)",
-    sets_in_transaction: f"Transactions of {PIPELINE} SETs of a new key",
+    sets_in_transaction: f"Transactions of {_QUEUED_SETS} SETs of a new key",
 }
 
 
