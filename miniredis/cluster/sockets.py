@@ -71,6 +71,7 @@ class Bus:
             raise StartError(f"a node keeps its state in {self.path}, but cannot write it: {error}") from None
         self.path = self._path_in_data_folder()
         self.settings.on_change(lambda _: self._follow_dir(), "dir")
+        self.server.engine.data_folder.store_node_state = self._follow_dir
         self.settings.on_change(lambda _: self._follow_bind(), "bind")
         self.settings.on_change(_refuse_mistakes, "tls-cluster", "tls-port", "port", "cluster-announce-ip")
         self.settings.on_change(lambda _: self.cluster.describe_myself())

@@ -507,8 +507,10 @@ class FilePersistence:
         """Keep a later start from loading the log in `old_dir`.  The new log is durable.  A failure is only logged."""
         old_folder.reach_through(old_dir)
         try:
+            # The mark sends the next start to the new folder.  A node without its nodes.conf there would lose its id.
+            self.engine.data_folder.store_node_state()
             _superseded.write_mark(old_folder, self.settings.dir)
-        except OSError as error:
+        except (OSError, ValueError) as error:
             logger.warning(
                 "cannot mark the log in %s as superseded, so a start there would lose writes: %s", old_dir, error
             )

@@ -4,7 +4,7 @@
 (_working_folder.py).
 """
 
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from posixpath import normpath
 
@@ -16,6 +16,7 @@ class DataFolder:
 
     def __init__(self, settings: RedisSettings) -> None:
         self.settings = settings
+        self.store_node_state: Callable[[], None] = lambda: None  # a node of a cluster writes its nodes.conf here
         self.identity = self.identity_of(settings.dir)
 
     @property

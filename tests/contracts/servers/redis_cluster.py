@@ -128,10 +128,14 @@ class TwoMasters(Sharded):
 
 
 class WithEditedDir(TwoMasters):
-    """Two masters.  The file `edited` says that the operator has written the new `dir` into a node's configuration."""
+    """Two masters.  The file `edited` says that the operator has written the new `dir` into a node's configuration.
+
+    The operator also does that if a start in the old folder is refused, because its log is marked as superseded.
+    """
 
     def build(self, host, request_stop):
-        folder = "moved" if host.disk.exists("edited") else "."
+        has_moved = host.disk.exists("edited") or host.disk.exists("appendonlydir/appendonly.aof.superseded")
+        folder = "moved" if has_moved else "."
         self.options = f"{TwoMasters.options} --enable-protected-configs yes --dir {folder}"
         return super().build(host, request_stop)
 
