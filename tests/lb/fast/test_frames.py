@@ -79,7 +79,8 @@ class Peer:
     """Makes the frames of several streams at once, in all forms that RFC 9113 §6 allows.  A few of them are wrong."""
 
     def __init__(self, random, is_server):
-        self.random, self.is_server = random, is_server
+        self.random = random
+        self.is_server = is_server
         self.encoder = hpack.Encoder()
         self.last_id = -1
         self.sending = []  # the streams that it has begun and not ended
