@@ -163,6 +163,22 @@ async def test_publishers_wait_during_an_alarm_and_others_do_not(caplog):
         assert await publisher.next() == QueueDeclareOk("q", 1, 0)
 
 
+async def test_the_end_of_an_alarm_between_two_turns_begins_one():
+    free = [9]
+    alarms = Alarms(memory_limit=2**40, paging_ratio=1, disk_limit=10)
+    async with live_server(alarms=alarms, disk_free=lambda: free[0]) as live:
+        publisher = await live.client()
+        live.server._check_resources()
+        publisher.publish("q", b"later")
+        assert await publisher.next() == ConnectionBlocked("low on disk")
+        live.server.end_turn()
+        free[0] = 10
+        live.server._check_resources()
+        live.server.end_turn()
+        assert not live.server.broker.to_flush  # or the publisher would wait for the next timer
+        assert await publisher.next() == ConnectionUnblocked()
+
+
 async def test_messages_expire_without_anybody_looking():
     async with live_server() as live:
         client = await live.client()
