@@ -142,8 +142,11 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     # A follower with tiny fetches never catches up with producers that do not wait.  With the commits of two groups to copy
     # as well, busy producers or a bad network are too much for it.
     is_bad = world.network.options.loss >= BAD_LOSS or world.network.options.latency_mean_s >= BAD_LATENCY_S
-    is_strained = layout.moves and (plan.pace.think_s == THINK_S[0] or is_bad)
-    if plan.pace.acks != wire.ALL or is_strained:
+    is_busy = plan.pace.think_s == THINK_S[0]
+    is_strained = layout.moves and (is_busy or is_bad)
+    # Nor does acks=all wait for a restarted follower, if the leader alone is enough.
+    is_outrun = is_busy and layout.min_isr == 1 and layout.stops != "none"
+    if plan.pace.acks != wire.ALL or is_strained or is_outrun:
         del shape.settings["replica.fetch.max.bytes"]
     if plan.pace.acks != wire.ALL and layout.stops != "none":  # a preferred election may lose records with acks=1
         del shape.settings["leader.imbalance.check.interval.seconds"]
