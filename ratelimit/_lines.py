@@ -27,9 +27,9 @@ from math import inf
 from .decision import Decision
 from .limit import Limit
 
-ROUND_TRIPS = 8
+ROUND_TRIPS = 16
 """Hits reach the store at uneven times, and a small bucket cannot save a token that nobody asks for.  With a burst of 1, half
-as many round trips lose about 5 % of the rate."""
+as many round trips lose up to 4 % of the rate."""
 _WAKING_S = 0.01
 """A sleeper that wakes within this time is on time for its token, and must not be overtaken."""
 

@@ -253,20 +253,21 @@ async def acquire_without_line(limiter):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(
-    ("limit", "seconds"),
+    ("limit", "tasks", "seconds"),
     [
-        (Limit(100_000, 1000), 0.2),  # it is never reached
-        (Limit(100, 100), 0.5),
-        (Limit(100, 100, algorithm="fixed_window"), 0.45),
-        (Limit(1000, 1000, burst=1), 1),
-        (Limit(100, 1000, burst=1), 1),
+        (Limit(100_000, 1000), 40, 0.2),  # it is never reached
+        (Limit(100, 100), 40, 0.5),
+        (Limit(100, 100, algorithm="fixed_window"), 40, 0.45),
+        (Limit(1000, 1000, burst=1), 40, 1),
+        (Limit(300, 1000, burst=1), 100, 1),
+        (Limit(100, 1000, burst=1), 40, 1),
     ],
     ids=str,
 )
-def test_with_a_store_that_is_5_ms_away_the_line_costs_no_rate(limit, seconds):
+def test_with_a_store_that_is_5_ms_away_the_line_costs_no_rate(limit, tasks, seconds):
     async def total(acquire):
         limiter = AsyncLimiter(limit, DistantStore(0.005, jitter=0.3))
-        counts = await admissions(lambda: acquire(limiter), tasks=40, seconds=seconds)
+        counts = await admissions(lambda: acquire(limiter), tasks=tasks, seconds=seconds)
         return counts.total()
 
     with_line = World(1).run(lambda world: total(lambda limiter: limiter.acquire("k")))
