@@ -61,6 +61,7 @@ class Backend:
         self.breaker: CircuitBreaker | None = None
         self.in_service = True  # whether it was healthy and enabled when its pool last looked
         self.in_service_since = -inf  # slow start counts from here
+        self.on_probation = False  # it was ejected, and has neither answered nor been brought up by checks since
 
         # Its connections.  A dict whose values are None is a set that keeps its order.
         self.active = 0  # requests in flight, or connections at L4

@@ -256,6 +256,8 @@ class Dispatch(ABC, Generic[Connection]):
         # An ejected backend comes back if it answers an attempt that began after its ejection.
         if not backend.in_service and backend.ejection.since < self.began and now < backend.ejection.until:
             self.pool.readmit(backend, now)
+        if backend.on_probation and backend.ejection.since < self.began:
+            self.pool.end_probation(backend, now)
 
     def tunnel_began(self, leg: Leg) -> None:
         """Note that `leg` is the backend's side of a tunnel.  The backend may have been disabled while it was opened."""

@@ -93,6 +93,7 @@ class Pool:
         self._tiers: list[list[Backend]] = []
         self._tiers_until = -inf  # they are computed again at this time
         self.failed_over = False  # whether the standbys come before the primaries
+        self._standbys_serve = False  # what the log has said last
         self.capacity = 0  # of each backend; 0 means no limit
         self._warm_at = -inf  # the last slow start ends at this time
 
@@ -205,6 +206,7 @@ class Pool:
             self._tiers = [[backend for backend in tier if backend.admits(now)] for tier in (known, enabled)]
 
         self._tiers_until = _next_change(enabled, now)
+        self._log_takeover(now)
         self.queue.wake_soon()
 
     def _tiers_by_health(self, enabled: list[Backend], healthy: Collection[Backend], now: float) -> list[list[Backend]]:
@@ -225,6 +227,22 @@ class Pool:
         if self.failed_over:
             return [standbys, primaries, ejected, new]
         return [primaries, standbys, ejected, new]
+
+    def _log_takeover(self, now: float) -> None:
+        """Log that the standbys take over, or that the primaries return, if that is news.
+
+        A dead primary is in the first tier again whenever its ejection ends or its breaker allows a trial.  That is no
+        return, so only a backend that has shown that it works counts here.
+        """
+        serving = self.tier((), now)
+        working = [backend for backend in serving if _is_known_to_work(backend)]
+        if self._standbys_serve:
+            if any(not backend.standby for backend in working):
+                self._standbys_serve = False
+                logger.info("The primaries of %s take over again", self.name, extra={"event": "failover"})
+        elif working and all(backend.standby for backend in serving):
+            self._standbys_serve = True
+            logger.warning("The standbys of %s take over", self.name, extra={"event": "failover"})
 
     def _record_recoveries(self, healthy: Collection[Backend], now: float) -> None:
         """Note which backends have just come into service, since their slow start begins now."""
@@ -314,6 +332,7 @@ class Pool:
         if passed:
             logger.info("%s/%s is up", self.name, backend.name, extra={"event": "healthy"})
             backend.ejection.end(now)
+            backend.on_probation = False
         else:
             logger.warning("%s/%s is down: %s", self.name, backend.name, trouble, extra={"event": "unhealthy"})
             backend.last_failure = f"check: {trouble}"
@@ -337,6 +356,7 @@ class Pool:
             text = "%s/%s is ejected for %.3g s: %s"
             seconds = backend.ejection.until - now
             logger.warning(text, self.name, backend.name, seconds, reason, extra={"event": "ejected"})
+            backend.on_probation = True
             backend.close_idle()
             self._move_to_ejected(backend, now)
         elif confirmed and was_suspected:
@@ -348,12 +368,20 @@ class Pool:
         backend.ejection.end(now)
         self._sort_into_tiers(now)
 
+    def end_probation(self, backend: Backend, now: float) -> None:
+        """Note that `backend` has answered a request that began after its last ejection."""
+        backend.on_probation = False
+        self._log_takeover(now)
+
     def ask_breaker(self, backend: Backend, now: float) -> Ticket | None:
         """Tell the breaker of `backend` that an attempt begins, and return the ticket for `tell_breaker`."""
         breaker = backend.breaker
         if breaker is None:
             return None
+        before = breaker.state
         number = breaker.begin(int(now * 1000))
+        if breaker.state is not before:
+            self._log_circuit(backend, breaker.state)
         if number is None:
             return None
         if breaker.state is not State.CLOSED:  # this is a trial, and the breaker may admit no further one
@@ -370,10 +398,12 @@ class Pool:
             breaker.end(number, succeeded, int(now * 1000))
 
         if breaker.state is not before:
-            text = "The circuit of %s/%s is %s"
-            logger.warning(text, self.name, backend.name, breaker.state.value, extra={"event": "circuit"})
+            self._log_circuit(backend, breaker.state)
         if breaker.state is not before or before is State.HALF_OPEN:
             self._sort_into_tiers(now)
+
+    def _log_circuit(self, backend: Backend, state: State) -> None:
+        logger.warning("The circuit of %s/%s is %s", self.name, backend.name, state.value, extra={"event": "circuit"})
 
     # The operator's commands
 
@@ -399,6 +429,7 @@ class Pool:
     def fail_over(self, to_standbys: bool, now: float) -> None:
         """Put the standbys first, or the primaries again."""
         self.failed_over = to_standbys
+        self._standbys_serve = to_standbys  # the line below is the only one about this takeover
         preferred = "standbys" if to_standbys else "primaries"
         logger.info("%s prefers its %s by the operator's command", self.name, preferred, extra={"event": "failover"})
         self._sort_into_tiers(now)
@@ -503,6 +534,12 @@ def algorithm_of(settings: PoolSettings, weights: Collection[int]) -> str:
 
 def _untried(tier: list[Backend], tried: Collection[Backend]) -> list[Backend]:
     return [backend for backend in tier if backend not in tried]
+
+
+def _is_known_to_work(backend: Backend) -> bool:
+    """Return whether `backend` is in service, and not merely on trial after an ejection or an open circuit."""
+    is_closed = backend.breaker is None or backend.breaker.state is State.CLOSED
+    return backend.in_service and is_closed and not backend.on_probation
 
 
 def _next_change(backends: list[Backend], now: float) -> float:

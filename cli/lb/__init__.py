@@ -96,7 +96,10 @@ def settings() -> None:
 @click.option("--delay", default=0.0, type=click.FloatRange(0, 3600), help="Seconds that each answer takes.")
 @click.option("--faults", type=click.Path(path_type=Path), hidden=True)  # how `mini up` orders cut and slow
 def demo(ports: tuple[int, ...], name: str | None, delay: float, faults: Path | None = None) -> None:
-    """Run a small HTTP backend on each of PORTS, which says who has answered."""
+    """Run a small HTTP backend on each of PORTS, which says who has answered.
+
+    After POST /fail, a backend answers with 500 until POST /recover.  Its /health still passes.
+    """
     from lab.processes import demo_backend
 
     sys.exit(demo_backend.run(ports, name, delay, faults))

@@ -122,7 +122,8 @@ cache = { size = "16MB" }
 """
 _EXAMPLE_PORT = 8001
 LB_TOML = f"""# Change this file, and then type `mini lb reload`.  `mini lb settings` lists all keys.
-# At each start, `mini up` sets the port of the first listener and those of the demo backends, and writes backends.txt.
+# At each start, `mini up` sets the port of the first listener and those of the demo backends.
+# It lists just those backends in backends.txt, and keeps the words that you have written after their addresses.
 # It sets the mode and the algorithm only if you have changed them in mini.toml.
 
 [[listeners]]
@@ -130,6 +131,7 @@ listen = 8080
 pool = "demo"
 {CACHED_ROUTE}
 [pools.demo]
+# To make a backend a standby, write the word standby after its address in backends.txt.
 backends_file = "backends.txt"
 # These algorithms ignore weights: round_robin, least_connections, least_response_time.
 # These use them: weighted_round_robin, weighted_least_connections, two_choices, peak_ewma, random.
@@ -155,6 +157,7 @@ _POOL = re.compile(
 )
 _READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["'](\./)?backends\.txt["']""")
 _ON_LOOPBACK = re.compile(r"(?P<start>127\.0\.0\.1:)(?P<port>\d+)")
+_LISTED = re.compile(r"(?m)^[ \t]*(?:127\.0\.0\.1:)?(?P<port>\d+)(?P<options>[ \t].*)?$")
 _ADDRESS = re.compile(r"""(?P<start>\baddress *= *["']127\.0\.0\.1:)(?P<port>\d+)""")
 
 
@@ -190,8 +193,21 @@ def lb_command(port: int, directory: Path, *demo_ports: int, admin: int, **setti
 
     file.write_text(content, "utf-8", "surrogateescape")
     last_start.write_text(json.dumps({**settings, "demo_ports": demo_ports}))
-    (directory / "backends.txt").write_text("".join(f"127.0.0.1:{each}\n" for each in demo_ports))
+    _list_demo_backends(directory / "backends.txt", applied.get("demo_ports", ()), demo_ports)
     return our_program("cli.main", "lb", "start", str(file), "--admin-port", str(admin))
+
+
+def _list_demo_backends(file: Path, before: Sequence[int], now: Sequence[int]) -> None:
+    """Write the present addresses of the demo backends.  Each keeps what followed its last address, such as `standby`."""
+    content = ""
+    with suppress(FileNotFoundError):
+        content = file.read_text("utf-8-sig", "replace")
+
+    # If a backend has several lines, the last one counts, as it does for the balancer.
+    options_by_old_port = {line["port"]: line["options"] or "" for line in _LISTED.finditer(content)}
+    options = {new: options_by_old_port.get(str(old), "") for old, new in zip(before, now, strict=False)}
+    lines = [f"127.0.0.1:{port}{options.get(port, '')}\n" for port in now]
+    file.write_text("".join(lines), "utf-8")
 
 
 def _with_key(content: str, table: str, key: str, value: str) -> str:

@@ -63,6 +63,34 @@ def test_an_uncommented_weight_stays_with_its_backend_at_the_next_start():
 
 
 @pytest.mark.parametrize(
+    ("edited", "kept"),
+    [
+        ("127.0.0.1:9001\n127.0.0.1:9002\n", ""),
+        ("127.0.0.1:9001\n127.0.0.1:9002 standby\n", " standby"),
+        ("127.0.0.1:9001\n127.0.0.1:9002\n127.0.0.1:9002 standby\n", " standby"),
+        ("127.0.0.1:9002 standby\n127.0.0.1:9002\n", ""),
+        ("\ufeff9002 weight=2 standby # mine\r\n", " weight=2 standby # mine"),
+        ("# 127.0.0.1:9002 standby\n10.0.0.7:9002 standby\n127.0.0.1:9003 standby\n", ""),
+        ("", ""),
+    ],
+)
+def test_the_words_after_an_address_in_backends_txt_stay_with_their_backend_at_each_start(edited, kept):
+    lb_command(8080, Path(), 9001, 9002, admin=8404)
+    Path("backends.txt").write_text(edited, "utf-8")
+    for first, second, third in (9002, 9003, 9004), (9002, 9003, 9004), (7001, 7002, 7003):
+        lb_command(8080, Path(), first, second, third, admin=8404)
+        assert Path("backends.txt").read_text() == f"127.0.0.1:{first}\n127.0.0.1:{second}{kept}\n127.0.0.1:{third}\n"
+
+
+def test_an_appended_standby_is_one_after_the_next_start():
+    lb_command(8080, Path(), 9001, 9002, admin=8404)
+    with Path("backends.txt").open("a") as file:
+        file.write("127.0.0.1:9002 standby\n")
+    lb_command(8080, Path(), 9003, 9004, admin=8404)
+    assert "The pool demo has 127.0.0.1:9003, 127.0.0.1:9004 (standby)." in explain(check(Path("lb.toml")))
+
+
+@pytest.mark.parametrize(
     ("pool", "port"),
     [
         ('backends = ["127.0.0.1:9001"]', 9001),
