@@ -209,10 +209,10 @@ def test_a_full_table_forgets_the_client_that_was_silent_longest(monkeypatch):
     assert [table.backend_of(mark, 0) for mark in (b"1", b"2", b"3")] == [backend, None, backend]
 
 
-def test_the_tour_describes_each_algorithm():
-    tour = (Path(__file__).parents[2] / "lb/README.md").read_text()
-    missing = [name for name in ALGORITHMS if f"| [{name}](balancing/" not in tour]
-    assert not missing, "give each of them a row in the table of algorithms in lb/README.md"
+def test_the_reference_describes_each_algorithm():
+    reference = (Path(__file__).parents[2] / "docs/lb.md").read_text()
+    missing = [name for name in ALGORITHMS if f"| [{name}](../lb/balancing/" not in reference]
+    assert not missing, "give each of them a row in the table of algorithms in docs/lb.md"
 
 
 @pytest.mark.parametrize("name", ALGORITHMS)

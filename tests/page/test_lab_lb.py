@@ -72,6 +72,19 @@ def test_a_slow_backend_still_gets_requests_and_each_is_slow(page):
     expect(backend(page, slow)).to_contain_text(re.compile(r"weight 1, \d+ active request"))
 
 
+def test_a_healthy_standby_is_called_one(page, lab):
+    file = lab.folder / "data/lb/backends.txt"
+    listed = file.read_text()
+    visit(page, TITLE)
+    try:
+        file.write_text(f"{listed.rstrip()} standby\n")
+        expect(backend(page, "demo-3")).to_contain_text("standbynot serving")
+        expect(backend(page, "demo-3").locator(".bad")).to_have_count(0)
+    finally:
+        file.write_text(listed)
+        lab.mini("lb", "reload")
+
+
 def test_an_experiment_that_needs_more_nodes_says_so_and_has_no_button(page):
     def need_four(route):
         route.fulfill(content_type="text/javascript", body=route.fetch().text().replace("demo: 3", "demo: 4"))

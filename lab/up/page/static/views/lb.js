@@ -17,6 +17,9 @@ const STREAM_WIDTH = 27;
 
 const backendsOf = (status) => status.pools[0]?.backends ?? [];
 const nodeOf = (backend) => lab.nodes.find((node) => node.address === backend.address);
+/** A healthy standby serves no request, but nothing is wrong with it. */
+const isStandingBy = (backend) => backend.standby && backend.state === "up" && !backend.serving;
+const stateOf = (backend) => (isStandingBy(backend) ? "standby" : backend.state);
 
 export function summary(status) {
   const backends = backendsOf(status), serving = backends.filter((backend) => backend.serving).length;
@@ -30,7 +33,7 @@ export function warning(status) {
 
 export function roleOf(node, status) {
   const backend = backendsOf(status).find((each) => each.address === node.address);
-  return { role: backend?.serving ? "serving" : backend?.state };
+  return { role: backend?.serving ? "serving" : backend && stateOf(backend) };
 }
 
 export function draw(status) {
@@ -76,7 +79,7 @@ function cacheFigures(cache, hits) {
 function figures(backend, share, y) {
   return at(610, y, { key: backend.address, "data-backend": nodeOf(backend)?.name },
     h("title", {}, backend.last_failure || ""),
-    figure(0, 0, backend.state, backend.serving ? "serving" : "not serving", backend.serving ? "" : "bad"),
+    figure(0, 0, stateOf(backend), backend.serving ? "serving" : "not serving", backend.serving || isStandingBy(backend) ? "" : "bad"),
     figure(156, 0, share === null ? "–" : `${Math.round(share * 100)}%`, "share", "end"),
     figure(244, 0, backend.recent_ms === null || !backend.serving ? "–" : count(backend.recent_ms), "ms latency", "end"),
     countedFigure(314, 0, backend.failures, "failure", "failures", "end"),
