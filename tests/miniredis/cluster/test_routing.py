@@ -2,7 +2,11 @@
 
 import pytest
 
+from miniredis.cluster.messages import Message, Type
+from miniredis.cluster.routing import CROSSSLOT, DOWN, IN_SCRIPT, NOT_LOCAL, NOT_SERVED, ONLY_READS, TRYAGAIN, refusal
+from miniredis.command import COMMANDS
 from miniredis.keyspace.slots import KeysBySlot, key_slot
+from tests.miniredis.cluster.bench import Bench
 from tests.miniredis.cluster.stories import begun, formed, give_slot, open_slot, part, said, soon
 from tests.miniredis.replication.cluster import simulated
 
@@ -23,6 +27,122 @@ def test_the_index_gives_out_the_keys_of_a_slot_until_none_is_left():
             index.discard(key)
         taken += some
     assert (sorted(taken), dict(index.by_slot)) == (sorted(keys), {12182: {b"foo": None}})
+
+
+# -- one node, without sockets ----------------------------------------------------------------------------------------
+
+MOVED_TO_E = "MOVED 5061 127.0.0.1:101"
+ASK_A = "ASK 5061 127.0.0.1:97"
+MIGRATING_TO_A = f"CLUSTER SETSLOT 5061 MIGRATING {'a' * 40}"
+IMPORTING_FROM_E = f"CLUSTER SETSLOT 5061 IMPORTING {'e' * 40}"
+
+
+def node(name, *lines, **settings):
+    """Return a node of a cluster that is up, after these commands.  Node e owns `bar`, in slot 5061, and `foo`.
+
+    The port of node a is 97, and that of node e is 101.
+    """
+    bench = Bench(name, **settings)
+    bench.wait(2500)
+    for line in lines:
+        assert bench.redis.ask(line) == "OK"
+    return bench.redis
+
+
+def last_reply(redis, lines):
+    """Send commands that are separated by semicolons, and return the last reply."""
+    return [redis.ask(line) for line in lines.split("; ")][-1]
+
+
+def test_a_slot_without_an_owner_is_not_served():
+    redis = node("e", "CLUSTER DELSLOTS 5061", cluster_require_full_coverage=False)
+    assert (redis.ask("GET bar"), redis.ask("GET foo")) == (NOT_SERVED, None)
+
+
+@pytest.mark.parametrize("lines", ["MGET bar {bar} foo", "SSUBSCRIBE bar foo", "MULTI; GET bar; GET foo; EXEC"])
+def test_all_keys_of_a_request_or_a_transaction_must_be_in_one_slot(lines):
+    assert last_reply(node("e"), lines) == CROSSSLOT
+
+
+def test_a_request_whose_keys_cannot_be_found_gets_the_error_of_its_command():
+    assert node("a").ask("LMPOP many bar LEFT") == "ERR numkeys should be greater than 0"
+
+
+@pytest.mark.parametrize(
+    ("reads", "channels", "line", "reply"),
+    [
+        ("no", "yes", "GET bar", DOWN),
+        ("no", "yes", "SPUBLISH bar hi", 0),
+        ("yes", "no", "GET bar", None),
+        ("yes", "no", "SPUBLISH bar hi", DOWN),
+        ("yes", "no", "DEL bar", ONLY_READS),
+    ],
+)
+def test_while_the_cluster_is_down_reads_and_shard_channels_each_have_a_setting(reads, channels, line, reply):
+    redis = node("e", f"CONFIG SET cluster-allow-reads-when-down {reads}", "CLUSTER DELSLOTS 400")
+    redis.ask(f"CONFIG SET cluster-allow-pubsubshard-when-down {channels}")
+    assert redis.ask(line) == reply
+
+
+def test_a_queued_write_is_refused_if_the_cluster_goes_down_before_exec():
+    redis = node("e", "MULTI", cluster_allow_reads_when_down=True)
+    redis.ask("DEL bar")
+    redis.ask("CLUSTER DELSLOTS 400", client=redis.connect())
+    assert redis.ask("EXEC") == ONLY_READS
+
+
+@pytest.mark.parametrize(
+    ("line", "reply"),
+    [
+        ("GET bar", "1"),
+        ("GET {bar}gone", ASK_A),
+        ("MGET bar {bar}gone", TRYAGAIN),
+        ("SPUBLISH {bar}news hi", 0),
+        ("MIGRATE a 97 {bar}gone 0 100", "NOKEY"),
+    ],
+)
+def test_the_old_owner_of_a_moving_slot_redirects_only_if_all_keys_have_left(line, reply):
+    assert node("e", "SET bar 1", MIGRATING_TO_A).ask(line) == reply
+
+
+def test_a_key_in_flight_counts_as_present_even_if_it_has_expired():
+    redis = node("e", "SET bar 1 PX 100", MIGRATING_TO_A)
+    redis.engine.keys_in_flight = {b"bar"}
+    redis.advance(200)
+    assert refusal(redis.engine.cluster, redis.client, COMMANDS[b"GET"], [b"bar"]) is None
+
+
+def test_ask_becomes_moved_when_the_new_owner_has_claimed_the_slot():
+    redis = node("e", MIGRATING_TO_A)
+    cluster = redis.engine.cluster
+    new_owner = cluster.view.nodes["a" * 40]
+    claim = Message(Type.PONG, new_owner.id, config_epoch=9, slots=new_owner.slots | 1 << 5061, flags=new_owner.flags)
+    cluster.receive(new_owner.link, claim)
+    assert redis.ask("GET bar") == "MOVED 5061 127.0.0.1:97"
+
+
+@pytest.mark.parametrize(
+    ("lines", "reply"),
+    [
+        ("GET bar", MOVED_TO_E),
+        ("ASKING; MGET bar {bar}2", ["1", "2"]),
+        ("ASKING; MGET bar {bar}later", TRYAGAIN),
+        ("ASKING; MGET {bar}later {bar}later", [None, None]),
+    ],
+)
+def test_the_new_owner_of_a_moving_slot_needs_asking_and_all_of_several_keys(lines, reply):
+    redis = node("a", IMPORTING_FROM_E, "ASKING", "SET bar 1", "ASKING", "SET {bar}2 2")
+    assert last_reply(redis, lines) == reply
+
+
+@pytest.mark.parametrize(
+    ("lines", "error"), [([], NOT_LOCAL), (["CLUSTER DELSLOTS 0"], IN_SCRIPT[DOWN])], ids=["up", "down"]
+)
+def test_a_script_gets_an_error_and_no_redirection(lines, error):
+    assert node("a", *lines).ask("EVAL", "return redis.pcall('GET', 'bar')", "0") == error
+
+
+# -- several nodes, in the simulator ----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("fast", ["yes", "no"])
@@ -98,7 +218,8 @@ async def test_a_transaction_is_redirected_if_its_slot_leaves_before_exec(cluste
 async def test_a_message_reaches_every_node_once_and_a_shard_message_its_shard(cluster):
     a, b, replica = await formed(cluster, 2, 1)
     far, near = await b.client(), await replica.client()
-    await said(far, "SUBSCRIBE news"), await said(near, "SUBSCRIBE news"), await said(near, "SSUBSCRIBE bar")
+    await said(far, "SUBSCRIBE news"), await said(near, "SUBSCRIBE news")
+    assert await said(near, "SSUBSCRIBE bar") == [b"ssubscribe", b"bar", 1]
     large = b"x" * 3_000_000  # more than any other message of the bus may have
     assert (await a(("PUBLISH", "news", large)), await a("SPUBLISH bar 2")) == (0, 0)
     assert await far.receive() == await near.receive() == [b"message", b"news", large]
@@ -110,7 +231,9 @@ async def test_a_cluster_that_is_down_serves_what_its_settings_allow(cluster):
     a, _, c = await formed(cluster, 3)
     waiting = await begun(a, "BLPOP bar 0")
     cluster.world.kill(c.name)
-    assert await waiting == await a("GET bar") == "CLUSTERDOWN The cluster is down"
+    await soon(lambda: not part(a).is_up)
+    assert await a("GET bar") == "CLUSTERDOWN The cluster is down"
+    assert await waiting == "CLUSTERDOWN The cluster is down"
     await a("CONFIG SET cluster-allow-reads-when-down yes")
     assert (await a("GET bar"), await a("DEL bar")) == (
         None,

@@ -1,6 +1,7 @@
 """SUBSCRIBE and its family, PUBLISH, PUBSUB."""
 
 import sys
+from unittest.mock import Mock
 
 import pytest
 
@@ -36,12 +37,37 @@ def test_a_message_reaches_channels_and_patterns():
     )
 
 
+def test_a_pattern_must_match_the_whole_name_of_a_channel():
+    redis = Redis()
+    redis("PSUBSCRIBE", "n?w", client=redis.connect())
+    assert [redis.ask(f"PUBLISH {channel} hi") for channel in ("new", "news", "anew")] == [1, 0, 0]
+
+
+def test_subscribers_get_a_message_in_the_order_in_which_they_subscribed():
+    pubsub = Redis().engine.pubsub
+    clients = Mock()  # it records the calls of all its members in one list
+    pubsub.subscribe(pubsub.patterns, b"n*", clients.ann)
+    pubsub.subscribe(pubsub.patterns, b"*s", clients.bob)
+    pubsub.subscribe(pubsub.channels, b"news", clients.cy)
+    pubsub.subscribe(pubsub.channels, b"news", clients.dan)
+    pubsub.publish(b"news", b"hi")
+    sends = [name for name, _, _ in clients.method_calls if name.endswith("push_encoded")]
+    assert sends == [f"{name}.push_encoded" for name in ("cy", "dan", "ann", "bob")]
+
+
 def test_a_shard_channel_gets_only_the_messages_of_spublish():
     redis = Redis()
     listener = redis.connect()
     redis("SSUBSCRIBE", "c", client=listener)
     assert (redis("PUBLISH", "c", "x"), redis("SPUBLISH", "c", "y")) == (b":0\r\n", b":1\r\n")
     assert redis.said(listener) == b"*3\r\n$8\r\nsmessage\r\n$1\r\nc\r\n$1\r\ny\r\n"
+
+
+def test_a_message_of_spublish_reaches_no_pattern_and_no_ordinary_channel():
+    redis = Redis()
+    redis("PSUBSCRIBE", "*", client=redis.connect())
+    redis("SUBSCRIBE", "c", client=redis.connect())
+    assert redis("SPUBLISH", "c", "x") == b":0\r\n"
 
 
 def test_a_resp2_subscriber_cannot_run_ordinary_commands():
@@ -125,3 +151,12 @@ def test_each_subscriber_gets_a_message_in_its_own_protocol():
         redis("SUBSCRIBE", "c", client=listener)
     redis("PUBLISH", "c", "m")
     assert [redis.said(listener)[:2] for listener in listeners] == [b"*3", b">3"]
+
+
+def test_a_message_is_encoded_once_for_subscribers_with_the_same_protocol():
+    pubsub = Redis().engine.pubsub
+    listeners = [Mock(protocol=2), Mock(protocol=2), Mock(protocol=3)]
+    for listener in listeners:
+        pubsub.subscribe(pubsub.channels, b"c", listener)
+    pubsub.publish(b"c", b"m")
+    assert [listener.encode.call_count for listener in listeners] == [1, 0, 1]

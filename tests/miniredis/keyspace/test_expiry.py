@@ -1,5 +1,8 @@
 """Keys expire lazily and actively, and their removal is logged."""
 
+from itertools import count
+from unittest.mock import Mock
+
 import pytest
 
 from miniredis.keyspace import expiry
@@ -210,6 +213,24 @@ def test_one_cycle_goes_on_while_its_samples_are_full_of_expired_keys():
     assert redis.engine.expired_keys == 200
 
 
+def test_the_cycle_logs_the_removal_of_each_key_at_once():
+    redis = with_expired_keys(2)
+    redis.written.clear()
+    redis.engine.expiry.run(100)
+    assert sorted(redis.written) == [[(0, (b"DEL", b"0"))], [(0, (b"DEL", b"1"))]]
+
+
+def test_a_cycle_visits_sixteen_databases_and_the_next_one_continues_after_them():
+    redis = Redis(databases=20)
+    for number in range(20):
+        redis("SELECT", number)
+        redis("SET", "k", "v", "PX", 100)
+    redis.advance(200)
+    for expired_keys in (16, 20):
+        redis.engine.expiry.run(100)
+        assert redis.engine.expired_keys == expired_keys
+
+
 @pytest.mark.parametrize(("effort", "acceptable_percent"), [(1, 10), (10, 1)])
 def test_a_cycle_stops_at_a_sample_with_an_acceptable_share_of_expired_keys(monkeypatch, effort, acceptable_percent):
     assert cycle_with_samples(monkeypatch, acceptable_percent, effort) == 1
@@ -224,6 +245,21 @@ def test_a_cycle_stops_when_it_has_exceeded_its_share_of_the_cpu_time(monkeypatc
 def test_a_cycle_looks_at_a_limited_number_of_keys(monkeypatch):
     monkeypatch.setattr(expiry, "KEYS_MAX", 300)
     assert cycle_with_samples(monkeypatch, 100) == 3
+
+
+@pytest.mark.parametrize(("effort", "size"), [(1, 20), (10, 65)])
+def test_a_higher_effort_takes_larger_samples(monkeypatch, effort, size):
+    monkeypatch.setattr(expiry, "KEYS_MAX", 1)  # so the cycle takes one sample
+    redis = with_expired_keys(200, effort)
+    redis.engine.expiry.run(100)
+    assert size <= redis.engine.expired_keys < size + 45  # the last bucket is taken whole
+
+
+def test_a_sample_gives_up_after_twenty_empty_buckets_for_each_of_its_keys():
+    database = Mock()
+    database.expiring.scan.side_effect = [(cursor, []) for cursor in range(1, 1000)]
+    assert Redis().engine.expiry._expire_sample(database, 5) == (0, 0)
+    assert database.expiry_cursor == 100
 
 
 def test_a_sample_counts_no_key_twice():
@@ -243,13 +279,63 @@ def test_no_cycle_runs_while_it_is_switched_off_or_the_data_must_not_change(stat
     assert len(redis.engine.databases[0]) == 1
 
 
+# -- the fields of hashes --------------------------------------------------------------------------------------------
+
+
+def with_expiring_fields(*keys_by_database):
+    """Return a server with these hashes, whose only field has 100 ms to live.  Each letter is a key."""
+    redis = Redis(redis_version="7.4")
+    for number, keys in enumerate(keys_by_database):
+        redis("SELECT", number)
+        for key in keys:
+            redis("HSET", key, "field", "v")
+            redis("HPEXPIRE", key, 100, "FIELDS", 1, "field")
+    return redis
+
+
+def logged_by_a_cycle(redis):
+    """Let 200 ms pass, run a cycle, and return the first command of each unit that it has logged."""
+    redis.advance(200)
+    redis.written.clear()
+    redis.engine.expiry.run(100)
+    return [b" ".join(request).decode() for (_, request), *_ in redis.written]
+
+
 def test_each_cycle_removes_a_limited_number_of_expired_hash_fields(monkeypatch):
     monkeypatch.setattr(expiry, "FIELDS_MAX", 2)
-    redis = Redis(redis_version="7.4")
-    for key in "abc":
-        redis("HSET", key, "field", "v")
-        redis("HPEXPIRE", key, 100, "FIELDS", 1, "field")
-    redis.advance(200)
-    for hashes_left in (1, 0):
-        redis.engine.expiry.run(100)
-        assert len(redis.engine.databases[0]) == hashes_left
+    redis = with_expiring_fields("abc")
+    assert logged_by_a_cycle(redis) == ["HDEL a field", "HDEL b field"]
+    assert logged_by_a_cycle(redis) == ["HDEL c field"]
+
+
+def test_the_removal_of_fields_stops_when_it_has_exceeded_its_share_of_the_cpu_time(monkeypatch):
+    redis = with_expiring_fields("abcd")
+    monkeypatch.setattr(redis.clock, "spent_us", count(step=10_000).__next__)  # each hash takes 10 of the 25 ms
+    assert logged_by_a_cycle(redis) == ["HDEL a field", "HDEL b field", "HDEL c field"]
+
+
+def test_the_next_cycle_removes_fields_in_the_next_database(monkeypatch):
+    monkeypatch.setattr(expiry, "FIELDS_MAX", 1)
+    redis = with_expiring_fields("ab", "c")
+    assert [logged_by_a_cycle(redis) for _ in range(3)] == [["HDEL a field"], ["HDEL c field"], ["HDEL b field"]]
+
+
+def test_expired_keys_do_not_keep_expired_fields_waiting(monkeypatch):
+    monkeypatch.setattr(expiry, "KEYS_MAX", 1)
+    redis = with_expiring_fields("a")
+    redis("SET", "k", "v", "PX", 100)
+    assert logged_by_a_cycle(redis) == ["DEL k", "HDEL a field"]
+
+
+def test_a_hash_that_has_expired_itself_is_removed_as_a_whole(monkeypatch):
+    monkeypatch.setattr(expiry, "DATABASES_PER_CYCLE", 0)  # so the search for expired keys does not find it first
+    redis = with_expiring_fields("a")
+    redis("PEXPIRE", "a", 150)
+    assert logged_by_a_cycle(redis) == ["DEL a"]
+
+
+def test_a_hash_whose_expiry_fails_is_reported_once_and_hides_no_other(monkeypatch):
+    monkeypatch.setattr(expiry, "report", Mock(side_effect=[None]))  # a second call would raise an error
+    redis = with_expiring_fields("ab")
+    redis.engine.databases[0].values[b"a"] = Mock(remove_expired=Mock(side_effect=ValueError))
+    assert (logged_by_a_cycle(redis), expiry.report.call_count) == (["HDEL b field"], 1)

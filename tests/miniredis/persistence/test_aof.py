@@ -10,7 +10,10 @@ from tests.miniredis.engine_fixtures import ManualClock, make_settings
 
 
 class Told:
-    """A log on a file that fails on request, with a record of the log's callbacks."""
+    """A log on a file that fails on request, with a record of the log's callbacks.
+
+    An fsync needs an event loop.  So the tests are `async` even if they expect no fsync: a wrong one must not crash them.
+    """
 
     def __init__(self, file=None, **settings):
         self.clock = ManualClock()
@@ -37,7 +40,15 @@ SELECT_0 = "*2 $6 SELECT $1 0 "
 SELECT_3 = "*2 $6 SELECT $1 3 "
 
 
-def test_the_database_is_selected_first_and_when_it_changes():
+@pytest.mark.parametrize(("sync", "fsyncs"), [(False, 0), (True, 1)])
+async def test_a_flush_starts_an_fsync_only_if_it_is_asked_to_sync(sync, fsyncs):
+    told = Told()
+    told.log.append([(0, (b"SET", b"k", b"v"))])
+    told.log.flush(sync=sync)
+    assert (told.text(), len(told.file.running)) == (SELECT_0 + SET, fsyncs)
+
+
+async def test_the_database_is_selected_first_and_when_it_changes():
     told = Told()
     told.append((0, b"SET k v"))
     told.append((0, b"DEL k"))
@@ -48,20 +59,26 @@ def test_the_database_is_selected_first_and_when_it_changes():
     )
 
 
-def test_a_unit_of_several_commands_stands_between_multi_and_exec():
+async def test_a_unit_of_several_commands_stands_between_multi_and_exec():
     told = Told()
-    told.append((0, b"SET k v"), (3, b"SET k v"), (3, b"SET k v"))
-    assert told.text() == "*1 $5 MULTI " + SELECT_0 + SET + SELECT_3 + SET + SET + "*1 $4 EXEC "
+    told.append((0, b"SET k v"), (3, b"SET k v"))
+    assert told.text() == "*1 $5 MULTI " + SELECT_0 + SET + SELECT_3 + SET + "*1 $4 EXEC "
 
 
-def test_binary_words_are_written_by_their_length():
+async def test_binary_words_are_written_by_their_length():
     told = Told()
     told.log.append([(0, (b"SET", b"a\r\n", b"\x00\xff"))])
     told.log.flush(sync=False)
     assert told.file.content.endswith(b"*3\r\n$3\r\nSET\r\n$3\r\na\r\n\r\n$2\r\n\x00\xff\r\n")
 
 
-def test_the_time_is_noted_once_a_second_when_asked():
+async def test_a_long_word_is_written_like_a_short_one():
+    told = Told()
+    told.append((0, b"DEL " + b"k" * 100_000))
+    assert told.text().split() == [*SELECT_0.split(), "*2", "$3", "DEL", "$100000", "k" * 100_000]
+
+
+async def test_the_time_is_noted_once_a_second_when_asked():
     told = Told(aof_timestamp_enabled=True)
     told.append((0, b"SET k v"))
     told.append((0, b"SET k v"))
@@ -70,7 +87,7 @@ def test_the_time_is_noted_once_a_second_when_asked():
     assert told.text() == "#TS:1700000000 " + SELECT_0 + SET + SET + "#TS:1700000001 " + SET
 
 
-def test_the_commands_of_one_turn_of_the_loop_share_one_write():
+async def test_the_commands_of_one_turn_of_the_loop_share_one_write():
     told, writes = Told(), []
     told.file.append = lambda data: (writes.append(data), len(data))[1]
     for _ in range(100):
@@ -105,7 +122,7 @@ async def test_offsets_count_on_in_the_next_file():
     assert told.log.durable_offset == 100
 
 
-def test_offsets_do_not_count_the_earlier_content_of_a_file():
+async def test_offsets_do_not_count_the_earlier_content_of_a_file():
     file = BrokenFile()
     file.append(b"x" * 1000)
     told = Told(file)
@@ -122,14 +139,22 @@ async def test_every_second_one_fsync_begins_if_there_is_something_new():
     begun = []
     for tenth in range(35):
         told.clock.us += 100_000
-        if tenth < 15:
+        if tenth < 15 or tenth == 33:
             told.append((0, b"SET k v"))
         told.log.every_second()
         if told.file.running:
             begun.append(tenth)
             await told.file.release()
-    assert begun == [0, 10, 20]
+    assert begun == [0, 10, 20, 33]
     assert told.log.durable_offset == told.log.written_offset
+
+
+async def test_a_sync_with_nothing_new_does_not_put_off_the_next_fsync():
+    told = Told()
+    told.log.flush(sync=True)
+    told.append((0, b"SET k v"))
+    told.log.every_second()
+    assert len(told.file.running) == 1
 
 
 async def test_no_fsync_begins_while_one_runs_and_a_slow_one_is_counted_once():
@@ -144,7 +169,7 @@ async def test_no_fsync_begins_while_one_runs_and_a_slow_one_is_counted_once():
 # -- failures --------------------------------------------------------------------------------------------------------
 
 
-def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_there_is_room():
+async def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_there_is_room():
     told = Told(BrokenFile(room=60))
     told.append((0, b"SET k v"))
     told.append((0, b"SET k v"))
@@ -182,16 +207,21 @@ async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_n
     assert bytes(fresh.content).endswith(b"$1\r\n3\r\n")
 
 
-async def test_an_fsync_that_ends_after_its_file_was_left_says_nothing_about_the_next():
+@pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.parametrize("has_next_file", [False, True])
+async def test_an_fsync_that_ends_after_its_file_was_left_does_not_count(has_next_file, fails):
     told = Told()
     told.append((0, b"SET k v"))
     told.log.flush(sync=True)
-    told.log.open_incomplete(BrokenFile())
+    told.log.close()
+    if has_next_file:
+        told.log.open_incomplete(BrokenFile())
+    told.file.fsync_fails = fails
     await told.file.release()
     assert (told.durable, told.errors) == ([], [])
 
 
-def test_a_blocking_flush_raises_what_went_wrong():
+async def test_a_blocking_flush_raises_what_went_wrong():
     told = Told(BrokenFile(room=10))
     told.log.append([(0, (b"SET", b"k", b"v"))])
     with pytest.raises(OSError):
@@ -219,6 +249,7 @@ async def test_an_fsync_counts_as_delayed_only_beyond_its_limit():
     for step_us, delayed in (1_000_000, 0), (SLOW_FSYNC_US, 0), (1, 1):
         told.clock.us += step_us
         told.log.every_second()
+        told.log.flush(sync=True)  # the running fsync keeps its age
         assert told.log.delayed_fsyncs == delayed
 
 

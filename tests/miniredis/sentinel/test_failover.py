@@ -233,6 +233,23 @@ def test_a_replica_is_fit_up_to_each_limit_and_not_beyond(down_for, name, limit)
     assert fit == [harness.instance(TWO), None]
 
 
+@pytest.mark.parametrize(("priority", "chosen"), [(99, TWO), (100, THREE), (0, THREE)])
+def test_a_lower_priority_number_beats_a_higher_offset_but_zero_means_never(priority, chosen):
+    harness = failing()
+    harness.peers[TWO].info |= {"slave_priority": priority, "slave_repl_offset": 10}
+    harness.peers[THREE].info |= {"slave_priority": 100, "slave_repl_offset": 50}
+    harness.run_to("+selected-slave")
+    assert harness.messages("+selected-slave") == [about(chosen)]
+
+
+def test_a_replica_that_has_reconnected_and_gives_no_info_is_waited_for_until_the_timeout():
+    harness = failing("failover-timeout shop 4000", replicas=[TWO])
+    harness.peers[TWO].replies["INFO"] = b"-ERR\r\n"
+    harness.peers[TWO].reset()
+    harness.run(8000)
+    assert (harness.times("+elected-leader"), harness.times("-failover-abort-no-good-slave")) == ([3400], [7500])
+
+
 def test_a_replica_without_a_connection_is_not_fit():
     harness = Harness(replicas=[TWO])
     harness.peers[TWO].reset()
@@ -373,6 +390,21 @@ def test_a_replica_that_refuses_its_role_while_it_loads_is_told_again_each_secon
     harness.run(2000)
     assert [harness.peers[ip].info.get("master_host") for ip in (TWO, THREE)] == [None, TWO]
     assert (len(harness.peers[loading].times("SLAVEOF")), harness.group.failover) == (13, None)
+
+
+def test_a_replica_is_not_told_again_while_its_reply_may_still_come():
+    harness = failing()
+    harness.run_to("+elected-leader")
+    harness.peers[TWO].is_frozen = True
+    harness.run(1400)
+    assert harness.peers[TWO].times("SLAVEOF") == [3500]
+
+
+def test_a_second_attempt_waits_for_the_first_attempts_of_the_other_replicas():
+    harness = promoted()
+    harness.peers[THREE].replies["EXEC"] = b"-EXECABORT\r\n"
+    harness.run(1100)
+    assert steps(harness) == [(3800, "+slave-reconf-sent", THREE), (4800, "+slave-reconf-sent", FOUR)]
 
 
 def test_after_the_timeout_all_remaining_replicas_are_told_at_once():

@@ -1,11 +1,13 @@
 """RESP requests, however the stream is cut."""
 
 from itertools import pairwise
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from miniredis.numbers import parse_integer
 from miniredis.wire.fast import FastReader
 from miniredis.wire.requests import LINE_MAX, CrossProtocol, RequestReader, split_words
 from tests.oracles.real_redis import request
@@ -40,6 +42,14 @@ def reader(request):
     return request.param()
 
 
+@pytest.fixture
+def parsed_numbers(monkeypatch):
+    """A mock whose calls are the counts and lengths that the plain reader parses."""
+    parse = Mock(wraps=parse_integer)
+    monkeypatch.setattr("miniredis.wire.requests.parse_integer", parse)
+    return parse
+
+
 @pytest.mark.parametrize("cut", range(len(STREAM) + 1))
 def test_the_same_requests_come_out_wherever_the_stream_is_cut(cut):
     assert received(STREAM[:cut], STREAM[cut:]) == REQUESTS
@@ -47,6 +57,18 @@ def test_the_same_requests_come_out_wherever_the_stream_is_cut(cut):
 
 def test_a_stream_may_come_byte_by_byte():
     assert received(*(STREAM[at : at + 1] for at in range(len(STREAM)))) == REQUESTS
+
+
+def test_the_two_bytes_after_an_argument_are_skipped_without_a_check():
+    assert received(b"*2\r\n$3\r\nGET..$1\r\nk..") == [[b"GET", b"k"]]
+
+
+def test_the_plain_reader_only_finishes_a_cut_request_for_the_fast_one(parsed_numbers):
+    reader = FastReader()
+    reader.receive(b"*1\r\n")
+    parsed_numbers.reset_mock()
+    assert reader.receive(b"$4\r\nPING\r\n*1\r\n$4\r\nTIME\r\n") == [[b"PING"], [b"TIME"]]
+    parsed_numbers.assert_called_once_with(b"4")
 
 
 def test_the_same_requests_come_out_before_authentication():
@@ -92,6 +114,19 @@ def test_a_malformed_request_ends_the_stream_with_the_error_of_redis(reader, str
     assert reader.receive(b"PING\r\n") == []
 
 
+def test_an_error_does_not_keep_the_received_bytes_alive_through_its_traceback(reader):
+    reader.receive(b"*x\r\n")
+    assert reader.error.__traceback__ is None
+
+
+@pytest.mark.parametrize(
+    ("stream", "authenticated"),
+    [(b"*2147483647\r\n", True), (b"*1\r\n$536870912\r\n", True), (b"*10\r\n", False), (b"*1\r\n$16384\r\n", False)],
+)
+def test_a_request_may_be_as_large_as_each_limit(stream, authenticated):
+    assert received(stream, authenticated=authenticated) == []
+
+
 @pytest.mark.parametrize(
     ("stream", "message"),
     [
@@ -105,13 +140,14 @@ def test_an_unauthenticated_client_may_send_only_little(reader, stream, message)
     assert reader.error is not None and reader.error.args == (message,)
 
 
-def test_a_large_value_is_joined_once_and_its_size_known(reader):
+def test_a_large_value_is_joined_once_and_its_size_known(reader, parsed_numbers):
     value = b"v" * 1_000_000
     stream = request([b"SET", b"k", value])
     assert reader.receive(stream[:100]) == []
+    parsed_numbers.reset_mock()
     for at in range(100, len(stream) - 1, 65536):
         assert reader.receive(stream[at : min(at + 65536, len(stream) - 1)]) == []
-    assert reader.buffered == len(stream) - 1
+    assert (reader.buffered, parsed_numbers.call_count) == (len(stream) - 1, 0)
     assert [list(one) for one in reader.receive(stream[-1:])] == [[b"SET", b"k", value]]
     assert reader.buffered == 0
 
@@ -138,6 +174,12 @@ def test_a_large_request_is_read_after_authentication(reader):
     assert reader.receive(b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n" + many) == [[b"AUTH", b"p"]]
     assert str(reader.error) == "unauthenticated multibulk length"
     assert (reader.admit(), reader.error) == ([[b"x"] * 12], None)
+
+
+def test_authentication_does_not_forgive_a_malformed_request(reader):
+    reader.authenticated = False
+    reader.receive(b"*x\r\n")
+    assert (reader.admit(), str(reader.error)) == ([], "invalid multibulk length")
 
 
 FORM = b"POST / HTTP/1.1\r\nHost: 127.0.0.1:6379\r\nContent-Type: text/plain\r\n\r\nSET from_a_page 1\r\n"
@@ -172,16 +214,24 @@ def test_what_a_page_hides_in_the_greeting_of_tls_is_no_command(reader):
 
 def test_the_reader_knows_how_much_of_a_large_value_is_missing(reader):
     missing = []
-    for data in (b"*2\r\n$4\r\nECHO\r\n$1000\r\n", bytes(600), bytes(400) + b"\r\n"):
+    for data in (b"*2\r\n$4\r\nECHO\r\n$1000\r\n", bytes(600), bytes(400) + b"\r\n", b"PI", b"NG"):
         reader.receive(data)
         missing.append(reader.missing)
-    assert missing == [1002, 402, 0]
+    assert missing == [1002, 402, 0, 0, 0]  # a line does not announce its length
 
 
-def test_an_unfinished_count_is_refused_only_beyond_the_limit_of_a_line(reader):
-    assert (list(reader.receive(b"*".ljust(LINE_MAX, b"1"))), reader.error) == ([], None)
+@pytest.mark.parametrize(
+    ("before", "mark", "message"),
+    [
+        (b"\r\n", b"*", "too big mbulk count string"),
+        (b"*1\r\n", b"$", "too big bulk count string"),
+        (b"\r\n", b"x", "too big inline request"),
+    ],
+)
+def test_an_unfinished_line_is_refused_only_when_its_own_bytes_exceed_the_limit(reader, before, mark, message):
+    assert (list(reader.receive(before + mark.ljust(LINE_MAX, b"1"))), reader.error) == ([], None)
     assert list(reader.receive(b"1")) == []
-    assert "too big mbulk count string" in str(reader.error)
+    assert str(reader.error) == message
 
 
 @pytest.mark.parametrize("line", [b'"a\\', b"'a\\"])
