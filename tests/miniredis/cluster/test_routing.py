@@ -64,8 +64,10 @@ def test_all_keys_of_a_request_or_a_transaction_must_be_in_one_slot(lines):
     assert last_reply(node("e"), lines) == CROSSSLOT
 
 
-def test_a_request_whose_keys_cannot_be_found_gets_the_error_of_its_command():
-    assert node("a").ask("LMPOP many bar LEFT") == "ERR numkeys should be greater than 0"
+def test_a_malformed_request_has_no_keys_and_gets_its_error_only_when_it_runs():
+    redis = node("a", "MULTI")
+    assert redis.ask("EVAL return(1) many bar") == "QUEUED"
+    assert redis.ask("EXEC") == ["ERR value is not an integer or out of range"]
 
 
 @pytest.mark.parametrize(

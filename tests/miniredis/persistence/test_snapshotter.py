@@ -1,21 +1,26 @@
 """Snapshots by a real fork and over ticks: what the child sees, what it leaves behind, what the parent hears."""
 
 import asyncio
-import errno
+import fcntl
+import gc
 import os
 import signal
 import socket
 import subprocess
 import sys
 import time
+from contextlib import suppress
+from unittest.mock import Mock
 
 import pytest
 import uvloop
 
 from durable.real_disk import RealDisk
-from miniredis.persistence.fork_snapshotter import ForkSnapshotter
+from miniredis.persistence import fork_snapshotter
+from miniredis.persistence.fork_snapshotter import ForkSnapshotter, write_copy
 from miniredis.persistence.snapshotter import StepSnapshotter
 from serving.signals import handling_signals
+from tests.durable.broken_disk import BrokenFile
 from tests.systems import runs
 from tests.waiting import eventually
 
@@ -64,15 +69,13 @@ def test_the_file_holds_the_keyspace_of_the_instant_it_was_begun(run, tmp_path, 
 
 
 @each_kind
-def test_a_full_disk_is_reported_and_the_part_that_was_written_is_removed(run, tmp_path, kind):
+@pytest.mark.parametrize("room", [0, 3])
+def test_a_full_disk_is_reported_and_the_part_that_was_written_is_removed(run, tmp_path, kind, room):
     class FullDisk(RealDisk):
         def open(self, path, mode="r"):
             file = super().open(path, mode)
-            file.append = fill
+            file.append = BrokenFile(room).append
             return file
-
-    def fill(data):
-        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     outcome = run(snapshot(kind, tmp_path / "temp", lambda progress: [b"data"], disk=FullDisk()))
     assert "No space left on device" in outcome[0]
@@ -126,6 +129,41 @@ def test_progress_is_told_while_the_child_writes(run, tmp_path):
     assert told <= {(0, 0), (10, 5 << 20), (20, 10 << 20), (30, 15 << 20)}
 
 
+@pytest.fixture
+def pipe():
+    """The two ends of a pipe: for reading, and for writing."""
+    ends = os.pipe()
+    yield ends
+    for end in ends:
+        os.close(end)
+
+
+def test_the_child_syncs_its_file_at_each_interval_and_at_the_end(monkeypatch, pipe):
+    monkeypatch.setattr(fork_snapshotter, "REPORT_EVERY", 4)
+    read_end, write_end = pipe
+    synced_sizes = []
+    file = BrokenFile()
+    file.fsync_now = lambda: synced_sizes.append(file.size())
+    write_copy(Mock(open=lambda *_: file), "temp", lambda progress: [b"x"] * 9, write_end)
+    assert synced_sizes == [4, 8, 9]
+    assert os.read(read_end, 100) == b"progress 0 4\nprogress 0 8\ndone 0 9\n"
+
+
+def test_the_child_leaves_out_a_line_of_progress_if_the_pipe_is_full(monkeypatch, pipe):
+    monkeypatch.setattr(fork_snapshotter, "REPORT_EVERY", 4)
+    read_end, write_end = pipe
+
+    def chunks(progress):
+        with suppress(BlockingIOError):
+            while True:
+                os.write(write_end, bytes(512))
+        yield b"data"
+        os.read(read_end, 1 << 20)  # the parent reads at last
+
+    write_copy(Mock(open=lambda *_: BrokenFile()), "temp", chunks, write_end)
+    assert os.read(read_end, 100) == b"done 0 4\n"
+
+
 @pytest.mark.smoke
 def test_a_child_that_fails_says_why(run, tmp_path):
     def chunks(progress):
@@ -158,13 +196,58 @@ def test_a_child_that_exits_without_a_report_is_a_failed_snapshot(run, tmp_path)
 
 
 @pytest.mark.smoke
+def test_a_child_that_reports_its_end_and_then_fails_is_a_failed_snapshot(run, tmp_path, monkeypatch):
+    def write_and_fail(*arguments):
+        write_copy(*arguments)
+        os._exit(3)
+
+    monkeypatch.setattr(fork_snapshotter, "write_copy", write_and_fail)
+    outcome = run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
+    assert outcome[0] == "the child ended with 3"
+
+
+@pytest.mark.smoke
+def test_the_report_decides_if_somebody_else_has_collected_the_child(run, tmp_path):
+    async def main():
+        ended = asyncio.get_running_loop().create_future()
+        copying = ForkSnapshotter().begin(str(tmp_path / "temp"), lambda progress: [b"data"], ended.set_result)
+        os.waitpid(copying.child, 0)  # noqa: ASYNC222  it blocks, so that it comes before the loop
+        return await ended
+
+    assert run(main()) is None
+
+
+@pytest.mark.smoke
+def test_the_child_collects_no_garbage_and_cannot_wake_the_parents_loop(run, tmp_path):
+    def chunks(progress):
+        wakeup_descriptor = signal.set_wakeup_fd(-1)
+        yield f"collects: {gc.isenabled()}, wakes: {wakeup_descriptor != -1}".encode()
+
+    async def main():
+        with handling_signals({signal.SIGTERM: print}):
+            await snapshot("fork", tmp_path / "temp", chunks)
+
+    run(main())
+    assert (tmp_path / "temp").read_text() == "collects: False, wakes: False"
+
+
+@pytest.mark.smoke
+def test_the_child_does_not_flush_the_parents_buffers(run, tmp_path, capfd):
+    with open(1, "wb", closefd=False) as standard_output:
+        standard_output.write(b"once")
+        run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
+    assert capfd.readouterr().out == "once"
+
+
+@pytest.mark.smoke
 def test_the_child_holds_no_descriptor_but_its_pipe_and_its_file(run, tmp_path):
     listener = socket.create_server(("127.0.0.1", 0))
 
     def chunks(progress):
         yield " ".join(sorted(os.listdir("/dev/fd"), key=int)).encode()
 
-    with listener:
+    above_the_pipe = fcntl.fcntl(listener, fcntl.F_DUPFD, 200)
+    with listener, socket.socket(fileno=above_the_pipe):
         run(snapshot("fork", tmp_path / "temp", chunks))
     descriptors = (tmp_path / "temp").read_text().split()
     assert descriptors[:3] == ["0", "1", "2"]
@@ -189,13 +272,51 @@ def test_the_parents_signal_handlers_do_not_run_in_the_child(run, tmp_path):
     assert not handled.exists()
 
 
+@pytest.mark.smoke
+def test_a_signal_right_after_the_fork_waits_until_the_child_has_reset_its_handlers(run, tmp_path, monkeypatch):
+    monkeypatch.setattr(fork_snapshotter, "die_with_parent", lambda _: signal.raise_signal(signal.SIGTERM))
+
+    async def main():
+        with handling_signals({signal.SIGTERM: print}):
+            return await snapshot("fork", tmp_path / "temp", lambda progress: [b"data"])
+
+    assert run(main())[0] == "the child was killed by signal 15"
+
+
+@pytest.mark.smoke
+def test_the_parent_gets_signals_again_after_the_fork(run, tmp_path):
+    run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
+    assert signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, ())
+
+
+@pytest.mark.smoke
+def test_a_child_whose_parent_has_died_right_after_the_fork_ends_at_once(run, tmp_path, monkeypatch):
+    monkeypatch.setattr(os, "getppid", lambda: 0)
+    outcome = run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
+    assert outcome[0] == "the child ended with 1"
+
+
+def test_the_child_looks_for_its_parent_before_each_chunk(monkeypatch, pipe):
+    def chunks(progress):
+        yield b"first"
+        monkeypatch.setattr(os, "getppid", lambda: -1)
+        yield b"second"
+
+    _, write_end = pipe
+    file = BrokenFile()
+    with pytest.raises(OSError, match="The server has ended"):
+        write_copy(Mock(open=lambda *_: file), "temp", chunks, write_end)
+    assert file.content == b"first"
+
+
 PARENT = """
 import asyncio, os, sys, time
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
+from serving.system import HAS_PARENT_DEATH_SIGNAL
 
 def chunks(progress):
     while True:
-        time.sleep(0.01)
+        time.sleep(60 if HAS_PARENT_DEATH_SIGNAL else 0.01)  # the signal must end it before the next chunk
         yield b"x"
 
 async def main(path):

@@ -73,6 +73,16 @@ def test_messages_behind_the_last_write_need_no_acknowledgement():
     assert harness.ask("WAIT 1 0") == NOTHING
 
 
+def test_a_replica_is_behind_until_it_acknowledges_the_last_write_unless_it_never_acknowledges():
+    harness = Harness()
+    harness.online(request="SYNC")
+    replica = harness.online()
+    harness.ask("SET k 1")
+    for offset, behind in (WRITTEN - 1, [replica]), (WRITTEN, []):
+        harness.acknowledge(replica, offset)
+        assert harness.master.behind() == behind
+
+
 def test_a_late_acknowledgement_takes_nothing_back():
     harness, replica = after_a_write()
     harness.acknowledge(replica, WRITTEN, WRITTEN)

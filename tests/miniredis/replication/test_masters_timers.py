@@ -47,6 +47,15 @@ def test_a_replica_that_must_answer_is_dropped_after_the_timeout(state, must_ans
     assert replica.session.closing == ("it was silent for 5 s" if must_answer else None)
 
 
+def test_a_pause_of_the_master_adds_to_the_lag_of_a_replica_but_does_not_drop_it():
+    harness = Harness(repl_timeout=5)
+    replica = harness.online()
+    paused_at_s = harness.replication.running_s()
+    harness.replication.running_s = lambda: paused_at_s
+    harness.tick(9500)
+    assert (harness.master.replicas, harness.master.lag_s(replica)) == ([replica], 9)
+
+
 def test_a_replica_is_not_silent_while_its_snapshot_is_written_or_while_it_takes_chunks():
     harness = Harness(repl_timeout=5)
     replica = harness.arrive()

@@ -169,6 +169,15 @@ def test_a_diskless_copy_waits_for_more_replicas_until_the_delay_is_over_or_enou
     assert len(harness.files.begun) == begun
 
 
+def test_a_later_replica_does_not_prolong_the_delay_of_a_diskless_copy():
+    harness = Harness(repl_diskless_sync_delay=5)
+    first = harness.arrive("capa eof")
+    harness.tick(4000)
+    later = harness.arrive("capa eof")
+    harness.tick(1000)
+    assert (first.state, later.state) == ("saving", "saving")
+
+
 def test_a_client_that_wants_only_the_snapshot_is_dropped_after_it():
     harness = Harness()
     replica = harness.arrive("rdb-only 1")

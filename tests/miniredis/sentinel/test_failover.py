@@ -233,21 +233,22 @@ def test_a_replica_is_fit_up_to_each_limit_and_not_beyond(down_for, name, limit)
     assert fit == [harness.instance(TWO), None]
 
 
-@pytest.mark.parametrize(("priority", "chosen"), [(99, TWO), (100, THREE), (0, THREE)])
-def test_a_lower_priority_number_beats_a_higher_offset_but_zero_means_never(priority, chosen):
-    harness = failing()
-    harness.peers[TWO].info |= {"slave_priority": priority, "slave_repl_offset": 10}
-    harness.peers[THREE].info |= {"slave_priority": 100, "slave_repl_offset": 50}
-    harness.run_to("+selected-slave")
-    assert harness.messages("+selected-slave") == [about(chosen)]
-
-
-def test_a_replica_that_has_reconnected_and_gives_no_info_is_waited_for_until_the_timeout():
-    harness = failing("failover-timeout shop 4000", replicas=[TWO])
-    harness.peers[TWO].replies["INFO"] = b"-ERR\r\n"
-    harness.peers[TWO].reset()
-    harness.run(8000)
-    assert (harness.times("+elected-leader"), harness.times("-failover-abort-no-good-slave")) == ([3400], [7500])
+@pytest.mark.parametrize(
+    ("two", "three", "chosen"),
+    [
+        ({"offset": 1}, {"offset": 2}, THREE),
+        ({"offset": 1, "priority": 10}, {"offset": 2}, TWO),
+        ({"offset": 1}, {"offset": 2, "priority": 0}, TWO),
+        ({"offset": 1}, {"offset": 2, "link_down_ms": 31_000}, TWO),
+        ({"offset": 1}, {"offset": 2, "down_since": START_MS}, TWO),
+        ({"run_id": BOB}, {"run_id": ANN}, THREE),
+    ],
+)
+def test_the_best_replica_is_chosen_by_priority_offset_and_run_id(two, three, chosen):
+    harness = Harness()
+    vars(harness.instance(TWO)).update(two)
+    vars(harness.instance(THREE)).update(three)
+    assert failover.best_replica(harness.sentinel, harness.group) is harness.instance(chosen)
 
 
 def test_a_replica_without_a_connection_is_not_fit():
@@ -379,6 +380,14 @@ def test_the_only_replica_may_be_restarting_when_it_is_needed(returns, masters, 
         masters,
         aborts,
     )
+
+
+def test_a_restarting_replica_is_not_waited_for_beyond_the_timeout():
+    harness = failing("failover-timeout shop 1000", replicas=(TWO,))
+    harness.run(3000)
+    harness.peers[TWO].kill()
+    harness.run(2000)
+    assert (harness.times("+elected-leader"), harness.times("-failover-abort-no-good-slave")) == ([3400], [4500])
 
 
 @pytest.mark.parametrize("loading", [TWO, THREE])
