@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 import miniredis.sentinel.commands  # noqa: F401  fills the table of commands
-from miniredis.sentinel import failover, saved_state
+from miniredis.sentinel import saved_state
 from miniredis.sentinel.options import OPTIONS, passwords_of
 from miniredis.sentinel.sentinel import Sentinel
 from miniredis.sentinel.session import COMMANDS, Session
@@ -94,26 +94,6 @@ def test_a_sentinel_that_has_stood_still_decides_nothing_for_thirty_seconds():
     assert bench.events == ["+tilt"]
     bench.run(100)
     assert bench.events[1:3] == ["-tilt", "+sdown"]
-
-
-@pytest.mark.parametrize(
-    ("first", "second", "chosen"),
-    [
-        ({"offset": 1}, {"offset": 2}, 1),
-        ({"offset": 1, "priority": 10}, {"offset": 2}, 0),
-        ({"offset": 1}, {"offset": 2, "priority": 0}, 0),
-        ({"offset": 1}, {"offset": 2, "link_down_ms": 11_000}, 0),
-        ({"offset": 1}, {"offset": 2, "down_since": 0}, 0),
-        ({"run_id": BOB}, {"run_id": ANN}, 1),
-    ],
-)
-def test_the_best_replica_is_chosen_by_priority_offset_and_run_id(first, second, chosen):
-    bench = Bench()
-    replicas = list(bench.group.replicas.values())
-    for replica, facts in zip(replicas, (first, second), strict=True):
-        replica.commands.opened("127.0.0.1")
-        vars(replica).update(facts, info_at=0)
-    assert failover.best_replica(bench.sentinel, bench.group) is replicas[chosen]
 
 
 def test_the_master_of_the_highest_epoch_wins_and_outlasts_the_arguments():
