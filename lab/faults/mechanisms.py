@@ -96,6 +96,8 @@ _TEST_FILES = {
         "miniredis/replication/test_master.py",
         "miniredis/replication/test_resyncs.py",
         "miniredis/replication/test_masters_timers.py",
+        "miniredis/replication/test_counting_replicas.py",
+        "miniredis/replication/test_shutdown.py",
     ],
     "Sentinel": ["miniredis/sentinel/test_failover.py"],
     "Cluster": ["miniredis/cluster/test_routing.py"],
