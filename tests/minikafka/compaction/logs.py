@@ -44,9 +44,9 @@ def roll(log):
     log.sync_now()
 
 
-def clean(log, now_ms=NOW, map_bytes_max=1 << 20):
+def clean(log, now_ms=NOW, map_bytes_max=1 << 20, may_expire=True):
     """Do what the broker's cleaner does, without a loop.  Return whether a cleaning was due."""
-    if (job := plan(log, now_ms, map_bytes_max)) is None:
+    if (job := plan(log, now_ms, map_bytes_max, may_expire)) is None:
         return False
     cleaning = Cleaning(log.disk, job)
     list(cleaning.steps())

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from minikafka.compaction import cleaning
-from minikafka.compaction.batches import keyed_records, payload_of
+from minikafka.compaction.batches import horizon_of, keyed_records, payload_of
 from minikafka.records.batch import BadBatch, build_batch, read_header, read_records
 from minikafka.records.compression import Codec
 from minikafka.records.marker import ABORT, COMMIT
@@ -68,6 +68,40 @@ def test_a_tombstone_stays_until_its_horizon_and_the_last_batch_stays_empty():
     assert (clean(log, NOW + 9 * RETENTION_MS), len(log.segments)) == (False, 2)
 
 
+def test_a_delete_horizon_removes_only_the_tombstones_of_its_batch():
+    log = new_log()
+    write(log, "a= b=1")
+    roll(log)
+    clean(log)
+    clean(log, NOW + RETENTION_MS)
+    assert shown(log) == {1: "b=1"}
+
+
+def test_a_tombstone_does_not_expire_while_an_older_record_of_its_key_may_be_left():
+    log = new_log()
+    write(log, "a=1 a=")
+    roll(log)
+    log.first_dirty_offset = 2  # so no cleaning maps this key
+    for words, now_ms in (("b=1", NOW), ("b=2", NOW + RETENTION_MS)):
+        write(log, words)
+        roll(log)
+        assert clean(log, now_ms)
+    assert shown(log) == {0: "a=1", 1: "a=", 3: "b=2"}
+
+
+def test_tombstones_and_markers_outlast_their_horizon_while_a_replica_is_out_of_sync():
+    log = new_log()
+    end(log, 7, COMMIT)
+    write(log, "a=", producer=7)
+    end(log, 7, COMMIT)
+    roll(log)
+    clean(log)
+    write(log, "b=1")
+    roll(log)
+    assert clean(log, NOW + RETENTION_MS, may_expire=False)
+    assert shown(log) == {0: "COMMIT", 1: "a=", 2: "COMMIT", 3: "b=1"}
+
+
 def test_records_of_an_open_or_aborted_transaction_supersede_nothing():
     log = new_log()
     write(log, "a=1")
@@ -79,6 +113,60 @@ def test_records_of_an_open_or_aborted_transaction_supersede_nothing():
     clean(log)
     assert shown(log) == {0: "a=1", 1: "empty", 2: "ABORT"}
     assert open_log(log.disk, clean=False).producers.producers[7].last_sequence == 0
+
+
+def test_a_marker_stays_as_long_as_a_batch_of_its_own_transaction():
+    log = new_log()
+    write(log, "a=1", producer=7)
+    end(log, 7, COMMIT)
+    end(log, 7, ABORT)  # this transaction has no batch
+    write(log, "b=1")
+    roll(log)
+    clean(log)
+    clean(log, NOW + RETENTION_MS)
+    assert shown(log) == {0: "a=1", 1: "COMMIT", 3: "b=1"}
+
+
+def test_a_marker_without_batches_stays_until_its_horizon():
+    log = new_log()
+    end(log, 7, COMMIT)
+    write(log, "a=1", producer_id=7, producer_epoch=0, base_sequence=0)
+    roll(log)
+    clean(log)
+    assert shown(log) == {0: "COMMIT", 1: "a=1"}
+    clean(log, NOW + RETENTION_MS)
+    assert shown(log) == {1: "a=1"}
+
+
+def test_an_expired_marker_stays_if_it_ends_its_segment():
+    log = new_log()
+    write(log, "a=1", producer_id=7, producer_epoch=0, base_sequence=0)
+    end(log, 7, COMMIT)
+    roll(log)
+    clean(log)
+    assert clean(log, NOW + RETENTION_MS)
+    assert shown(log) == {0: "a=1", 1: "COMMIT"}
+
+
+def test_only_the_last_batch_of_a_producer_stays_empty():
+    log = new_log()
+    for sequence in range(2):
+        write(log, "a=1", producer_id=7, producer_epoch=0, base_sequence=sequence)
+    write(log, "a=2")
+    roll(log)
+    clean(log)
+    assert shown(log) == {1: "empty", 2: "a=2"}
+
+
+def test_an_aborted_transaction_takes_no_record_of_its_producers_earlier_one():
+    log = new_log()
+    for words, kind in (("a=1", COMMIT), ("a=2", ABORT)):
+        write(log, words, producer=7)
+        end(log, 7, kind)
+    roll(log)
+    clean(log)
+    assert shown(log) == {0: "a=1", 1: "COMMIT", 2: "empty", 3: "ABORT"}
+    assert [(each.first_offset, each.last_offset) for each in log.aborted_transactions(0, 4)] == [(2, 3)]
 
 
 def test_only_the_last_marker_stays_of_a_producer_without_sequences():
@@ -98,8 +186,38 @@ def test_a_small_map_takes_several_cleanings_to_the_same_result():
     for number in range(12):
         write(log, f"{number % 4}={number}")
     roll(log)
-    cleanings = next(done for done in count() if not clean(log, map_bytes_max=300))
+    cleanings = next(done for done in range(12) if not clean(log, map_bytes_max=300))
     assert (cleanings, list(shown(log))) == (4, [8, 9, 10, 11])
+
+
+def test_a_key_that_is_written_again_takes_no_more_room_in_the_map():
+    log = new_log()
+    for number in range(12):
+        write(log, f"a={number}")
+    roll(log)
+    clean(log, map_bytes_max=300)
+    assert shown(log) == {11: "a=11"}
+
+
+def test_a_cleaning_copies_no_segment_that_its_map_has_not_reached():
+    log = new_log(segment_bytes=100)
+    for words in ("a=1", "b=1"):
+        write(log, words)
+        roll(log)
+    reached, not_reached, _ = log.segments
+    clean(log, map_bytes_max=1)
+    assert (reached in log.segments, not_reached in log.segments) == (False, True)
+
+
+def test_a_tombstone_that_the_map_has_not_reached_gets_no_horizon():
+    """Otherwise it could expire before the older record of its key is removed."""
+    log = new_log()
+    for words in ("a=1", "a="):
+        write(log, words)
+    roll(log)
+    clean(log, map_bytes_max=1)
+    assert shown(log) == {0: "a=1", 1: "a="}
+    assert [horizon_of(batch) for batch, _ in batches(log)] == [None, None]
 
 
 def test_the_dirty_ratio_and_both_lags_say_when_to_clean():
@@ -195,6 +313,20 @@ def test_a_tombstone_keeps_its_horizon_through_a_cleaning_of_other_keys():
         roll(log)
         clean(log, now_ms)
     assert (clean(log, NOW + RETENTION_MS), shown(log)) == (True, {2: "b=2"})
+
+
+def test_the_next_cleaning_is_due_at_the_latest_horizon_of_what_was_kept():
+    log = new_log()
+    for words in ("a=1", "a=2"):
+        write(log, words, producer=7)
+        end(log, 7, COMMIT)
+    write(log, "b=")
+    roll(log)
+    clean(log)  # the tombstone gets its horizon
+    write(log, "c=1")
+    roll(log)
+    clean(log, NOW + 1)  # the first marker gets its horizon, because its batch is gone now
+    assert [clean(log, NOW + RETENTION_MS + late_ms) for late_ms in (0, 1)] == [False, True]
 
 
 def test_a_marker_does_not_supersede_a_record_that_has_the_same_key():

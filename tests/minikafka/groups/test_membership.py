@@ -6,7 +6,7 @@ from minikafka.groups.group import State
 from minikafka.groups.settings import GroupSettings
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.groups import LeaveGroupResponse, SyncGroupResponse
-from tests.minikafka.groups.harness import Harness, subscription
+from tests.minikafka.groups.harness import REBALANCE_MS, SESSION_MS, Harness, subscription
 
 Left = LeaveGroupResponse.Member
 
@@ -46,6 +46,8 @@ def test_what_a_leader_says_again_while_its_assignments_are_on_their_way_changes
     again = harness.sync(leader, generation, {leader: b"two"})
     harness.commit_log()
     assert (first.error, again.answer.assignment) == (ErrorCode.REBALANCE_IN_PROGRESS, b"one")
+    harness.fail_over()
+    assert harness.sync(leader, generation).answer.assignment == b"one"
 
 
 def test_a_late_sync_gets_its_assignment_at_once():
@@ -82,12 +84,41 @@ def test_assignments_that_are_not_committed_in_time_are_not_given_out():
     assert harness.group().state is State.PREPARING_REBALANCE
 
 
+def test_assignments_that_are_committed_during_the_next_rebalance_do_not_end_it():
+    harness = Harness(auto_commit=False)
+    leader, follower, generation = completing(harness)
+    harness.sync(leader, generation, {leader: b"old"})
+    harness.leave((follower, None))
+    harness.commit_log()
+    assert harness.heartbeat(leader, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+
+
+def test_assignments_of_an_earlier_generation_are_not_given_out():
+    harness = Harness(auto_commit=False)
+    leader, follower, generation = completing(harness)
+    harness.sync(leader, generation, {leader: b"old"})
+    harness.leave((follower, None))
+    harness.join(member_id=leader)
+    waiting = harness.sync(leader, generation + 1, {leader: b"new"})
+    harness.commit_log()
+    assert waiting.answer.assignment == b"new"
+
+
+def test_an_interrupted_generation_leaves_its_members_without_assignments():
+    harness = Harness()
+    (member,), _ = harness.stable(1)
+    assert harness.join(member_id=member).error is ErrorCode.NONE
+    harness.joined("newcomer")
+    assert harness.group().members[member].assignment == b""
+
+
 @pytest.mark.parametrize(
     ("change", "error"),
     [
         ({"group_id": ""}, ErrorCode.INVALID_GROUP_ID),
         ({"group_id": "unknown"}, ErrorCode.UNKNOWN_MEMBER_ID),
         ({"member_id": "nobody"}, ErrorCode.UNKNOWN_MEMBER_ID),
+        ({"generation": 0}, ErrorCode.ILLEGAL_GENERATION),
         ({"generation": 7}, ErrorCode.ILLEGAL_GENERATION),
         ({"instance": "nobody"}, ErrorCode.UNKNOWN_MEMBER_ID),
         ({"protocol_type": "connect"}, ErrorCode.INCONSISTENT_GROUP_PROTOCOL),
@@ -178,6 +209,20 @@ def test_members_that_wait_for_an_answer_do_not_expire():
     assert waiting.answer.generation_id == generation + 1
 
 
+@pytest.mark.parametrize("outcome", [ErrorCode.NONE, ErrorCode.NOT_ENOUGH_REPLICAS])
+def test_the_response_to_a_waiting_sync_restarts_the_session(outcome):
+    harness = Harness()
+    leader, follower, generation = completing(harness)
+    harness.sync(follower, generation)
+    harness.run(9_000)
+    harness.refuse_with = outcome
+    harness.sync(leader, generation, {})
+    harness.run(9_999)
+    assert follower in harness.group().members
+    harness.run(1)
+    assert follower not in harness.group().members
+
+
 def test_when_all_fall_silent_the_group_is_empty():
     harness = Harness()
     _, generation = harness.stable(2)
@@ -205,10 +250,27 @@ def test_the_last_to_leave_is_answered_when_the_empty_group_is_committed():
     assert ticket.answer == LeaveGroupResponse(members=[Left(member_id=member)])
 
 
-def test_a_member_that_leaves_gets_a_response_to_its_waiting_request():
+def test_the_last_to_leave_gets_only_an_error_if_the_empty_group_cannot_be_stored():
+    harness = Harness()
+    (member,), _ = harness.stable(1)
+    harness.auto_commit = False
+    ticket = harness.leave((member, None))
+    harness.run(harness.settings.commit_timeout_ms)
+    assert ticket.answer == LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
+
+
+def test_a_member_that_leaves_gets_a_response_to_its_waiting_join():
     harness = Harness()
     member, waiting = harness.joined()
     harness.leave((member, None))
+    assert waiting.error is ErrorCode.UNKNOWN_MEMBER_ID
+
+
+def test_a_member_that_leaves_gets_a_response_to_its_waiting_sync():
+    harness = Harness()
+    _, follower, generation = completing(harness)
+    waiting = harness.sync(follower, generation)
+    harness.leave((follower, None))
     assert waiting.error is ErrorCode.UNKNOWN_MEMBER_ID
 
 
@@ -240,9 +302,9 @@ def test_leaving_an_unknown_group_is_refused():
 # -- static members -----------------------------------------------------------------------------------------------------
 
 
-def static(harness: Harness, *instances: str) -> tuple[list[str], int]:
+def static(harness: Harness, *instances: str, rebalance_ms: int = REBALANCE_MS) -> tuple[list[str], int]:
     """Build a stable group of static members.  Return their ids, the leader first, and the generation."""
-    joins = [harness.join(instance, instance=instance) for instance in instances]
+    joins = [harness.join(instance, instance=instance, rebalance_ms=rebalance_ms) for instance in instances]
     harness.run(6000)
     members = [join.answer.member_id for join in joins]
     generation = joins[0].answer.generation_id
@@ -316,6 +378,16 @@ def test_members_with_the_same_instance_id_fence_each_other():
     assert list(harness.group().members) == [second.answer.member_id]
 
 
+def test_a_static_member_that_comes_back_fences_the_waiting_sync_of_its_old_id():
+    harness = Harness()
+    harness.join("one", instance="one")
+    old = harness.join("two", instance="two")
+    harness.run(6000)
+    waiting = harness.sync(old.answer.member_id, old.answer.generation_id)
+    harness.join("two", instance="two")
+    assert waiting.error is ErrorCode.FENCED_INSTANCE_ID
+
+
 def test_a_static_member_back_with_other_protocols_that_change_the_vote_brings_a_rebalance():
     harness = Harness()
     range_, robin = ("range", subscription("t")), ("roundrobin", subscription("t"))
@@ -337,15 +409,26 @@ def test_before_the_assignments_are_there_a_static_member_that_comes_back_brings
 
 def test_a_missing_static_member_stays_until_its_session_ends():
     harness = Harness()
-    (leader, missing), _ = static(harness, "one", "two")
+    (leader, missing), generation = static(harness, "one", "two", rebalance_ms=12_000)
+    again = harness.join("one", leader, instance="one", rebalance_ms=12_000)
     harness.run(5_000)
-    again = harness.join("one", leader, instance="one", rebalance_ms=2_000, session_ms=6_000)
-    harness.group().members[missing].rebalance_timeout_ms = 2_000
-    harness.run(4_000)
-    assert missing in harness.group().members
-    harness.run(1_000)
+    harness.heartbeat(missing, generation)  # so the rebalance times out before this member's session does
+    harness.run(7_000)
+    assert [each.member_id for each in again.answer.members] == [leader, missing]
+    harness.share([leader], again)
+    harness.run(SESSION_MS)
     assert missing not in harness.group().members
-    assert again.error is ErrorCode.NONE
+
+
+def test_a_rebalance_goes_on_if_only_static_members_are_left_and_none_has_joined():
+    harness = Harness()
+    (leaving, slow, _), generation = static(harness, "one", "two", "three", rebalance_ms=6_000)
+    harness.leave((leaving, "one"))
+    harness.run(6_000)
+    assert harness.heartbeat(slow, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    late = harness.join("two", slow, instance="two", rebalance_ms=6_000)
+    harness.run(6_000)
+    assert (late.answer.generation_id, late.answer.leader) == (generation + 1, slow)
 
 
 def test_a_tool_removes_a_static_member_by_its_name():

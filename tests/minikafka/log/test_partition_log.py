@@ -1,6 +1,7 @@
 """A partition's log from outside: what it takes, what it gives back, when it rolls, what it does about a broken disk."""
 
 import asyncio
+from contextlib import closing
 from dataclasses import replace
 from random import Random
 from unittest.mock import patch
@@ -8,16 +9,18 @@ from unittest.mock import patch
 import pytest
 
 from durable.real_disk import RealDisk
+from minikafka.compaction.batches import rebuilt
+from minikafka.log import partition_log
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.partition_log import Appended, PartitionLog
 from minikafka.log.settings import LogSettings
 from minikafka.log.validation import Origin
-from minikafka.records.batch import build_batch, read_records, walk
+from minikafka.records.batch import build_batch, read_header, read_records, walk
 from minikafka.records.compression import Codec, unpack
 from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
-from simulation.disk import SimulatedDisk
+from simulation.disk import Image, SimulatedDisk
 from simulation.loop import SimulatedLoop
 from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, TOPIC_ID, append, batch, disk, open_log
 
@@ -38,6 +41,25 @@ def code_of(call, *arguments, **named) -> ErrorCode:
 
 def bases(log: PartitionLog) -> list[int]:
     return [segment.base_offset for segment in log.segments]
+
+
+def begin_transaction(log: PartitionLog, producer_id: int, producer_epoch: int = 0) -> None:
+    append(log, "x", producer_id=producer_id, producer_epoch=producer_epoch, base_sequence=0, transactional=True)
+
+
+def end_transaction(log: PartitionLog, producer_id: int, kind: int) -> None:
+    marker = build_marker(Marker(kind, 0), producer_id=producer_id, producer_epoch=0, timestamp_ms=NOW)
+    log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
+
+
+def flush(log: PartitionLog, full_only: bool = False) -> None:
+    with closing(SimulatedLoop(Random(1))) as loop:
+        loop.run_until_complete(log.flush(full_only))
+
+
+def durable_files(log: PartitionLog) -> Image:
+    """Return the files that the worst power failure would leave, by their paths."""
+    return log.disk.image(survives=lambda change: False)
 
 
 # -- appending ---------------------------------------------------------------------------------------------------------
@@ -62,7 +84,7 @@ def test_the_bytes_that_came_are_stamped_in_place():
 
 def test_a_duplicate_is_answered_with_its_first_offset_and_not_written():
     log = open_log(disk(), LARGE)
-    mine = {"producer_id": 7, "producer_epoch": 0}
+    mine = {"producer_id": 0, "producer_epoch": 0}
     append(log, "a", "b", base_sequence=0, **mine)
     append(log, "c", base_sequence=2, **mine)
     again = log.append_as_leader(batch("a", "b", base_sequence=0, **mine), 0, NOW)
@@ -79,11 +101,32 @@ def test_a_refused_batch_leaves_nothing():
     assert (log.log_end_offset, log.size, log.epochs.entries) == (1, size, [(0, 0)])
 
 
+def test_the_records_of_a_clients_batch_are_checked():
+    log = open_log(disk(), replace(LARGE, compact=True))
+    without_key = build_batch([Record(None, b"v")], timestamp_ms=NOW)
+    assert code_of(log.append_as_leader, without_key, 0, NOW) == ErrorCode.INVALID_RECORD
+
+
 def test_coordinators_may_write_control_batches():
     log = open_log(disk(), LARGE)
     marker = build_marker(Marker(COMMIT, 0), producer_id=7, producer_epoch=0, timestamp_ms=NOW)
     assert code_of(log.append_as_leader, bytes(marker), 0, NOW) == ErrorCode.INVALID_RECORD
     assert log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR).base_offset == 0
+
+
+def test_a_marker_for_an_older_epoch_of_its_producer_is_refused():
+    log = open_log(disk(), LARGE)
+    begin_transaction(log, 7, producer_epoch=1)
+    assert code_of(end_transaction, log, 7, COMMIT) == ErrorCode.INVALID_PRODUCER_EPOCH
+
+
+def test_the_cache_of_positions_is_bounded(monkeypatch):
+    monkeypatch.setattr(partition_log, "PLACES_MAX", 2)
+    log = open_log(disk(), LARGE)
+    for _ in range(5):
+        append(log, "x")
+    assert len(log.places) <= 2
+    assert offsets(log, 1) == [1, 2, 3, 4]
 
 
 def test_a_follower_keeps_offsets_and_epochs_and_leaves_out_a_cut_batch():
@@ -118,6 +161,7 @@ def test_a_follower_refuses_a_corrupt_batch_and_offsets_that_it_has_already():
     data[-1] ^= 1
     assert code_of(follower.append_as_follower, data, NOW) == ErrorCode.CORRUPT_MESSAGE
     data[-1] ^= 1
+    assert code_of(follower.append_as_follower, data + data, NOW) == ErrorCode.UNKNOWN_SERVER_ERROR
     follower.append_as_follower(data, NOW)
     assert code_of(follower.append_as_follower, data, NOW) == ErrorCode.UNKNOWN_SERVER_ERROR
     assert follower.log_end_offset == 1
@@ -185,6 +229,13 @@ def test_an_idle_segment_rolls_when_asked():
     assert bases(log) == [0, 1]
 
 
+def test_a_clock_that_was_set_back_delays_a_roll_by_no_more_than_segment_ms():
+    log = open_log(disk(), replace(LARGE, segment_ms=100))
+    append(log, "x")
+    earlier_ms = NOW - 5000
+    assert [log.roll_if_due(earlier_ms + age_ms) for age_ms in (0, 100, 101)] == [False, False, True]
+
+
 # -- reading -----------------------------------------------------------------------------------------------------------
 
 
@@ -216,6 +267,15 @@ def test_a_batch_that_contains_the_bound_is_not_given():
     assert offsets(log, 0, up_to=2) == [0]
 
 
+def test_batches_that_compaction_has_emptied_are_skipped_except_the_last_below_the_bound():
+    log = open_log(disk(), LARGE)
+    for base_offset in range(2):
+        data = build_batch([Record(b"k", b"v")], base_offset=base_offset, timestamp_ms=NOW)
+        log.append_as_follower(rebuilt(read_header(data), b"", [], None), NOW)
+    append(log, "a")
+    assert [log.first_with_records(0, up_to) for up_to in (3, 2)] == [2, 1]
+
+
 def test_one_batch_is_given_even_if_it_is_too_large():
     """KIP-74."""
     log = open_log(disk(), LARGE)
@@ -226,6 +286,18 @@ def test_one_batch_is_given_even_if_it_is_too_large():
         assert len(log.read(0, max_bytes, 2).records) == size
     assert len(log.read(0, size + 10, 2).records) == size + 10
     assert len(log.read(0, size - 1, 2, at_least_one=False).records) == 0
+
+
+def test_a_read_behind_a_corrupt_header_is_refused():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    append(log, "b")
+    log.roll(NOW)
+    path = log.segments[0].path
+    stored = bytearray(log.disk.read(path))
+    stored[8:12] = bytes(4)  # the length of the first batch
+    log.disk.open(path, "w").append(stored)
+    assert code_of(log.read, 1, 1000, 2) == ErrorCode.CORRUPT_MESSAGE
 
 
 def test_the_bytes_between_two_offsets_span_segments():
@@ -252,6 +324,37 @@ def test_readers_of_committed_records_stop_at_an_open_transaction():
     assert log.last_stable_offset == 3
     assert [tuple(entry) for entry in log.aborted_transactions(0, 3)] == [(7, 1, 2, 3)]
     assert log.aborted_transactions(0, 1) == []
+
+
+def test_the_last_stable_offset_lies_between_the_log_start_and_the_high_watermark():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    begin_transaction(log, 7)
+    assert (log.high_watermark, log.last_stable_offset) == (0, 0)
+    append(log, "b", "c")
+    log.high_watermark = 4
+    log.advance_log_start(3)
+    assert log.last_stable_offset == 3
+
+
+def test_only_aborted_transactions_are_indexed_and_each_only_once():
+    log = open_log(disk(), LARGE)
+    for producer_id, kind in (7, COMMIT), (8, ABORT):
+        begin_transaction(log, producer_id)
+        end_transaction(log, producer_id, kind)
+    append(log, "x")
+    log.truncate_to(4)  # this replays the markers
+    assert [entry.producer_id for entry in log.active.transactions.read()] == [8]
+
+
+def test_an_aborted_transaction_is_found_although_its_marker_is_in_a_later_segment():
+    log = open_log(disk(), LARGE)
+    begin_transaction(log, 7)
+    begin_transaction(log, 8)
+    end_transaction(log, 8, ABORT)
+    log.roll(NOW)
+    end_transaction(log, 7, ABORT)
+    assert [entry.producer_id for entry in log.aborted_transactions(0, 2)] == [8, 7]
 
 
 # -- times -------------------------------------------------------------------------------------------------------------
@@ -295,7 +398,7 @@ def test_old_segments_are_renamed_and_removed_later():
     assert log.delete_old_segments(NOW + 104) == 1
     assert (log.log_start_offset, bases(log)[0]) == (first_of_second, first_of_second)
     assert sum(name.endswith(".deleted") for name in on.listdir(FOLDER)) >= 3
-    log.remove_doomed(NOW + 1104)
+    assert [log.remove_doomed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
     assert [name for name in on.listdir(FOLDER) if name.endswith(".deleted")] == []
 
 
@@ -305,6 +408,32 @@ def test_retention_by_time_deletes_even_the_active_segment():
     log.high_watermark = 1
     assert log.delete_old_segments(NOW + 101) == 1
     assert (log.log_start_offset, log.log_end_offset, bases(log)) == (1, 1, [1])
+
+
+def test_retention_by_size_counts_the_whole_log_although_a_call_may_delete_only_one_segment():
+    log = open_log(disk(), replace(LARGE, retention_bytes=len(batch("x"))))
+    for _ in range(3):
+        append(log, "x")
+        log.roll(NOW)
+    log.high_watermark = 3
+    assert [log.delete_old_segments(NOW, count_max=1) for _ in range(3)] == [1, 1, 0]
+
+
+def test_a_segment_whose_records_are_all_deleted_takes_no_new_one():
+    log = open_log(disk(), LARGE)
+    append(log, "deleted")
+    log.high_watermark = 1
+    log.advance_log_start(1)
+    append(log, "new")
+    assert bases(log) == [0, 1]
+
+
+def test_an_active_segment_whose_records_are_all_deleted_goes_only_if_the_disk_is_full():
+    log = open_log(disk(), LARGE)
+    append(log, "deleted")
+    log.high_watermark = 1
+    log.advance_log_start(1)
+    assert [log.delete_old_segments(NOW, needs_room=is_full) for is_full in (False, True)] == [0, 1]
 
 
 def test_records_above_the_high_watermark_cannot_be_deleted():
@@ -328,6 +457,31 @@ def test_a_truncation_also_rolls_back_the_state_that_is_derived_from_the_records
     assert (log.log_end_offset, log.high_watermark, log.epochs.entries) == (1, 1, [(1, 0)])
     assert log.offset_of_max_timestamp() == (NOW, 0, 1)
     assert not log.append_as_leader(batch("b", base_sequence=1, **mine), 3, NOW).duplicate
+
+
+def test_a_truncation_at_the_end_of_the_log_changes_nothing():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    log.roll(NOW)
+    log.truncate_to(1)
+    assert (bases(log), log.log_end_offset) == ([0, 1], 1)
+
+
+def test_a_truncation_below_the_log_start_lowers_it():
+    log = open_log(disk(), LARGE)
+    for value in "abc":
+        append(log, value)
+    log.high_watermark = 3
+    log.advance_log_start(2)
+    log.truncate_to(1)
+    assert (log.log_start_offset, log.log_end_offset) == (1, 1)
+
+
+def test_a_truncation_at_the_first_offset_empties_the_log():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    log.truncate_to(0)
+    assert (bases(log), log.size, log.log_end_offset) == ([0], 0, 0)
 
 
 def test_what_was_read_stays_whole_when_the_log_is_cut(tmp_path):
@@ -369,6 +523,14 @@ def test_a_follower_forgets_the_epoch_of_a_batch_that_found_no_room():
     assert (follower.offline, follower.epochs.entries) == (None, [])
 
 
+def test_a_log_takes_no_batch_after_a_failed_write():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    log.disk.fail_next("append")
+    assert [code_of(append, log, value) for value in "bc"] == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
+    assert log.log_end_offset == 1
+
+
 def test_a_failed_fsync_is_never_tried_again():
     on, loop = disk(), SimulatedLoop(Random(1))
     log = open_log(on, LARGE)
@@ -388,15 +550,76 @@ def test_a_flush_moves_the_recovery_point_to_where_it_began():
         append(log, "value")
 
     async def flush_and_append() -> None:
-        flush = asyncio.ensure_future(log.flush())
+        flushing = asyncio.ensure_future(log.flush())
         await asyncio.sleep(0)
         append(log, "meanwhile")
-        await flush
+        await flushing
 
     assert (log.rolled, log.unflushed) == (True, 9)
     loop.run_until_complete(flush_and_append())
     assert (log.rolled, log.recovery_point, log.unflushed) == (False, 9, 1)
     loop.close()
+
+
+def test_a_flush_of_the_full_segments_leaves_out_the_active_one():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    log.roll(NOW)
+    append(log, "b")
+    flush(log, full_only=True)
+    assert (log.recovery_point, log.unflushed) == (1, 1)
+
+
+def test_a_flush_makes_the_topic_id_durable_with_the_first_records():
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    flush(log)
+    path = f"{FOLDER}/partition.metadata"
+    assert durable_files(log)[path] == log.disk.read(path)
+
+
+def test_a_flush_makes_a_new_leader_epoch_durable():
+    log = open_log(disk(), LARGE)
+    for epoch in (1, 2):
+        append(log, "x", epoch=epoch)
+        flush(log)
+    assert durable_files(log)[log.epochs.path] == b"0\n2\n1 0\n2 1\n"
+
+
+def test_a_flush_makes_the_name_of_a_new_transaction_index_durable():
+    log = open_log(disk(), LARGE)
+    begin_transaction(log, 7)
+    flush(log)
+    end_transaction(log, 7, ABORT)
+    flush(log)
+    assert f"{FOLDER}/00000000000000000000.txnindex" in durable_files(log)
+
+
+def test_a_clean_stop_makes_the_records_and_epochs_durable_and_saves_the_producers():
+    log = open_log(disk(), LARGE)
+    append(log, "a", producer_id=7, producer_epoch=0, base_sequence=0)
+    log.close(NOW)
+    durable = durable_files(log)
+    for path in log.active.path, log.epochs.path:
+        assert durable[path] == log.disk.read(path)
+    assert log.disk.exists(log.snapshot_path(1))
+
+
+def test_a_log_may_be_deleted_during_the_fsync_of_its_topic_id():
+    log = open_log(disk())
+    append(log, "a")
+    log.epochs.make_durable()  # so the flush begins with the topic id
+
+    async def flush_and_delete() -> None:
+        flushing = asyncio.ensure_future(log.flush())
+        await asyncio.sleep(0)
+        log.let_go()
+        log.disk.rename(FOLDER, f"{FOLDER}-delete")
+        await flushing
+
+    with closing(SimulatedLoop(Random(1))) as loop:
+        loop.run_until_complete(flush_and_delete())
+    assert (log.offline, log.recovery_point) == (None, 0)
 
 
 def while_the_folder_is_synced(change) -> PartitionLog:
@@ -530,9 +753,9 @@ def test_a_follower_refuses_a_batch_that_ends_before_it_begins(monkeypatch):
 
 def test_a_log_that_restarts_at_another_offset_keeps_no_record():
     log = open_log(disk())
-    append(log, "a")
+    append(log, "a", producer_id=7, producer_epoch=0, base_sequence=0)
     log.truncate_fully_and_start_at(50)
-    assert (bases(log), log.log_start_offset, log.epochs.entries) == ([50], 50, [])
+    assert (bases(log), log.log_start_offset, log.epochs.entries, log.producers.producers) == ([50], 50, [], {})
     assert append(log, "b") == 50
 
 

@@ -12,9 +12,9 @@ from minikafka.replication.rules import (
 )
 
 
-@pytest.mark.parametrize(("in_sync", "expected"), [({2, 3}, 3), ({2}, 5), (set(), 7)])
+@pytest.mark.parametrize(("in_sync", "expected"), [({2, 3, 4}, 3), ({2, 4}, 5), (set(), 7)])
 def test_the_high_watermark_is_the_smallest_log_end_in_sync(in_sync, expected):
-    assert high_watermark(7, {2: 5, 3: 3}, in_sync) == expected
+    assert high_watermark(7, {2: 5, 3: 3, 4: 6}, in_sync) == expected
 
 
 def test_the_high_watermark_does_not_pass_the_leaders_own_end():

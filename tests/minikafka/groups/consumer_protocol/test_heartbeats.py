@@ -100,6 +100,17 @@ def test_a_stored_session_that_is_shorter_than_the_interval_shortens_the_interva
     assert Member(harness, "a").beat().answer.heartbeat_interval_ms == 1000
 
 
+def test_an_expired_session_is_an_event(caplog):
+    caplog.set_level("INFO")
+    harness = harness_with(2)
+    silent, leaving = Member(harness, "silent"), Member(harness, "leaving")
+    settle(silent, leaving)
+    leaving.beat(member_epoch=-1)
+    harness.run(2 * SESSION_MS)
+    events = [each.getMessage() for each in caplog.records if getattr(each, "event", "") == "session expired"]
+    assert events == ["Member 'silent' of group 'g' is fenced after its session timeout"]
+
+
 def test_a_removal_that_the_log_refuses_is_tried_again():
     harness = harness_with(1)
     Member(harness, "a").beat()
