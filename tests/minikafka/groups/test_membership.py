@@ -422,13 +422,14 @@ def test_a_missing_static_member_stays_until_its_session_ends():
 
 def test_a_rebalance_goes_on_if_only_static_members_are_left_and_none_has_joined():
     harness = Harness()
-    (leaving, slow, _), generation = static(harness, "one", "two", "three", rebalance_ms=6_000)
+    (leaving, slow, missing), generation = static(harness, "one", "two", "three", rebalance_ms=6_000)
     harness.leave((leaving, "one"))
     harness.run(6_000)
-    assert harness.heartbeat(slow, generation) is ErrorCode.REBALANCE_IN_PROGRESS
+    assert [harness.heartbeat(each, generation) for each in (slow, missing)] == [ErrorCode.REBALANCE_IN_PROGRESS] * 2
     late = harness.join("two", slow, instance="two", rebalance_ms=6_000)
     harness.run(6_000)
     assert (late.answer.generation_id, late.answer.leader) == (generation + 1, slow)
+    assert missing in harness.group().members  # so it was the next timeout that ended the rebalance
 
 
 def test_a_tool_removes_a_static_member_by_its_name():

@@ -104,6 +104,12 @@ def test_a_plausible_header_with_a_producer_id_is_trusted():
     assert log.delete_old_segments(NEWEST + 1001) == 1
 
 
+def test_an_implausible_header_with_a_producer_id_is_not_trusted():
+    log = open_log(disk(), SETTINGS)
+    replicate(log, batch_with(NOW - 1, producer_id=7, producer_epoch=0, base_sequence=0))
+    assert [log.delete_old_segments(NEWEST + age_ms) for age_ms in (1000, 1001)] == [0, 1]
+
+
 def test_an_unchecked_segment_is_deleted_by_size_but_not_by_age():
     log = stored_log(disk())
     segment = log.active
