@@ -101,11 +101,11 @@ _TEST_FILES = {
     ],
     "Sentinel": ["miniredis/sentinel/test_failover.py"],
     "Cluster": ["miniredis/cluster/test_routing.py"],
-    "partitions and offsets": ["minikafka/log/test_partition_log.py"],
+    "partitions and offsets": ["minikafka/log/test_partition_log.py", "minikafka/log/test_timestamp_check.py"],
     "consumer groups": ["minikafka/groups/test_membership.py", "minikafka/groups/test_joining.py"],
     "followers and in-sync replicas (ISR)": ["minikafka/replication/test_rules.py"],
     "leader election": ["minikafka/controller/test_elections.py"],
-    "compaction": ["minikafka/compaction/test_cleaning.py"],
+    "compaction": ["minikafka/compaction/test_cleaning.py", "minikafka/compaction/test_empty_batches.py"],
     "direct and fanout exchanges": ["minirabbit/routing/test_routes.py"],
     "topic routing": ["minirabbit/routing/test_topic_tree.py"],
     "acknowledgements": [
