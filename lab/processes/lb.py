@@ -234,7 +234,7 @@ def _with_demo_ports(content: str, before: Sequence[int], now: Sequence[int]) ->
         return address["start"] + moved.get(address["port"], address["port"])
 
     def with_moved_ports(pool: re.Match[str]) -> str:
-        if pool["name"] == "demo":
+        if pool["name"].strip("\"' ") == "demo":
             return _ON_LOOPBACK.sub(with_moved_port, pool[0])
         return _ADDRESS.sub(with_moved_port, pool[0]) if _READS_DEMO_BACKENDS.search(pool[0]) else pool[0]
 

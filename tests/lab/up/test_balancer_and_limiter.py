@@ -109,6 +109,14 @@ def test_an_address_moves_only_if_it_stands_for_a_demo_backend(pool, port, next_
     assert table.replace("9001", str(port)) in Path("lb.toml").read_text()
 
 
+def test_the_name_of_the_demo_pool_may_be_quoted():
+    lb_command(8080, Path(), 9001, admin=8404)
+    edit("[pools.demo]", '[pools."demo"]')
+    edit('backends_file = "backends.txt"', 'backends = ["127.0.0.1:9001"]')
+    lb_command(8080, Path(), 9002, admin=8404)
+    assert 'backends = ["127.0.0.1:9002"]' in Path("lb.toml").read_text()
+
+
 def test_a_demo_backend_that_the_demo_pool_lists_in_place_of_its_file_moves():
     lb_command(8080, Path(), 9001, admin=8404)
     edit('backends_file = "backends.txt"', 'backends = ["127.0.0.1:9001"]')
