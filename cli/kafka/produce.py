@@ -36,6 +36,8 @@ PROGRESS_RECORDS = 1000  # progress is shown only after a multiple of this many 
 PROGRESS_S = 1.0  # and at most once in this time
 _PENDING_RECORDS = 20_000
 """Reading pauses while this many records have no outcome.  Otherwise it would leave the sender no time to run."""
+_PAUSE_MAX_S = 1.0
+"""After a longer pause, the limit doubles.  Or the records of a partition without a leader would hold up all others."""
 _INTERRUPTED = "the command was interrupted"
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
@@ -170,7 +172,10 @@ def produce(
                     await producer.flush()  # the earlier lines are still written
                     raise
                 if tally.sent - tally.ended >= pending_max:
-                    await tally.until_ended(tally.sent - pending_max // 2)
+                    try:
+                        await asyncio.wait_for(tally.until_ended(tally.sent - pending_max // 2), _PAUSE_MAX_S)
+                    except TimeoutError:
+                        pending_max *= 2
                 tally.sent += 1
                 future = await producer.send(
                     topic,
@@ -340,6 +345,8 @@ def reader() -> Callable[[], bytes]:
     It reads the file descriptor if there is one, because Python cannot exit while a thread holds the lock of
     `sys.stdin`.
     """
+    if sys.stdin is None:  # the shell has closed it, with <&-
+        raise ValueError("it is closed")
     try:
         descriptor = sys.stdin.fileno()
     except OSError:

@@ -320,9 +320,25 @@ def test_a_producer_reads_only_so_far_ahead_of_its_acknowledgements(mini, monkey
     send = Producer.send
     monkeypatch.setattr(Producer, "send", counting_send)
     monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
+    monkeypatch.setattr("cli.kafka.produce._PAUSE_MAX_S", None)
     mini("topics create ahead --partitions 1")
     assert mini("produce ahead --batch-size 200", "x\n" * 300)[::2] == (0, "Produced a total of 300 records\n")
     assert max(pending) == 20
+
+
+@pytest.mark.slow
+def test_records_without_an_outcome_do_not_hold_up_the_later_ones(mini, monkeypatch):
+    async def send_or_hang(producer, topic, value, **options):
+        if value == b"stuck":
+            return asyncio.get_running_loop().create_future()
+        return await send(producer, topic, value, **options)
+
+    send = Producer.send
+    monkeypatch.setattr(Producer, "send", send_or_hang)
+    monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
+    monkeypatch.setattr("cli.kafka.produce._PAUSE_MAX_S", 0.01)
+    mini("topics create stuck --partitions 1")
+    assert "a total of 3 records" in mini("produce stuck --batch-size 200", "stuck\n" * 50 + "x\n" * 3)[2]
 
 
 # -- real processes ---------------------------------------------------------------------------------------------------
