@@ -118,7 +118,9 @@ def consume(
     timeout = timeout_ms / 1000 if timeout_ms else timeout
     start = begin(offset, from_beginning)
     settings = ConsumerSettings(
-        reset=EARLIEST if from_beginning else LATEST, read_committed=isolation_level == "read_committed"
+        reset=EARLIEST if from_beginning else LATEST,
+        read_committed=isolation_level == "read_committed",
+        partial_assign=True,
     )
     line = formatter(
         [

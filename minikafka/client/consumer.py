@@ -30,7 +30,7 @@ from types import TracebackType
 from typing import NamedTuple
 
 from minikafka.client.cluster import Cluster, Pauses, raise_for
-from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, available_offsets
+from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, available_offsets, find_offsets
 from minikafka.records.batch import BadBatch, read_records, walk
 from minikafka.records.marker import ABORT, read_marker
 from minikafka.records.record import Header
@@ -58,7 +58,11 @@ class Consumed(NamedTuple):
 
 @dataclass(frozen=True)
 class ConsumerSettings:
-    """A consumer's settings.  `reset` replaces an unknown or deleted position: EARLIEST, LATEST, or None for an error."""
+    """A consumer's settings.  `reset` replaces an unknown or deleted position: EARLIEST, LATEST, or None for an error.
+
+    partial_assign   `assign` does not wait for a partition without a leader, and looks its position up later.  With LATEST,
+                     the records that arrive before that are skipped.
+    """
 
     reset: int | None = LATEST
     read_committed: bool = False
@@ -66,6 +70,7 @@ class ConsumerSettings:
     min_bytes: int = 1
     max_bytes: int = 50 * 1024 * 1024
     partition_bytes: int = 1024 * 1024
+    partial_assign: bool = False
 
 
 @dataclass
@@ -115,10 +120,7 @@ class Consumer:
         await self.background.stop()
 
     async def assign(self, starts: Mapping[TopicPartition, int]) -> None:
-        """Read these partitions and no others, each from an offset, or from EARLIEST or LATEST.  Raises KafkaError.
-
-        If a partition's leader cannot tell EARLIEST or LATEST now, the partition gets its position later.
-        """
+        """Read these partitions and no others, each from an offset, or from EARLIEST or LATEST.  Raises KafkaError."""
         for topic in sorted({topic for topic, _ in starts}):
             await self.cluster.topic(topic)
         for topic, partition in starts:
@@ -126,10 +128,7 @@ class Consumer:
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{topic} has no partition {partition}")
 
         wanted = {partition: start for partition, start in starts.items() if start in (EARLIEST, LATEST)}
-        found, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed)
-        for error in errors.values():
-            if not error.code.retriable:
-                raise error
+        found, errors = await self._first_offsets(wanted)
         self.positions = {
             partition: found.get(partition, start) for partition, start in starts.items() if partition not in errors
         }
@@ -140,6 +139,20 @@ class Consumer:
         self._ready.clear()
         self._served.clear()
         self.ends.clear()
+
+    async def _first_offsets(
+        self, wanted: Mapping[TopicPartition, int]
+    ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, KafkaError]]:
+        """Return the offsets for EARLIEST or LATEST, and the errors of the partitions that are left for later."""
+        if not self.settings.partial_assign:
+            found = await find_offsets(self.cluster, wanted, self.settings.read_committed)
+            return {partition: each.offset for partition, each in found.items()}, {}
+
+        offsets, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed)
+        for error in errors.values():
+            if not error.code.retriable:
+                raise error
+        return offsets, errors
 
     def seek(self, place: TopicPartition, offset: int) -> None:
         """Continue to read the partition at `offset`."""

@@ -23,8 +23,10 @@ LATEST = -1
 EARLIEST = -2
 MAX_TIMESTAMP = -3
 
-_FAILOVER_S = 5.0
+_FAILOVER_S = 15.0
 """How long `available_offsets` waits for a leader that fails.  By then, another replica usually leads."""
+_ATTEMPT_S = 5.0
+"""How long it waits for one response, before it asks the cluster again who leads."""
 
 
 class Found(NamedTuple):
@@ -67,7 +69,7 @@ async def find_offsets(
 async def available_offsets(
     cluster: Cluster, wanted: Mapping[TopicPartition, int], read_committed: bool = False
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, KafkaError]]:
-    """Return the offsets that the leaders tell within a few seconds, and an error for each other partition.
+    """Return the offsets that the leaders tell within _FAILOVER_S, and an error for each other partition.
 
     The arguments are those of `find_offsets`.  A partition without a leader is not waited for.
     """
@@ -78,8 +80,9 @@ async def available_offsets(
         # The partitions count as failed until the response comes, because the time may run out before.
         silence = KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered")
         errors.update(dict.fromkeys(timestamps, silence))
+        timeout_s = min(_ATTEMPT_S, cluster.timeouts.request)
         try:
-            response: ListOffsetsResponse = await cluster.ask(leader, _request(timestamps, read_committed))
+            response: ListOffsetsResponse = await cluster.ask(leader, _request(timestamps, read_committed), timeout_s)
         except KafkaError as error:
             errors.update(dict.fromkeys(timestamps, error))
             return

@@ -182,13 +182,40 @@ def test_a_partition_without_a_leader_is_unavailable_and_is_read_when_it_returns
         await admin.create_topic(cluster, "t", assignments=[[1], [2]])
         await write(nodes, cluster, 0, 1)
         await nodes.stop(2)
-        async with Consumer(cluster) as consumer:
+        async with Consumer(cluster, ConsumerSettings(partial_assign=True)) as consumer:
             await consumer.assign({("t", 0): EARLIEST, ("t", 1): EARLIEST})
             during = await read(consumer, 1), list(consumer.unavailable), consumer.at_end()
             nodes.start(2)
             return during, (await read(consumer, 1), list(consumer.unavailable), consumer.at_end())
 
     assert play(story, 3) == (([(0, 0)], [("t", 1)], False), ([(1, 0)], [], True))
+
+
+def test_by_default_assign_gives_each_partition_a_position_or_raises():
+    async def story(nodes, cluster):
+        await admin.create_topic(cluster, "t", assignments=[[1], [2]])
+        await nodes.stop(2)
+        async with Consumer(cluster) as consumer:
+            with pytest.raises(KafkaError):
+                await consumer.assign({("t", 0): LATEST, ("t", 1): LATEST})
+            nodes.start(2)
+            await consumer.assign({("t", 0): LATEST, ("t", 1): LATEST})
+            return consumer.positions
+
+    assert play(story, 3) == {("t", 0): 0, ("t", 1): 0}
+
+
+def test_a_partial_assign_outlasts_the_failover_of_a_frozen_leader():
+    async def story(nodes, cluster):
+        await admin.create_topic(cluster, "t", assignments=[[2, 1]])
+        await write(nodes, cluster, 0)
+        cluster.timeouts = Timeouts()
+        nodes.world.pause("n2")
+        async with Consumer(cluster, ConsumerSettings(partial_assign=True)) as consumer:
+            await consumer.assign({("t", 0): LATEST})
+            return consumer.positions
+
+    assert play(story, 3) == {("t", 0): 1}
 
 
 def test_a_late_response_of_the_old_leader_duplicates_no_record():
