@@ -9,14 +9,14 @@ queues, their consumers, and the *definitions*: which exchanges, queues, binding
 Every node applies the same entries in the same order, so every node knows which consumer gets which message.  Only the
 node of that consumer writes the delivery to a socket.  A new leader therefore has nothing to recover.
 
-    entry    the log's time u64 | node u8 | incarnation u64 | number u64 | a batch of commands (commands.py)
+    entry    the log's time u64 | node u8 | incarnation u64 | sequence u64 | a batch of commands (commands.py)
 
-Each start of a node is a new *incarnation*.  Its entry with the number 0 joins the cluster, and the later ones are numbered
-without gaps.  A node sends an entry again until it sees it applied, and `apply` takes only the next number.  This one rule
-keeps the order and removes duplicates.
+Each start of a node is a new *incarnation*.  Its entries have the *sequence numbers* 0, 1, 2, ..., and the entry 0 joins
+the cluster.  A node sends an entry again until it sees it applied, and the replica takes only the next one in the sequence.
+This one rule keeps the order and removes duplicates.
 
-That is the whole mechanism, and it is the first section of `Replica`.  Each later section handles one kind of entry or
-command, and may be skipped.  In the commands, a `number` is the id of a queue, and has nothing to do with that of an entry.
+That is the whole mechanism, and it is the first section of `Replica`.  The later sections may be skipped: they handle the
+timers, the leader's own entries, and the other commands.  An argument that is called `number` is always the id of a queue.
 
 Each command is a method of the same name, which gets the command's `origin`: the incarnation that has sent it.  The base
 class `QueueServer` has `run`, which calls these methods, and the commands for messages, such as `consume` and `settle`.
@@ -67,9 +67,9 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minirabbit")
 
 TIME = struct.Struct(">Q")
-"""The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the number."""
+"""The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the sequence number."""
 LEADER = 0
-"""The node of an entry that the leader makes itself.  In place of a number, such an entry has one of these kinds."""
+"""The node of an entry that the leader makes itself.  Such an entry has no sequence number, but one of these kinds."""
 DOWN = 0  # names the incarnations that are down.  If it names none, it only lets time pass
 CLOCK = 1  # says how far the log's time is ahead of the leader's wall clock
 ROTATE = 2  # lets time pass, and lets the next queue be the first to forward its dead letters
@@ -81,7 +81,7 @@ class Incarnation(Origin):
 
     id           a random number that the node chose
     events       the answers and deliveries for its clients
-    last_number  the number of its last entry that was applied
+    last_number  the sequence number of its last entry that was applied
     log_format   the latest format that the node is known to apply.  Nodes may differ in that, so `apply` must not use it
     """
 
@@ -137,6 +137,20 @@ class Replica(QueueServer):
 
     # -- the mechanism: every node applies each entry once ----------------------------------------------------------
 
+    def _apply_batch(self, incarnation: int, sequence: int, batch: Any) -> None:
+        """Run an entry's commands if it is the next one of its proposer, so that a repeated entry has no effect.
+
+        `sequence` counts the entries of `incarnation`.  The entry 0 has no commands, but joins the cluster.
+        """
+        known = self.incarnations.get(self.proposer)  # the incarnation with which the proposer has last joined
+        if known is None or known.id != incarnation:
+            if sequence == 0:  # otherwise the entry comes late, from an incarnation that has been replaced
+                self._join(incarnation, *batch)
+        elif known.is_up and sequence == known.last_number + 1:
+            self._stop_if_unknown(batch)
+            known.last_number = sequence
+            self.run(known, batch)
+
     def apply(self, index: int, data: bytes) -> None:
         """Apply one committed entry.
 
@@ -147,19 +161,15 @@ class Replica(QueueServer):
         self.applied = index
         self.work += len(data) + ENTRY_OCTETS  # its bytes, and a fixed overhead
         try:
-            # Time passes only here, so the timers of quorum queues run before the same entry on every node.
             (entry_ms,) = TIME.unpack_from(data)
-            services.now_ms = max(services.now_ms, entry_ms)
-            self.member.log_time.on_applied()
-            services.timers.work_left = TURN_WORK  # limits how many messages one entry may drop or dead-letter
-            services.timers.run_due(services.now_ms)
+            self._advance_time(entry_ms)
 
-            self.proposer, incarnation, number = SENDER.unpack_from(data, TIME.size)
-            batch = unpack(memoryview(data)[TIME.size + SENDER.size :])
+            self.proposer, incarnation, sequence_or_kind = SENDER.unpack_from(data, TIME.size)
+            content = unpack(memoryview(data)[TIME.size + SENDER.size :])
             if self.proposer == LEADER:
-                self._apply_leaders_entry(kind=number, content=batch)
+                self._apply_leaders_entry(kind=sequence_or_kind, content=content)
             else:
-                self._apply_batch(incarnation, number, batch)
+                self._apply_batch(incarnation, sequence=sequence_or_kind, batch=content)
         except UnknownEntry as unknown:
             self.applied = index - 1  # or the next start would assume that this entry's dead letters were sent
             raise UnknownEntry(f"entry {index} of the log has {unknown}, which is unknown.  {NEWER}") from None
@@ -177,20 +187,6 @@ class Replica(QueueServer):
             except Exception:
                 logger.exception("A dead letter of entry %d failed", index)
 
-    def _apply_batch(self, incarnation: int, number: int, batch: Any) -> None:
-        """Run an entry's commands if it is the next one of its proposer, so that a repeated entry has no effect.
-
-        `number` counts the entries of `incarnation`.  The entry 0 has no commands, but joins the cluster.
-        """
-        known = self.incarnations.get(self.proposer)  # the incarnation with which the proposer has last joined
-        if known is None or known.id != incarnation:
-            if number == 0:  # otherwise the entry comes late, from an incarnation that has been replaced
-                self._join(incarnation, *batch)
-        elif known.is_up and number == known.last_number + 1:
-            self._stop_if_unknown(batch)
-            known.last_number = number
-            self.run(known, batch)
-
     def _stop_if_unknown(self, batch: Iterable[Command]) -> None:
         """Raise UnknownEntry if this version lacks one of the commands."""
         names = {command[0] for command in batch}
@@ -207,6 +203,19 @@ class Replica(QueueServer):
         self.work += len(numbers) * len(messages) * ENTRY_OCTETS
         self.backlog.add(headers, bodies, len(numbers))
         super().publish(origin, ticket, numbers, messages)
+
+    # -- time passes ------------------------------------------------------------------------------------------------
+
+    def _advance_time(self, entry_ms: int) -> None:
+        """Move the replica's time forward to that of an entry, and run the timers that are due.
+
+        Time passes only here, so the timers of quorum queues run before the same entry on every node.
+        """
+        services = self.services
+        services.now_ms = max(services.now_ms, entry_ms)
+        self.member.log_time.on_applied()
+        services.timers.work_left = TURN_WORK  # limits how many messages one entry may drop or dead-letter
+        services.timers.run_due(services.now_ms)
 
     # -- the leader's own entries -------------------------------------------------------------------------------------
 
@@ -439,7 +448,7 @@ class Replica(QueueServer):
 
 
 class Owner:
-    """A connection that has declared exclusive queues.  `key` is its node, and its number there."""
+    """A connection that has declared exclusive queues.  `key` is its node, and its id there."""
 
     def __init__(self, key: tuple[int, int]) -> None:
         self.key = key
