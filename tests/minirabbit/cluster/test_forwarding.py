@@ -415,16 +415,6 @@ def test_a_queue_that_expires_during_its_declaration_is_declared_again_only_if_i
     assert ([type(each) for each in client.received()], cluster.b.replica.last_queue) == ([reply], 2 if name else 1)
 
 
-def test_all_nodes_take_the_name_that_the_clients_node_has_chosen(cluster):
-    client = cluster.b.client()
-    client.declare("")
-    client.declare("")
-    names = cluster.b.queue_names()
-    assert ([name[:8] for name in names], cluster.a.queue_names()) == (["amq.gen-"] * 2, names)
-    assert client.call(m.QueueDelete(queue="")) == [m.QueueDeleteOk(0)]
-    assert len(cluster.c.queue_names()) == 1
-
-
 @pytest.mark.parametrize(("flag", "why"), [("if_unused", "in use"), ("if_empty", "not empty")])
 def test_the_home_refuses_a_conditional_deletion(cluster, flag, why):
     owner = cluster.c.client()
@@ -501,20 +491,6 @@ def test_a_declaration_goes_on_as_soon_as_the_transient_queue_has_vanished_with_
     cluster.settle()
     cluster.tick()
     assert (client.received(), list(cluster.b.home.queues)) == ([m.QueueDeclareOk("q", 0, 0)], [2])
-
-
-def test_an_exclusive_queue_belongs_to_one_connection_and_ends_with_it(cluster):
-    owner, neighbour, stranger = cluster.b.client(), cluster.b.client(), cluster.c.client()
-    for client, name in ((owner, "one"), (owner, "two"), (neighbour, "neighbour"), (stranger, "stranger")):
-        client.declare(name, durable=False, exclusive=True)
-    assert (owner.counts("one"), cluster.b.replica.proxies[1].owner.name) == ((0, 0), owner.session.name)
-    assert [each.call(m.BasicGet(queue="one"))[0].reply_code for each in (neighbour, stranger)] == [405, 405]
-    cluster.a.lags = True
-    assert owner.call(m.ConnectionClose(), channel=0) == []
-    cluster.a.lags = False
-    cluster.settle()
-    assert (owner.received(), cluster.a.queue_names()) == ([m.ConnectionCloseOk()], ["neighbour", "stranger"])
-    assert len(cluster.a.replica.owners) == 2
 
 
 def test_a_method_that_waits_gets_no_reply_if_its_channel_was_closed_meanwhile(cluster, client):

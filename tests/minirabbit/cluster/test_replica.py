@@ -1,24 +1,28 @@
 """Which entries the replicated state machine takes, and what ends with an incarnation."""
 
 from contextlib import nullcontext
+from functools import partial
 from unittest.mock import Mock, patch
 
 import pytest
 
 from minirabbit.cluster import changes
 from minirabbit.cluster.commands import pack
+from minirabbit.cluster.log_format import LOG_FORMAT
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import LATER_SETTINGS, LEADER, TIME, join_settings
+from minirabbit.cluster.replica import CLOCK, DOWN, LATER_SETTINGS, LEADER, ROTATE, TIME, UPGRADE, join_settings
 from minirabbit.definitions.document import DefinitionFiles
 from minirabbit.definitions.transfer import export_definitions
 from minirabbit.queues.entry import ENTRY_OCTETS
 from minirabbit.queues.held_letters import HeldLetters
+from minirabbit.queues.quorum_queue import QuorumQueue
 from minirabbit.queues.timers import TURN_WORK
 from minirabbit.services import HOPS_A_TURN
 from minirabbit.virtual_host import VirtualHost
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header
+from raft.frames import UnknownEntry
 from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster, bodies_of
 
 EMPTY = SENDER.pack(LEADER, 0, 0) + pack(())
@@ -29,7 +33,7 @@ def dead_letters_to(queue):
 
 
 def publishing(cluster, ahead, body, *, incarnation=None):
-    """Return an entry of c that publishes to the first queue.  Its number is `ahead` of the last one applied."""
+    """Return an entry of c that publishes to the first queue.  Its sequence number is `ahead` of the last one applied."""
     known = cluster.a.replica.incarnations[3]
     batch = [("publish", 0, [1], [(b"\0\0", make_header(len(body)), body, False)])]
     return SENDER.pack(3, incarnation or known.id, known.last_number + ahead) + pack(batch)
@@ -83,6 +87,52 @@ def test_a_node_that_is_declared_down_twice_gets_no_new_lease(cluster):
     assert cluster.b.member.peers[3].serves_until_ms == cluster.clock.ms + 100
 
 
+def test_a_late_report_that_an_earlier_incarnation_is_down_does_not_end_the_present_one(cluster):
+    earlier = cluster.a.replica.incarnations[3].id
+    cluster.start("c")
+    cluster.settle()
+    present = cluster.a.replica.incarnations[3]
+    cluster.append(SENDER.pack(LEADER, 0, DOWN) + pack([(3, earlier, 0)]))
+    cluster.settle()
+    assert present.is_up
+
+
+def test_a_node_that_has_only_paused_loses_its_exclusive_queues_and_keeps_its_other_transient_ones(cluster):
+    client = cluster.c.client()
+    client.declare("transient", durable=False)
+    client.declare("exclusive", durable=False, exclusive=True)
+    cluster.c.member.pause("of a test")
+    cluster.settle()
+    assert cluster.a.queue_names() == ["transient"]
+
+
+def test_an_exclusive_queue_belongs_to_one_connection_and_ends_with_it(cluster):
+    owner, neighbour, stranger = cluster.b.client(), cluster.b.client(), cluster.c.client()
+    for client, name in ((owner, "one"), (owner, "two"), (neighbour, "neighbour"), (stranger, "stranger")):
+        client.declare(name, durable=False, exclusive=True)
+    assert (owner.counts("one"), cluster.b.replica.proxies[1].owner.name) == ((0, 0), owner.session.name)
+    assert [each.call(m.BasicGet(queue="one"))[0].reply_code for each in (neighbour, stranger)] == [405, 405]
+    cluster.a.lags = True
+    assert owner.call(m.ConnectionClose(), channel=0) == []
+    cluster.a.lags = False
+    cluster.settle()
+    assert (owner.received(), cluster.a.queue_names()) == ([m.ConnectionCloseOk()], ["neighbour", "stranger"])
+    assert len(cluster.a.replica.owners) == 2
+
+
+def test_an_entry_with_an_earlier_time_does_not_turn_the_time_back(cluster):
+    latest_ms = cluster.a.replica.services.now_ms
+    cluster.log.append(TIME.pack(latest_ms - 1) + EMPTY)
+    cluster.settle()
+    assert [node.replica.services.now_ms for node in cluster] == [latest_ms] * 3
+
+
+def test_all_nodes_learn_how_far_the_logs_time_is_ahead_of_the_leaders_clock(cluster):
+    cluster.append(SENDER.pack(LEADER, 0, CLOCK) + pack(5000))
+    cluster.settle()
+    assert [node.replica.ahead_ms for node in cluster] == [5000] * 3
+
+
 def test_a_message_expires_by_the_time_in_the_entries_and_not_by_the_clock_of_a_node(cluster):
     client = cluster.b.client()
     client.declare("q", {**QUORUM, "x-message-ttl": 100})
@@ -124,6 +174,49 @@ def test_all_nodes_use_the_settings_of_the_proposer_and_then_their_own_again(clu
     kinds = [[(proxy.name, proxy.kind) for proxy in node.replica.proxies.values()] for node in cluster]
     assert kinds == [[("one", "quorum"), ("three", "classic")]] * 3
     assert [node.broker.settings is node.member.settings for node in cluster] == [True] * 3
+
+
+def test_all_nodes_take_the_name_that_the_clients_node_has_chosen(cluster):
+    client = cluster.b.client()
+    client.declare("")
+    client.declare("")
+    names = cluster.b.queue_names()
+    assert ([name[:8] for name in names], cluster.a.queue_names()) == (["amq.gen-"] * 2, names)
+    assert client.call(m.QueueDelete(queue="")) == [m.QueueDeleteOk(0)]
+    assert len(cluster.c.queue_names()) == 1
+
+
+def test_a_declaration_counts_as_a_change_only_if_it_changes_a_definition(cluster):
+    indexes = []
+    for _ in range(2):
+        cluster.b.outboxes[LOG].ask("method", "/", 0, m.ExchangeDeclare(exchange="x", type="fanout").encode(), "")
+        cluster.settle()
+        indexes.append(cluster.a.replica.applied)
+    assert indexes[0] == cluster.a.replica.last_change < indexes[1]
+
+
+def test_the_cluster_follows_another_version_of_rabbitmq_when_all_nodes_have_joined_with_it(cluster):
+    versions = []
+    for name, version in [("a", "4.2"), ("b", "4.2"), ("c", "4.2"), ("a", "3.13"), ("b", "3.13"), ("c", "3.13")]:
+        cluster.start(name, rabbitmq_version=version)
+        cluster.settle()
+        versions.append(cluster.a.broker.version.name)
+    assert versions == ["3.13", "3.13", "4.2", "4.2", "4.2", "3.13"]
+
+
+def test_a_node_that_has_never_joined_holds_back_another_version_of_rabbitmq(cluster):
+    cluster.log.clear()
+    for name in "abc":
+        cluster.start(name, rabbitmq_version="4.2")
+    cluster.log.pop()  # the join of c is lost
+    cluster.c.is_frozen = True
+    cluster.settle()
+    assert (list(cluster.a.replica.incarnations), cluster.a.broker.version.name) == ([1, 2], "3.13")
+
+
+def test_a_replica_stops_at_a_version_of_rabbitmq_that_it_does_not_know(cluster):
+    with pytest.raises(UnknownEntry, match="rabbitmq_version 99"):
+        cluster.a.replica.use_version("99")
 
 
 def test_a_later_join_neither_brings_the_defaults_back_nor_changes_the_clusters_id(cluster):
@@ -221,10 +314,11 @@ def test_a_corrupt_entry_is_logged_and_the_next_one_is_applied(cluster, caplog):
     caplog.clear()
 
 
-def test_a_node_without_memory_does_not_skip_an_entry(cluster, monkeypatch):
+@pytest.mark.parametrize(("owner", "step"), [(QuorumQueue, "publish"), (VirtualHost, "publish_dead_letter")])
+def test_a_node_without_memory_does_not_skip_an_entry(cluster, monkeypatch, owner, step):
     client = cluster.b.client()
     client.declare("q", {**QUORUM, **dead_letters_to("q"), "x-max-length": 0})
-    monkeypatch.setattr(VirtualHost, "publish_dead_letter", lambda *_: bytes(2**62))
+    monkeypatch.setattr(owner, step, lambda *_: bytes(2**62))
     with pytest.raises(MemoryError):
         client.fill("q", b"x")
 
@@ -278,6 +372,23 @@ def test_dead_letters_compete_if_several_queues_have_some_and_no_work_is_left(cl
     timers = Mock(work_left=work_left, times=lambda: [(0, HeldLetters.forward_soon)] * queues)
     with patch.object(replica.services, "timers", timers):
         assert replica.has_competing_letters() is compete
+
+
+def test_a_rotation_lets_the_second_queue_forward_its_dead_letters_first(cluster):
+    forwarded = []
+    for name in "xyz":
+        letters = Mock()
+        letters.forward.side_effect = partial(forwarded.append, name)
+        cluster.a.replica.services.to_forward[letters] = None
+    cluster.append(SENDER.pack(LEADER, 0, ROTATE) + pack(()))
+    cluster.settle()
+    assert forwarded == ["y", "z", "x"]
+
+
+def test_a_replica_stops_at_an_upgrade_to_a_later_format(cluster):
+    cluster.append(SENDER.pack(LEADER, 0, UPGRADE) + pack(LOG_FORMAT + 1))
+    with pytest.raises(UnknownEntry, match=f"has the log format {LOG_FORMAT + 1}, which is unknown"):
+        cluster.settle()
 
 
 def test_a_repeated_upgrade_of_the_log_format_has_no_effect(cluster):

@@ -133,12 +133,6 @@ def test_the_leader_repeats_an_upgrade_that_was_lost(old_cluster):
     assert (while_muted, formats(old_cluster)) == ([OLDEST_FORMAT] * 3, [LOG_FORMAT] * 3)
 
 
-def test_a_replica_stops_at_an_upgrade_to_a_later_format(cluster):
-    cluster.append(UPGRADE_SENDER + pack(LOG_FORMAT + 1))
-    with pytest.raises(UnknownEntry, match=f"has the log format {LOG_FORMAT + 1}, which is unknown"):
-        cluster.settle()
-
-
 def test_a_replica_refuses_a_snapshot_of_a_later_format(cluster):
     with as_0_8_0(), pytest.raises(UnknownEntry, match=f"the log format {LOG_FORMAT}"):
         cluster.b.replica.restore(cluster.a.snapshot())

@@ -21,6 +21,18 @@ def test_a_consumer_holds_no_more_than_its_prefetch(host):
     assert (before, client.seen) == (["a", "b"], ["a", "b", "c"])
 
 
+def test_a_stalled_consumer_takes_turns_again_only_when_it_has_room(host):
+    queue = host.queue()
+    client = Client(prefetch=1)
+    queue.add_consumer(client)
+    publish(queue, "a", "b")
+    queue.purge()
+    queue.wake(client)
+    before = client.stalled
+    client.ack("a")
+    assert (before, client.stalled) == (True, False)
+
+
 def test_no_prefetch_limits_a_consumer_without_acks(host):
     queue, client = host.queue(), Client(no_ack=True, prefetch=1)
     queue.add_consumer(client)

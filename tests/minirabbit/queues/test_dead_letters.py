@@ -1,8 +1,18 @@
 """The headers of a dead letter, as RabbitMQ writes them, and the rule that ends a cycle."""
 
+import pytest
+
 from minirabbit.message import Message, address_of
 from minirabbit.queues import dead_letters
-from minirabbit.queues.dead_letters import dead_letter_of, is_circle, is_too_long
+from minirabbit.queues.dead_letters import (
+    addressed,
+    dead_letter_of,
+    deaths_of,
+    is_circle,
+    is_too_long,
+    marked_as_published,
+)
+from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
 from minirabbit.wire.types import Timestamp
 
@@ -72,14 +82,19 @@ def test_a_second_death_shares_the_body_of_the_first_message():
     assert die(letter, ("retry", "expired")).body_of == 7
 
 
-def test_a_new_key_replaces_all_keys():
-    letter = die(a_message(headers={"CC": ["copy"]}), ("jobs", "rejected"), key="failed")
+@pytest.mark.parametrize("key", ["failed", ""])
+def test_a_new_key_replaces_all_keys(key):
+    letter = die(a_message(headers={"CC": ["copy"]}), ("jobs", "rejected"), key=key)
     found = headers(letter)
-    assert (letter.routing_key, "CC" in found, found["x-death"][0]["routing-keys"]) == (
-        "failed",
-        False,
-        ["jobs.mail", "copy"],
-    )
+    assert (letter.routing_key, "CC" in found) == (key, False)
+    assert found["x-death"][0]["routing-keys"] == ["jobs.mail", "copy"]
+
+
+def test_a_new_key_replaces_all_keys_of_a_held_letter_too():
+    held = die(a_message(headers={"CC": ["copy"]}), ("jobs", "rejected"))
+    letters = [addressed(held, "dead", key) for key in (None, "failed")]
+    keys = [(letter.routing_key, headers(letter).get("CC")) for letter in letters]
+    assert keys == [("jobs.mail", ["copy"]), ("failed", None)]
 
 
 def test_deaths_in_one_queue_for_one_reason_are_counted_and_the_latest_comes_first():
@@ -93,13 +108,35 @@ def test_deaths_in_one_queue_for_one_reason_are_counted_and_the_latest_comes_fir
     )
 
 
-def test_the_count_goes_on_when_a_client_publishes_a_dead_letter_again():
-    message, counts = a_message(), []
+def test_a_further_death_does_not_change_the_history_of_the_earlier_letter():
+    """Other queues may still hold that letter."""
+    letter = die(a_message(), ("jobs", "rejected"))
+    die(letter, ("jobs", "rejected"))
+    assert [death["count"] for death in deaths_of(letter)] == [1]
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_the_count_goes_on_while_a_message_stays_in_the_broker(version):
+    message = a_message()
     for _ in range(3):
-        found = headers(die(message, ("jobs", "rejected")))
+        message = dead_letter_of(message, "jobs", "rejected", NOW_MS, "dead", version=VERSIONS[version])
+    assert headers(message)["x-death"][0]["count"] == 3
+
+
+@pytest.mark.parametrize(("version", "expected"), [("3.13", [1, 2, 3]), ("4.2", [1, 1, 1])])
+def test_the_count_goes_on_when_a_client_publishes_a_dead_letter_again_but_not_in_rabbitmq_4(version, expected):
+    message = a_message()
+    counts = []
+    for _ in range(3):
+        found = headers(dead_letter_of(message, "jobs", "rejected", NOW_MS, "dead", version=VERSIONS[version]))
         counts.append(found["x-death"][0]["count"])
         message = a_message(headers=found)
-    assert counts == [1, 2, 3]
+        message.header = marked_as_published(message)
+    assert counts == expected
+
+
+def test_a_published_history_that_is_no_array_does_not_count():
+    assert deaths_of(a_message(headers={"x-death": 7})) == []
 
 
 def test_a_published_history_may_hold_anything():
@@ -156,6 +193,7 @@ def test_the_cache_of_histories_is_bounded(monkeypatch):
     assert 0 < len(dead_letters._histories) <= 3
 
 
-def test_deaths_in_one_queue_are_counted_apart_by_their_reason():
-    deaths = headers(die(a_message(), ("jobs", "rejected"), ("jobs", "expired")))["x-death"]
-    assert [(death["reason"], death["count"]) for death in deaths] == [("expired", 1), ("rejected", 1)]
+def test_deaths_are_counted_apart_by_their_queue_and_their_reason():
+    deaths = headers(die(a_message(), ("jobs", "rejected"), ("jobs", "expired"), ("retry", "expired")))["x-death"]
+    history = [(death["queue"], death["reason"], death["count"]) for death in deaths]
+    assert history == [("retry", "expired", 1), ("jobs", "expired", 1), ("jobs", "rejected", 1)]

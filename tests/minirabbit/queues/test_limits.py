@@ -2,7 +2,9 @@
 
 import pytest
 
-from tests.minirabbit.queues.queue_fixtures import Client, Host, drain, publish
+from minirabbit.message import Message, address_of
+from minirabbit.wire.properties import make_header
+from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, drain, publish
 
 
 @pytest.fixture
@@ -11,9 +13,10 @@ def host() -> Host:
 
 
 class TestTimeToLive:
-    def test_a_message_expires_on_time_though_nobody_asks(self, host):
-        queue = host.queue(message_ttl=100, dead_letter_exchange="dead")
-        publish(queue, "a")
+    @pytest.mark.parametrize(("of_queue", "of_message"), [({"message_ttl": 100}, {}), ({}, {"expiration": "100"})])
+    def test_a_message_expires_on_time_though_nobody_asks(self, host, of_queue, of_message):
+        queue = host.queue(dead_letter_exchange="dead", **of_queue)
+        publish(queue, "a", **of_message)
         host.pass_time(99)
         before = queue.ready
         host.pass_time(1)
@@ -55,7 +58,7 @@ class TestTimeToLive:
 
     def test_the_next_message_expires_in_its_turn_after_the_head_was_taken(self, host):
         queue = host.queue()
-        publish(queue, "a", expiration="100")
+        publish(queue, "a", expiration="1000")
         publish(queue, "b", expiration="200")
         queue.get(no_ack=True)
         host.pass_time(200)
@@ -94,13 +97,24 @@ class TestLength:
         queue = host.queue(max_length=1, overflow="reject-publish-dlx", dead_letter_exchange="dead")
         assert (publish(queue, "a", "b"), host.dead_letters) == ([True, False], [("jobs", "b", "maxlen")])
 
-    def test_a_returned_message_can_push_out_the_first(self, host):
+    def test_a_returned_message_can_push_out_the_first_although_a_consumer_has_room(self, host):
         queue, client = host.queue(max_length=1), Client(prefetch=1)
         queue.add_consumer(client)
         publish(queue, "a", "b")
-        queue.remove_consumer(client)
         client.nack("a")
-        assert drain(queue) == ["b"]
+        assert (client.seen, queue.ready) == (["a", "b"], 0)
+
+    def test_a_quorum_queue_delivers_returned_messages_before_its_limit_drops_any(self, host):
+        queue = host.queue(durable=True, queue_type="quorum", max_length=1)
+        failing = Client("failing")
+        queue.add_consumer(failing)
+        for body in "abc":
+            queue.publish(Message(address_of("", "jobs"), make_header(1), body.encode(), True), PLAIN)
+        queue.remove_consumer(failing)
+        other = Client("other", no_ack=True, prefetch=1)  # without acks, it has room for more than its prefetch
+        queue.add_consumer(other)
+        failing.nack()
+        assert other.seen == ["a*", "b*", "c*"]
 
     def test_a_returned_message_is_kept_where_publishes_are_rejected(self, host):
         queue, client = host.queue(max_length=1, overflow="reject-publish"), Client(prefetch=1)
@@ -149,10 +163,10 @@ class TestTheEndOfAQueue:
 
     def test_each_use_of_a_queue_restarts_its_expiry(self, host):
         queue = host.queue(expires=100)
-        host.pass_time(60)
+        host.pass_time(1)
         queue.get(no_ack=True)
-        host.pass_time(60)
-        queue.touch()
+        host.pass_time(99)
+        queue.redeclare()
         host.pass_time(99)
         before = list(host.removed)
         host.pass_time(1)

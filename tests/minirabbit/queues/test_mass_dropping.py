@@ -45,9 +45,10 @@ def test_a_consumer_gets_no_expired_message_and_then_the_one_behind_them():
     broker.begin_turn()
     assert work.get(no_ack=True) is None
     work.add_consumer(consumer := Client())
+    publish(host, "work", b"later")  # it must not overtake the waiting messages
     assert (consumer.seen, work.ready > COUNT - 2 * MOST) == ([], True)
     pass_time(broker, 100)
-    assert (consumer.seen, dead.ready) == (["fresh"], COUNT)
+    assert (consumer.seen, dead.ready) == (["fresh", "later"], COUNT)
 
 
 def test_other_queues_keep_their_limits_meanwhile():

@@ -6,7 +6,7 @@ import pytest
 
 from minirabbit.errors import AccessRefused
 from minirabbit.queues.queue import NUMBER_BYTES
-from tests.minirabbit.queues.queue_fixtures import Client, Host, a_message, drain, publish
+from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_message, drain, publish
 
 
 @pytest.fixture
@@ -48,6 +48,7 @@ def test_a_requeued_message_keeps_its_position(host):
     queue, client = host.queue(), Client(prefetch=3)
     publish(queue, "a", "b", "c", "d", "e")
     queue.add_consumer(client)
+    client.nack("a")  # it is delivered again, now after b and c
     queue.remove_consumer(client)
     client.nack("b")
     client.nack("c", "a")
@@ -70,6 +71,16 @@ def test_a_message_taken_by_get_can_come_back_too(host):
     assert drain(queue) == ["a*", "b"]
 
 
+def test_a_rejected_message_becomes_a_dead_letter_and_an_acknowledged_one_does_not(host):
+    queue = host.queue(dead_letter_exchange="dead")
+    client = Client()
+    queue.add_consumer(client)
+    publish(queue, "a", "b")
+    client.ack("a")
+    client.reject("b")
+    assert (host.dead_letters, queue.ready, queue.unacked) == ([("jobs", "b", "rejected")], 0, 0)
+
+
 def test_purge_leaves_what_is_unacknowledged(host):
     queue, client = host.queue(), Client(prefetch=1)
     queue.add_consumer(client)
@@ -80,7 +91,7 @@ def test_purge_leaves_what_is_unacknowledged(host):
 
 
 def test_a_deleted_queue_cancels_its_consumers_and_forgets_late_answers(host):
-    queue, client = host.queue(durable=True), Client()
+    queue, client = host.queue(durable=True, dead_letter_exchange="dead"), Client()
     queue.add_consumer(client)
     publish(queue, "a", "b", "c", persistent=True)
     queue.delete()
@@ -88,6 +99,7 @@ def test_a_deleted_queue_cancels_its_consumers_and_forgets_late_answers(host):
     client.reject("b")
     client.nack("c")
     assert (client.was_cancelled, queue.ready, queue.unacked, host.store.held) == (True, 0, 0, {})
+    assert host.dead_letters == []
 
 
 def test_an_exclusive_consumer_blocks_other_consumers(host):
@@ -135,6 +147,27 @@ def test_a_persistent_message_stays_in_the_log_until_it_is_acknowledged_or_rejec
     publish(queue, "a", "b", persistent=True)
     settle(client, "a")
     assert [message.body for message, _, _ in host.store.held.values()] == [b"b"]
+
+
+def test_a_waiting_message_leaves_the_log_when_a_consumer_without_acks_gets_it(host):
+    queue = host.queue(durable=True)
+    publish(queue, "a", persistent=True)
+    before = len(host.store.held)
+    queue.add_consumer(Client(no_ack=True))
+    assert (before, host.store.held) == (1, {})
+
+
+def test_a_persistent_message_is_not_logged_for_a_queue_that_ends_with_the_broker(host):
+    publish(host.queue(durable=False), "a", persistent=True)
+    assert host.store.held == {}
+
+
+def test_a_dead_letter_gets_in_although_the_disk_is_full(host):
+    queue = host.queue(durable=True)
+    letter = a_message("a", persistent=True)
+    letter.dead_letter = True
+    host.store.refusing = OSError("disk full")
+    assert (queue.publish(letter, PLAIN), drain(queue)) == (True, ["a"])
 
 
 @pytest.mark.parametrize("overshoots", [False, True])

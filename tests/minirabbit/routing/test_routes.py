@@ -45,6 +45,25 @@ def test_the_default_exchange_reaches_each_queue_by_its_name():
     assert names(routing, "", "a") == ""
 
 
+# -- direct and fanout exchanges
+
+
+def test_a_direct_exchange_routes_only_to_the_bindings_with_an_equal_key():
+    routing, queues = routing_of(queues="abc")
+    for queue, key in (("a", "urgent"), ("b", "Urgent"), ("c", "")):
+        routing.bind("amq.direct", queues[queue], key, {})
+    assert [names(routing, "amq.direct", key) for key in ("urgent", "Urgent", "", "urgent.mail")] == ["a", "b", "c", ""]
+
+
+def test_a_fanout_exchange_routes_to_each_queue_that_has_a_binding_left_whatever_the_keys():
+    routing, queues = routing_of(queues="abc")
+    for queue, key in (("a", "1"), ("b", "1"), ("b", "2"), ("c", "1")):
+        routing.bind("amq.fanout", queues[queue], key, {})
+    for queue in "bc":
+        routing.unbind("amq.fanout", queues[queue], "1", {})
+    assert names(routing, "amq.fanout", "other") == "ab"
+
+
 # -- alternate exchanges
 
 
@@ -92,6 +111,13 @@ def test_a_message_goes_to_the_queues_of_all_its_keys_once():
     for queue, key in (("a", "1"), ("b", "1"), ("b", "2"), ("c", "3")):
         routing.bind("amq.direct", queues[queue], key, {})
     assert [names(routing, "amq.direct", "1", "2"), names(routing, "", "a", "c", "a")] == ["ab", "ac"]
+
+
+def test_a_direct_matcher_returns_a_destination_once_although_two_keys_lead_to_it():
+    matcher = DirectMatcher(Mock())
+    for key in "12":
+        matcher.add(Mock(key=key, destination="queue"))
+    assert list(matcher.match(["1", "2"], PLAIN)) == ["queue"]
 
 
 def test_cc_and_bcc_are_extra_keys():

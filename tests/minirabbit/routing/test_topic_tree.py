@@ -72,8 +72,26 @@ def test_nothing_is_left_in_the_tree_when_all_bindings_are_removed(patterns):
     assert tree._root.empty
 
 
-def test_several_keys_find_each_destination_once():
-    assert [queue.name for queue in tree_of("a.#", "b").match(["a", "a.x", "b"], PLAIN)] == ["a.#", "b"]
+@pytest.mark.parametrize("kind", [TopicMatcher, PlainTopicMatcher])
+def test_several_keys_find_each_destination_once(kind):
+    matcher = tree_of("a.#", "b", kind=kind)
+    assert [queue.name for queue in matcher.match(["a", "a.x", "b"], PLAIN)] == ["a.#", "b"]
+
+
+@pytest.mark.parametrize("kind", [TopicMatcher, PlainTopicMatcher])
+def test_a_destination_with_two_bindings_still_matches_when_one_is_removed(kind):
+    matcher = tree_of("a.*", "a.*", kind=kind)
+    matcher.remove(Binding(TOPIC, NamedQueue("a.*"), "a.*", {}))
+    assert matching(matcher, "a.b") == {"a.*"}
+
+
+def test_a_short_key_does_not_go_through_all_children_of_a_node():
+    class Unlisted(dict):
+        __iter__ = None
+
+    tree = tree_of(*string.ascii_lowercase)
+    tree._root.children = Unlisted(tree._root.children)
+    assert matching(tree, "k") == {"k"}
 
 
 def test_a_pattern_full_of_hashes_costs_no_more_than_nodes_times_words():
