@@ -181,7 +181,7 @@ def test_a_replica_does_not_skip_a_command_of_an_unknown_kind(cluster, what):
     cluster.b.outboxes[LOG].tell(*UNKNOWN[what])
     with pytest.raises(UnknownEntry, match=what):
         cluster.settle()
-    assert cluster.a.replica.applied == len(cluster.log) - 1
+    assert [node.replica.applied for node in cluster] == [len(cluster.log) - 1] * 3
 
 
 @pytest.mark.parametrize(
