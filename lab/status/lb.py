@@ -3,11 +3,12 @@
 from collections.abc import Sequence
 from typing import Any
 
+from lab.status._shortening import keep_largest
 from lab.status.json_api import ask
 
 
 def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100) -> dict[str, Any]:
-    """Return the pools, each with its first `limit` backends.  Raises OSError."""
+    """Return the pools, each with its `limit` backends of the highest weight.  Raises OSError."""
     return with_shares(ask(addresses[0], "/api/status", patience_s), limit)
 
 
@@ -17,5 +18,8 @@ def with_shares(status: dict[str, Any], limit: int | None = None) -> dict[str, A
         backends = pool["backends"]
         requests = sum(backend["requests"] for backend in backends)
         pool["totals"] = {"backends": len(backends), "requests": requests}
-        pool["backends"] = [each | {"share": round(each["requests"] / (requests or 1), 3)} for each in backends[:limit]]
+        if limit is not None:
+            # The weights stay the same.  By their counts of requests, equal backends would take turns in the list.
+            backends = keep_largest(backends, limit, lambda backend: backend["weight"])
+        pool["backends"] = [each | {"share": round(each["requests"] / (requests or 1), 3)} for each in backends]
     return status

@@ -3,10 +3,16 @@
 from collections.abc import Sequence
 from typing import Any
 
+from lab.status._shortening import keep_largest
 from lab.status.json_api import ask
 
 
 def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 50) -> dict[str, Any]:
-    """Return what the service has allowed and denied, its store, and its first `limit` policies.  Raises OSError."""
+    """Return what the service has allowed and denied, its store, and its `limit` busiest policies.  Raises OSError.
+
+    Denials count first, because a policy that sees every request would otherwise hide those that deny.
+    """
     status: dict[str, Any] = ask(addresses[0], "/status", patience_s)
-    return status | {"policies": status["policies"][:limit], "totals": {"policies": len(status["policies"])}}
+    policies = status["policies"]
+    busiest = keep_largest(policies, limit, lambda policy: (policy["denied"], policy["allowed"]))
+    return status | {"policies": busiest, "totals": {"policies": len(policies)}}
