@@ -35,7 +35,7 @@ def chart(cluster: Cluster, entries: Sequence[Entry], write: Entry | None) -> st
         shapes.append(f'<circle cx="{left}" cy="{LANE_HEIGHT * write.nodes[0] + 19}" r="6"/>')
         shapes.append(f'<text x="{max(0, left - 80)}" y="-7">the lost write</text></a>')
     return f"""<h2>The run at a glance</h2>
-<svg class="chart" viewBox="-60 -20 {WIDTH + 70} {bottom + 40}" role="img" aria-label="The faults and requests over time">
+<svg class="chart" viewBox="-60 -20 {WIDTH + 70} {bottom + 40}" role="group" aria-label="The faults and requests over time">
 {"".join(shapes)}
 <text y="{bottom + 14}">0 s</text><text x="{WIDTH}" y="{bottom + 14}" text-anchor="end">{entries[-1].time_s:.1f} s</text>
 </svg>

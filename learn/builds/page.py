@@ -16,10 +16,12 @@ FRAME = """<!doctype html>
 <meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">
 <title>A failed run of mini build</title>
 <style>{style}</style>
+<main>
 <h1>{rule}</h1>
 <p>This rule was broken.  Beside this page is <a href="log.txt">the whole log</a>.</p>
 <dl>{details}</dl>
 {sections}
+</main>
 """
 
 

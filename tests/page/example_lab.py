@@ -7,6 +7,7 @@ from contextlib import closing, contextmanager
 
 from lab.processes.child import environment, our_program
 from lab.processes.examples import all_examples
+from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 
 
@@ -14,7 +15,7 @@ from tests.page.chromium import LAUNCH
 def example_page(name, folder):
     """Yield the application's page in a browser, and a function that runs a command of `mini` on its lab.
 
-    With PAGE_PICTURES set to a folder, a picture of the page's last state is kept there.
+    The page's last state must pass axe-core.  With PAGE_PICTURES set to a folder, a picture of that state is kept there.
     """
     from playwright.sync_api import expect, sync_playwright
 
@@ -36,6 +37,7 @@ def example_page(name, folder):
             page.on("pageerror", lambda error: errors.append(error))
             page.goto(f"http://{address}/")
             yield page, mini
+            assert violations(page) == []
             if pictures := os.environ.get("PAGE_PICTURES"):
                 page.screenshot(path=f"{pictures}/{name}.png")
         assert errors == []

@@ -7,6 +7,7 @@ import psutil
 import pytest
 
 from lab.processes.child import our_program
+from tests.page.accessibility import violations
 from tests.page.visitor import TIMEOUT_MS, expect, press
 
 
@@ -83,3 +84,13 @@ def test_a_one_file_server_can_be_saved(page):
         page.get_by_role("link", name="Download").click()
     assert download.value.suggested_filename == "nano_redis.py"
     assert download.value.path().read_bytes() == (Path(__file__).parents[2] / name).read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("name", "width"),
+    [("learn/2-ratelimit.md", 1280), ("README.md", 390), ("lb/balancing/round_robin.py", 390), ("lb/balancing/", 1280)],
+)
+def test_each_kind_of_page_passes_axe_core(page, name, width):
+    page.set_viewport_size({"width": width, "height": 800})
+    page.goto(name)
+    assert violations(page) == []

@@ -1,5 +1,6 @@
 """The dashboard with all ten views, on a laptop and on a phone."""
 
+from tests.page.accessibility import violations
 from tests.page.visitor import expect, node, press, visit
 
 SERVERS = ()  # those of a bare `mini up`
@@ -45,3 +46,12 @@ def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a
             expect(page.locator(".node").first).to_be_visible()
             assert page.evaluate(smallest_letters_px) > 9
             assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_each_view_passes_axe_core(page):
+    node(page, "kafka-1").click()
+    for tab in page.get_by_role("navigation").get_by_role("link").all():
+        visit(page, tab.text_content())
+        expect(page.locator("main")).not_to_contain_text("Loading")
+        page.evaluate("document.querySelector('details')?.setAttribute('open', '')")
+        assert violations(page) == [], tab.text_content()

@@ -6,6 +6,7 @@ from tests.lb.cache import cached
 from tests.lb.rig import on_sockets
 from tests.lb.test_real_peers import running_site
 from tests.lb.test_server import admin_of
+from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 from tests.page.test_rabbit_page import expect
 
@@ -59,6 +60,7 @@ async def test_the_admin_page_shows_backends_and_its_buttons_work(rig):
         rig.configure('"<b>typo</b>" = 1')
         await page.get_by_role("button", name="Reload").click()
         await expect(page.get_by_role("alert")).to_contain_text("line 4: listeners.1.<b>typo</b>: unknown")
+        assert await violations(page) == []
         await rig.server.admin.stop()
         await expect(page.get_by_role("alert")).to_have_text("The balancer does not answer.")
 

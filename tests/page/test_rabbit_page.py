@@ -11,6 +11,7 @@ from minirabbit.wire.methods import (
     QueueDeclare,
 )
 from tests.minirabbit.live_server import live_server
+from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 
 
@@ -88,3 +89,20 @@ async def test_a_connection_is_closed():
         client.send(ConnectionCloseOk(), channel=0)
         await expect(page.locator("#connection-table")).to_contain_text("There are none.")
         assert not live.server.clients
+
+
+async def test_each_view_passes_axe_core():
+    async with opened_page() as (_, _, page):
+        assert await violations(page) == []
+        for clicked, shown in (
+            ("nav >> text=Queues", "#queue-table tbody"),
+            ("#queue-table >> text=mails", "#queue textarea"),
+            ("#queue-new", "#queue input"),
+            ("nav >> text=Exchanges", "#drawing .exchange"),
+            ("#drawing .exchange", "#exchange textarea"),
+            ("nav >> text=Connections", "#connection-table button"),
+            ("#log-out", "#login"),
+        ):
+            await page.click(clicked)
+            await expect(page.locator(shown).first).to_be_visible()
+            assert await violations(page) == [], clicked

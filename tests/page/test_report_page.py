@@ -1,6 +1,7 @@
 """The file of `mini chaos server --report` in Chromium."""
 
 from tests.lab.up.test_report import MARKUP, loses_as_allowed, run, violates_a_guarantee
+from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 
 
@@ -20,6 +21,7 @@ def test_the_report_is_drawn_from_one_file_and_its_texts_stay_text(monkeypatch, 
         assert page.inner_text(".events").count(MARKUP) == 2
         assert page.locator(".faults line").count() == 1
         assert (page.title(), requests, errors) == ("redis-kill9: broken", [file.as_uri()], [])
+        assert violations(page) == []
 
         page.goto(lossy.as_uri())
         assert page.inner_text(".headlines") == "None lost: 0 of 2 writes that had to survive"

@@ -151,6 +151,12 @@ def _source(name: str, text: str) -> str:
 
 
 def _prose(name: str, tokens: list[Token], files: Mapping[str, Path], top: str) -> str:
+    # A screen reader would announce an empty corner of a table as the heading of its column.
+    for opening, content, closing in zip(tokens, tokens[1:], tokens[2:], strict=False):
+        if opening.type == "th_open" and not content.content:
+            opening.tag = "td"
+            closing.tag = "td"
+
     for token in tokens:
         if token.info == "mermaid" and (diagram := diagram_of(token.content)) in files:
             image = f'<img src="{top}{diagram}" alt="Diagram: {escape(token.content)}">'

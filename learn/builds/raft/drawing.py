@@ -25,7 +25,7 @@ CLIENTS = "clients"
 LOGS = """<h2>The logs at the end</h2>
 <p>A box is a saved entry, with its term and its command.  It is bold if the node has applied it, and dashed if it is in the
 snapshot.  A node's role, term and vote are those that it must have by the rules.</p>
-<div class="logs"><table>{rows}</table></div>"""
+<div class="logs" tabindex="0"><table>{rows}</table></div>"""
 STEPS = """<h2>Step by step</h2>
 <p>An arrow is drawn when its message arrives, so lost messages are not here.
 [1 1 2] are three entries, named by their terms.</p>
@@ -71,7 +71,7 @@ def role_of(state: NodeState) -> str:
 def table_of_logs(cluster: Cluster) -> Iterator[str]:
     states = {step.node: step.state for step in cluster.steps}
     longest = max(len(state.log) for state in states.values())
-    yield "<tr><th><th>" + "".join(f"<th>{index + 1}" for index in range(longest))
+    yield "<tr><td><td>" + "".join(f"<th>{index + 1}" for index in range(longest))
     for node, state in states.items():
         yield f"<tr><th>{lane_of(node)}<td>{role_of(state)}"
         for index, entry in enumerate(state.log, start=1):

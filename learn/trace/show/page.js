@@ -25,6 +25,12 @@ function element(selector, ...children) {
   return created;
 }
 
+/** Return `box`, which can now get the focus, so that the arrow keys scroll it. */
+function scrollable(box) {
+  box.tabIndex = 0;
+  return box;
+}
+
 /** Return a docstring's text, with the words between backticks as code. */
 function prose(text) {
   return text.split("`").map((piece, position) => (position % 2 ? element("code", piece) : piece));
@@ -107,7 +113,7 @@ function drawFields({ fields, protocol }) {
     return line;
   });
   const summary = element("summary", protocol ? `${fields.length} fields and their bytes` : "The bytes", element("span", protocol));
-  const box = element("details.fields", summary, element("div", element("table", lines)));
+  const box = element("details.fields", summary, scrollable(element("div", element("table", lines))));
   box.open = (showsFields ?? fields.length <= FEW_FIELDS) || box.querySelector(".found") !== null;
   summary.onclick = () => (showsFields = !box.open);
   return box;
@@ -193,7 +199,7 @@ function isBrief([name, value]) {
 function drawSource({ source, args, lines, values, decidingLine, rounds }) {
   const docstring = data.modules[source.file];
   const summary = element("summary", element("b", source.file), " ", prose(docstring.split("\n")[0]));
-  const module = element("details.module", summary, element("pre", docstring));
+  const module = element("details.module", summary, scrollable(element("pre", docstring)));
   const longArguments = drawValues(Object.entries(args).filter((argument) => !isBrief(argument)));
   const code = source.html.map((html, position) => {
     const number = source.first_line + position;
@@ -201,11 +207,9 @@ function drawSource({ source, args, lines, values, decidingLine, rounds }) {
     line.classList.toggle("decides", number === decidingLine);
     line.dataset.number = number;
     line.innerHTML = html;
+    line.style.setProperty("--indent", `${line.textContent.match(/^ */)[0].length}ch`);
     line.append(...drawValues(Object.entries(values[number] ?? {})));
-    if (rounds?.[number]?.length) {
-      line.style.setProperty("--indent", `${line.textContent.search(/\S/)}ch`);
-      line.append(...drawRounds(rounds[number]));
-    }
+    if (rounds?.[number]?.length) line.append(...drawRounds(rounds[number]));
     return line;
   });
   const above = longArguments.map((argument) => element("div.line", argument));

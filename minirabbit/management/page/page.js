@@ -297,7 +297,7 @@ const CONNECTION_COLUMNS = [
   { title: "Channels", number: true, cell: (each) => number(each.channels) },
   { title: "From client", number: true, cell: (each) => `${number(each.recv_oct_details.rate)} B/s` },
   { title: "To client", number: true, cell: (each) => `${number(each.send_oct_details.rate)} B/s` },
-  { title: "", cell: (each) => make("button", { class: "danger", on: { click: () => act(() => closeConnection(each.name)) } }, "Close") },
+  { title: "Action", cell: (each) => make("button", { class: "danger", on: { click: () => act(() => closeConnection(each.name)) } }, "Close") },
 ];
 
 const closeConnection = async (name) => (await sure(`Close the connection ${name}?`, "Close it")) && ask("DELETE", path("connections", name));

@@ -104,3 +104,23 @@ def test_a_reader_steps_through_the_page_and_searches_it(traced):
         page.fill("#search", "Database.changed")
         assert page.locator(".call.found .line.ran").first.is_visible()
         assert errors == []
+
+
+@pytest.mark.page
+def test_the_page_passes_axe_core_and_a_phone_has_room_for_the_code(traced):
+    from playwright.sync_api import expect, sync_playwright
+
+    from tests.page.accessibility import violations
+    from tests.page.chromium import LAUNCH
+
+    with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
+        page = browser.new_page(viewport={"width": 1366, "height": 768})
+        page.goto(traced.file.as_uri())
+        assert violations(page) == []
+
+        page = browser.new_page(viewport={"width": 390, "height": 700})
+        page.goto(traced.file.as_uri())
+        expect(page.locator(".line.ran", has_text="db.store")).to_be_in_viewport(ratio=0.99)
+        assert page.locator(".call[open] .source").bounding_box()["width"] > 350
+        assert page.evaluate("document.documentElement.scrollWidth") <= 390
+        assert violations(page) == []

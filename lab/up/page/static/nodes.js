@@ -27,9 +27,10 @@ export function glyph(shape) {
   return h("path.glyph", { d: SHAPES[shape], class: shape });
 }
 
-/** Draw a shape for a line of text. */
+/** Draw a shape for a line of text.  Without `words`, it only decorates that text, so screen readers skip it. */
 export function icon({ shape, words }) {
-  return h("svg.icon", { viewBox: "-8 -8 16 16", role: "img", "aria-label": words }, glyph(shape));
+  const spoken = words ? { role: "img", "aria-label": words } : { "aria-hidden": "true" };
+  return h("svg.icon", { viewBox: "-8 -8 16 16", ...spoken }, glyph(shape));
 }
 
 /**
@@ -58,6 +59,7 @@ export function drawNode(node, x, y, { role = "", leads = false, side = "below",
     h("circle.body", { r: 15 }),
     glyph(shape),
     label(dx, dy, node.name, `bold ${anchor}`, 16),
+    " ", // without a space, the name and the note would be read as one word, which the button's label does not have
     label(dx, dy + 13, note, `note small ${anchor}`, 24));
 }
 

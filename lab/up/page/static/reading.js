@@ -56,3 +56,12 @@ one(".theme").onclick = switchTheme;
 addEventListener("keydown", (event) => event.key === "/" && !dialog.open && openSearch(event));
 addEventListener("scroll", markSection);
 contents.scrollTop = (one("[aria-current=page]")?.offsetTop ?? 0) - innerHeight / 3;
+
+// A code block, a table or a picture that is too wide can get the focus, so that the arrow keys scroll it.
+const widths = new ResizeObserver((changes) => {
+  for (const { target } of changes) {
+    if (target.scrollWidth > target.clientWidth) target.tabIndex = 0;
+    else target.removeAttribute("tabindex");
+  }
+});
+for (const box of document.querySelectorAll("main :is(pre, table, p:has(img))")) widths.observe(box);

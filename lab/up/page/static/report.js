@@ -32,7 +32,7 @@ render(document.body, h("main.report", {},
   story.length > 1 && h("pre.card.story", {}, story.join("\n")),
   report.violations.length > 0 && h("details", story.length > 1 ? {} : { open: "" },
     h("summary", {}, `All violations (${report.violations.length})`),
-    h("ul.card.violations", {}, report.violations.map((text) => h("li", {}, text)))),
+    h("ul.card.violations", { tabindex: 0 }, report.violations.map((text) => h("li", {}, text)))),
   h("dl.card", {}, Object.entries(figures).map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value)))),
   h("section.card", { id: "timeline" }),
 ));
