@@ -51,9 +51,8 @@ def _redis_login(settings: Sequence[Given]) -> Login:
     values = last_values(settings)
     lines = [" ".join(each.words) if len(each.words) == 1 else each.words for each in settings if each.name == "user"]
     with suppress(KeyError, OSError):  # the server will report a missing file
-        lines += [
-            line.removeprefix("user ") for line in Path(values["aclfile"]).read_text(errors="replace").split("\n")
-        ]
+        text = Path(values["aclfile"]).read_text("utf-8-sig", errors="replace")
+        lines += [line.removeprefix("user ") for line in text.split("\n")]
     users = {words[0]: words[1:] for line in lines if (words := line.split() if isinstance(line, str) else line)}
     if "default" not in users or {"on", "nopass"} <= set(users["default"]):
         return Login("", values.get("requirepass", ""))

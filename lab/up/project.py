@@ -39,6 +39,7 @@ from ratelimit.config.toml_reading import (
     text,
     truth,
 )
+from ratelimit.config.watched_file import read_text
 from serving.config import Given, SettingError
 from serving.encodings import decode_bytes, decode_properties
 
@@ -131,7 +132,7 @@ class _Reading(Reading):
 def read_project(path: Path, for_up: bool = True) -> Project:
     """Return the project that the file `path` describes, or the usual servers if there is none.  Raises ProjectError."""
     try:
-        content = path.read_text(encoding="utf-8-sig") if path.exists() else ""
+        content = read_text(str(path)) if path.exists() else ""
         document = parse_toml(content)
     except (OSError, ValueError) as error:
         raise ProjectError(f"{path}: {error}") from None

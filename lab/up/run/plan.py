@@ -11,6 +11,7 @@ from lab.up import finding
 from lab.up.overview import unknown_name
 from lab.up.project import Project, ProjectError, ignored_variables, project_of, read_project
 from lab.up.servers import Server, meaning_of, with_dependencies
+from ratelimit.config.watched_file import read_text
 
 if TYPE_CHECKING:
     from lab.up.compose import Application, Translation
@@ -117,7 +118,7 @@ def _plan_of_toml(wanted: Wanted, file: Path) -> Plan:
         if value:
             raise ProjectError(f"{option} is for a compose file; name that with --file")
     project = read_project(file, for_up=False)
-    toml = file.read_text(encoding="utf-8-sig") if file.exists() else ""
+    toml = read_text(str(file)) if file.exists() else ""
     _check_names([*wanted.names, *wanted.without], project)
     left_out = {each for name in wanted.without for each in meaning_of(name, project.servers)}
     tables = project.chosen if tomllib.loads(toml) else ()

@@ -5,6 +5,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ import redis
 from lab.processes.child import environment, free_ports, our_program
 from lab.processes.redis import redis_answers
 from lab.up.project import ProjectError, read_project
+from lab.up.run.plan import Wanted, plan_of
 from tests.waiting import until
 
 
@@ -134,6 +136,35 @@ def test_a_mistake_in_mini_toml_is_told_with_its_line(tmp_path, content, message
     with pytest.raises(ProjectError) as caught:
         read_project(tmp_path / "mini.toml")
     assert str(caught.value).startswith(f"{tmp_path / 'mini.toml'}{message}")
+
+
+@pytest.mark.parametrize(
+    ("encoding", "message"),
+    [
+        ("utf-16", "the file is UTF-16: save it as UTF-8"),
+        ("windows-1252", "line 2 holds the byte 0xe9, which is not UTF-8: save it as UTF-8"),
+    ],
+)
+def test_a_mini_toml_in_another_encoding_is_refused_with_advice(tmp_path, encoding, message):
+    file = tmp_path / "mini.toml"
+    file.write_text("[redis]\n# café\n", encoding)
+    with pytest.raises(ProjectError) as caught:
+        read_project(file)
+    assert str(caught.value) == f"{file}: {message}"
+
+
+def test_a_mini_toml_may_have_a_byte_order_mark_and_the_line_ends_of_windows(tmp_path):
+    file = tmp_path / "mini.toml"
+    file.write_text("[redis]\n# café\nport = 6380\n", "utf-8-sig", newline="\r\n")
+    assert read_project(file).chosen == ("redis",)
+    assert tomllib.loads(plan_of(Wanted(files=[str(file)]), print).toml) == {"redis": {"port": 6380}}
+
+
+def test_the_login_is_found_in_an_acl_file_with_a_byte_order_mark(tmp_path):
+    (tmp_path / "users.acl").write_text("user default on >secret ~* +@all\n", "utf-8-sig")
+    (tmp_path / "mini.toml").write_text('[redis.settings]\naclfile = "users.acl"\n')
+    servers = {server.name: server for server in read_project(tmp_path / "mini.toml").servers}
+    assert servers["redis"].login.password == "secret"
 
 
 @pytest.mark.parametrize(
