@@ -36,6 +36,7 @@ from minikafka.settings.refusals import Refusals
 from minikafka.settings.security_options import CLIENT_OPTIONS, JAAS_FILE, OF_LISTENERS
 from minikafka.settings.typed_settings import KafkaSettings
 from serving.config import Given
+from serving.encodings import decode_utf8
 
 logger = logging.getLogger("minikafka.security")
 
@@ -268,7 +269,7 @@ def options_of(own: ListenerSettings, mechanism: str) -> dict[str, str]:
         if is_inline:
             modules = [jaas.read_setting(text)]
         else:
-            sections = jaas.read_file(read_file(text).decode())
+            sections = jaas.read_file(decode_utf8(read_file(text)))
             modules = sections.get(f"{own.name.lower()}.KafkaServer") or sections.get("KafkaServer", [])
             jaas.refuse_placeholders(modules)
     except ValueError as error:

@@ -111,6 +111,10 @@ def users_with_a_file(folder, text, more=()):
     return security(changes | dict(more), PROTOCOL).protections[PROTOCOL].passwords
 
 
+def test_a_jaas_file_may_begin_with_a_byte_order_mark(tmp_path):
+    assert users_with_a_file(tmp_path, '\ufeffKafkaServer { LOGIN user_a="b"; };') == {"a": "b"}
+
+
 def test_a_placeholder_in_a_file_refuses_the_start_unless_its_section_is_not_used(tmp_path):
     with pytest.raises(SettingError, match="system property") as refusal:
         users_with_a_file(tmp_path, 'KafkaServer { LOGIN user_a="x${hunter2}"; };')
