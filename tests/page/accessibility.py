@@ -4,6 +4,8 @@ CHECK = """async () => {
     const root = document.documentElement;
     const found = [];
     const check = async (options) => {
+        // Halfway through a transition, a colour may lack contrast.
+        for (const each of document.getAnimations()) if (each instanceof CSSTransition) each.finish();
         const { violations } = await axe.run({ resultTypes: ["violations"], ...options });
         for (const { id, nodes } of violations) {
             found.push(...nodes.map((node) => `${id}: ${node.html} ${node.failureSummary}`));

@@ -63,6 +63,7 @@ async def test_the_admin_page_shows_backends_and_its_buttons_work(rig):
         assert await violations(page) == []
         await rig.server.admin.stop()
         await expect(page.get_by_role("alert")).to_have_text("The balancer does not answer.")
+        assert await violations(page) == []
 
 
 @on_sockets
