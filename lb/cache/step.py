@@ -11,18 +11,18 @@ If a response names request fields in Vary, such as Accept-Language, its URL has
 A *fetch* is one request of the cache to a backend.  The client's request that it is sent for is its *leader*.  Later requests
 for the same response wait for that fetch, so that the backend is asked only once (request collapsing).
 
-A fetch (fetch.py) reports its outcome by calling methods of the requests: first of its leader, and then of each waiter.
+A fetch (fetch.py) reports its outcome through seven callbacks: first to its leader, and then to each waiter.
 
-    the outcome                               the leader                 each waiter
-    a response that the cache keeps           fetched                    woken, with the entry
-    a 304 that confirms the stored response   fetched                    woken, with the entry if it is still kept
-    a 304 that names another response         ask_without_conditions     woken, without an entry
-    a response that the cache does not keep   pass_on                    woken, without an entry
-    a body that outgrows the cache            fetched, later take_over   woken, without an entry
-    no response, or an error to be hidden     failed                     woken, with `has_failed`
-    the fetch is given up                     (it has left)              start_again
+    callback                 of       the outcome                                 what the request does
+    fetched                  leader   a response to keep, or a 304 that confirms  sends the response from the cache
+    ask_without_conditions   leader   a 304 that names another response           begins another fetch
+    pass_on                  leader   a response that the cache does not keep     sends it straight from the backend
+    take_over                leader   after `fetched`, a body outgrows the cache  sends the rest straight from the backend
+    failed                   leader   no response, or an error to be hidden       sends a stale response, or else the error
+    woken                    waiter   any of the five above                       sends an entry that suits it, or asks again
+    start_again              waiter   the leader has left, and the fetch ends     waits for another fetch, or begins one
 
-An error such as 503 is hidden if the leader's `stand_in` finds a stale response to send instead.
+They are in this order in the section "The outcomes of a fetch".  An error such as 503 is hidden if there is a `stand_in`.
 
 Each response says in Cache-Status what the cache has done, such as `mini-lb; hit; ttl=58` or `mini-lb; fwd=uri-miss; stored`.
 
@@ -254,32 +254,7 @@ class CachedRequest:
             fetch.leave(self)
             self.woken(None, has_failed=False)
 
-    def start_again(self, varies_by: Names = ()) -> None:
-        """Stop waiting for a fetch that brings nothing for this request, and look for another one."""
-        if self._wait_timer is not None:
-            self._wait_timer.cancel()
-        self._fetch = None
-        self.start(varies_by)
-
-    def woken(self, entry: Entry | None, has_failed: bool) -> None:
-        """Go on after waiting.  `entry` is what the fetch has brought, if that may be shared."""
-        if self._wait_timer is not None:
-            self._wait_timer.cancel()
-        if entry is not None and not entry.matches(self.scope, self.lines):  # it is another variant
-            self.start_again(entry.varies_by)
-            return
-        if entry is not None and self._may_reuse(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
-            self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._miss_reason)
-            return
-
-        # The fetch has brought nothing for this request, which now goes on alone.
-        self._fetch = None
-        self._times_waited = WAITS_MAX  # so that it waits for no other fetch
-        if has_failed and self._serve_stale_on_error():
-            return
-        self.start()
-
-    # What the request's own fetch has brought
+    # The outcomes of a fetch: five callbacks for its leader, and then two for a waiter
 
     def fetched(self, head: ResponseHead, content: Content, status: int, is_stored: bool, is_validated: bool) -> None:
         """Send a response whose body, `content`, is in the cache or is arriving there.
@@ -312,6 +287,44 @@ class CachedRequest:
         self._delivery = None
         self._upstream = upstream
 
+    def failed(self, failure: Failure) -> None:
+        """Answer although the fetch has brought no response."""
+        self._fetch = None
+        if self._serve_stale_on_error():
+            return
+        self.cache.counts["misses"] += 1
+        stale = self._find_entry()
+        if stale is not None and stale.freshness.must_revalidate:  # a failed validation gets 504 (§5.2.2.2)
+            failure = failure._replace(status=504)
+        self.exchange.answer_abort(failure)
+
+    def woken(self, entry: Entry | None, has_failed: bool) -> None:
+        """Go on after waiting.  `entry` is what the fetch has brought, if that may be shared."""
+        if self._wait_timer is not None:
+            self._wait_timer.cancel()
+        if entry is not None and not entry.matches(self.scope, self.lines):  # it is another variant
+            self.start_again(entry.varies_by)
+            return
+        if entry is not None and self._may_reuse(entry) and entry.freshness.satisfies(self._age(entry), self.demands):
+            self._serve(entry, self._age(entry), b"fwd=%b; collapsed" % self._miss_reason)
+            return
+
+        # The fetch has brought nothing for this request, which now goes on alone.
+        self._fetch = None
+        self._times_waited = WAITS_MAX  # so that it waits for no other fetch
+        if has_failed and self._serve_stale_on_error():
+            return
+        self.start()
+
+    def start_again(self, varies_by: Names = ()) -> None:
+        """Stop waiting for a fetch that brings nothing for this request, and look for another one."""
+        if self._wait_timer is not None:
+            self._wait_timer.cancel()
+        self._fetch = None
+        self.start(varies_by)
+
+    # A stale response in place of an error
+
     def stand_in(self) -> Entry | None:
         """Return the stored response that may be sent in place of an error, as stale-if-error allows, or None."""
         entry = self._find_entry()
@@ -326,17 +339,6 @@ class CachedRequest:
             return False
         self._serve(stale, self._age(stale), b"fwd=%b; detail=stale-if-error" % self._miss_reason)
         return True
-
-    def failed(self, failure: Failure) -> None:
-        """Answer although the fetch has brought no response."""
-        self._fetch = None
-        if self._serve_stale_on_error():
-            return
-        self.cache.counts["misses"] += 1
-        stale = self._find_entry()
-        if stale is not None and stale.freshness.must_revalidate:  # a failed validation gets 504 (§5.2.2.2)
-            failure = failure._replace(status=504)
-        self.exchange.answer_abort(failure)
 
     # Sending
 
