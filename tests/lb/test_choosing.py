@@ -33,6 +33,18 @@ async def test_round_robin_gives_equal_shares_also_while_a_backend_is_down(rig):
     assert Counter(await rig.who(12)) == dict.fromkeys("acd", 4)
 
 
+def test_a_retry_begins_at_a_random_candidate_and_does_not_move_the_turn():
+    members = backends(1, 1, 1)
+    algorithm = ALGORITHMS["round_robin"](members, Random(1))
+    first_choices = []
+    retries = set()
+    for _ in range(30):
+        first_choices.append(algorithm.choose(members, b"", 0))
+        if first_choices[-1] is members[0]:
+            retries.add(algorithm.choose_for_retry(members[1:], b"", 0))
+    assert (first_choices, retries) == (members * 10, set(members[1:]))
+
+
 @on_sockets
 async def test_weighted_round_robin_is_exact_and_smooth(rig):
     a, b, c = await rig.several("abc")
@@ -51,7 +63,10 @@ async def test_only_the_keys_of_a_lost_backend_move_and_they_come_back(rig, algo
     before = await homes()
     lost.stop()
     assert set(before) == set("abcd")
-    assert [old != new for old, new in zip(before, await homes(), strict=True)] == [old == "a" for old in before]
+    moves = {(old, new) for old, new in zip(before, await homes(), strict=True) if old != new}
+    assert {old for old, _ in moves} == {"a"}
+    assert {new for _, new in moves} <= set("bcd")
+    assert len(moves) > 1, "no single neighbour gets them all"
     await lost.start()
     rig.pool.set_mode(rig.backend(lost), "enabled", now())
     assert await homes() == before
@@ -146,6 +161,7 @@ async def test_a_route_can_edit_fields_redirect_and_replace_error_pages(rig):
     (rig.folder / "sorry.html").write_text("<h1>Sorry</h1>")
     await rig.start("""request_headers = { set = { X-User = "nobody" }, remove = "Via", add = { A = "1" } }
         response_headers.set.B = "3"
+        backend_host = "outer"
         error_pages.503 = "sorry.html"
         routes = [{ path = "/old", redirect = "https://{host}{target}", redirect_status = 308 },
                   { path = "/new", pool = "web", request_headers.add.A = "2", backend_host = "inner" }]""")
@@ -217,6 +233,6 @@ def test_the_reference_describes_each_algorithm():
 
 @pytest.mark.parametrize("name", ALGORITHMS)
 def test_no_algorithm_chooses_a_backend_that_is_down(name):
-    down, *healthy = backends(1, 1, 1)
+    down, *healthy = backends(100, 1, 1)  # so that most keys hash to it again and again
     algorithm = ALGORITHMS[name]([down, *healthy], Random(1))
     assert down not in [algorithm.choose(healthy, key, 0) for key in KEYS[:50]]

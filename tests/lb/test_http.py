@@ -9,6 +9,7 @@ import pytest
 
 from lb.l7.exchange import HOP_DIGITS_MAX, Exchange
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
+from tests.waiting import eventually
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
 CHUNKED_HEAD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
@@ -156,6 +157,15 @@ async def test_a_response_that_cannot_have_a_body_ends_with_its_head(rig, method
         assert (answer.status, answer["content-length"], answer["connection"]) == (status, length, "keep-alive")
 
 
+@simulated
+async def test_an_own_response_to_head_has_a_length_and_no_body(rig):
+    await rig.start('[[listeners.routes]]\nanswer.body = "own"', backends=1)
+    client = await rig.connect()
+    client.write(request("HEAD", fields="Connection: close\r\n"))
+    head, _, body = (await client.reader.read()).partition(b"\r\n\r\n")
+    assert (b"Content-Length: 3" in head, body, rig.log()[0]["bytes"]) == (True, b"", 0)
+
+
 @on_sockets
 async def test_an_answer_that_ends_with_its_connection_is_given_chunks(rig):
     origin = await rig.origin()
@@ -183,7 +193,7 @@ async def test_a_broken_answer_never_looks_whole(rig, partial, version):
 @on_sockets
 async def test_a_bad_answer_becomes_502(rig, answer):
     (await rig.origin()).answer = answer
-    await rig.start()
+    await rig.start(pool='fallback_answer.body = "only in place of a 503"')
     assert (await rig.ask()).status == 502
 
 
@@ -272,6 +282,8 @@ async def test_an_upgrade_keeps_early_bytes_and_half_close(rig):
     client.write(request(fields=UPGRADE) + b"early" * 100_000)
     client.writer.write_eof()
     assert (await client.reader.read()).partition(b"\r\n\r\n")[2] == b"hello " + b"EARLY" * 100_000
+    await eventually(rig.log)
+    assert [(line["status"], line["bytes"], line["error"]) for line in rig.log()] == [(101, 500_006, None)]
 
 
 @on_sockets
@@ -283,12 +295,14 @@ async def test_an_upgrade_to_http2_is_not_offered_to_the_backend(rig):
         assert (origin.requests[-1]["upgrade"], origin.requests.pop().body, origin.requests) == ("", body, [])
 
 
+@pytest.mark.parametrize(("method", "target"), [("OPTIONS", "*"), ("TRACE", "/")])
 @on_sockets
-async def test_max_forwards_is_counted_down(rig):
+async def test_max_forwards_is_counted_down(rig, method, target):
     origin = await rig.origin()
     await rig.start()
-    assert [(await rig.ask("OPTIONS", "*", f"Max-Forwards: {hops}\r\n")).body for hops in (0, 3)] == [b"", b"a"]
-    assert origin.requests[0]["max-forwards"] == "2"
+    answers = [await rig.ask(method, target, f"Max-Forwards: {hops}\r\n") for hops in (0, 1, 3)]
+    assert [each.body == b"a" for each in answers] == [False, True, True]
+    assert [each["max-forwards"] for each in origin.requests] == ["0", "2"]
 
 
 @pytest.mark.parametrize(

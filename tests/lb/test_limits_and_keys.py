@@ -33,14 +33,39 @@ def test_a_slow_probe_within_the_timeout_of_the_store_closes_its_breaker():
     assert breaker.retry_after_ms(14_500) == 0
 
 
-@simulated
-async def test_a_file_of_rules_can_make_requests_wait_their_turn(rig):
+async def start_with_a_leaking_queue(rig):
+    """Let one request of each API key pass in a second, and return the backend."""
     origin = await rig.origin()
     rule = 'name = "q"\nwho = "api_key"\nlimit = "1/s burst 5"\nalgorithm = "leaking_bucket"\nqueue = true'
     (rig.folder / "rules.toml").write_text(f"[[rules]]\n{rule}")
     await rig.start('limit_rules = "rules.toml"')
+    return origin
+
+
+@simulated
+async def test_a_file_of_rules_can_make_requests_wait_their_turn(rig):
+    origin = await start_with_a_leaking_queue(rig)
     await asyncio.gather(*(rig.ask("PUT", fields=f"X-Api-Key: {key}\r\n", body=bytes(900_000)) for key in "aaab"))
     assert (round(now()), [len(each.body) for each in origin.requests]) == (2, [900_000] * 4)
+
+
+@simulated
+async def test_the_wait_for_a_turn_is_no_part_of_the_response_time_of_a_backend(rig):
+    origin = await start_with_a_leaking_queue(rig)
+    await rig.who(2, fields="X-Api-Key: a\r\n")
+    assert (round(now()), round(rig.backend(origin).times.total, 1)) == (1, 0)
+
+
+@simulated
+async def test_a_request_whose_client_leaves_before_its_turn_is_logged_as_499_and_never_runs(rig):
+    origin = await start_with_a_leaking_queue(rig)
+    await rig.ask(fields="X-Api-Key: a\r\n")
+    leaving = await rig.connect()
+    leaving.write(request(fields="X-Api-Key: a\r\n"))
+    await asyncio.sleep(0.5)
+    leaving.writer.transport.abort()
+    await asyncio.sleep(2)
+    assert (len(origin.requests), [line["status"] for line in rig.log()]) == (1, [200, 499])
 
 
 @simulated

@@ -7,11 +7,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from lb.health.checks import Health
+from lb.health.checks import RESULTS_KEPT, Health
 from tests.lb.rig import now, ok, request, simulated
 from tests.waiting import eventually
 
-CHECK = 'check = { path = "/health", interval = 1, timeout = 0.5, fall = 2, rise = 3, jitter = 0, body = "a" }\n'
+CHECK = 'check = { path = "/health", interval = 1, timeout = 0.25, fall = 2, rise = 3, jitter = 0, body = "a" }\n'
+WORKING = {"delay": 0, "answer": b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n"}
 
 
 @pytest.mark.parametrize(
@@ -19,14 +20,21 @@ CHECK = 'check = { path = "/health", interval = 1, timeout = 0.5, fall = 2, rise
 )
 @simulated
 async def test_checks_bring_a_backend_down_after_fall_and_up_after_rise(rig, fault):
+    async def is_up_after_probe(passes):
+        vars(origin).update(WORKING if passes else WORKING | fault)
+        probes = len(health.results)
+        await eventually(lambda: len(health.results) > probes)
+        return health.up
+
     origin = await rig.origin()
     await rig.start(pool=CHECK)
-    vars(origin).update(fault)
-    await eventually(lambda: not rig.backend(origin).health.up)
-    assert (len(origin.requests), now() < 2.5, (await rig.ask()).status) == (2, True, 503)
-    origin.delay, origin.answer = 0, b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n"
-    await eventually(lambda: rig.backend(origin).health.up)
-    assert (len(origin.requests), await rig.who()) == (5, "a")
+    health = rig.backend(origin).health
+
+    # Only results in a row count: two failures, and then three passes.
+    assert [await is_up_after_probe(passes) for passes in (False, True, False, False)] == [True, True, True, False]
+    assert (len(origin.requests), now() < 3.5, (await rig.ask()).status) == (4, True, 503)
+    assert [await is_up_after_probe(passes) for passes in (True, False, True, True, True)] == [False] * 4 + [True]
+    assert (len(origin.requests), await rig.who()) == (9, "a")
 
 
 @simulated
@@ -227,14 +235,27 @@ async def test_a_backend_that_does_not_connect_in_time_is_left_for_another(rig):
 def test_a_backend_is_new_until_its_first_pass():
     health = Health()
     health.is_new = True
-    for passed, is_new in (False, True), (True, False):
-        health.record(passed, Mock(fall=3, rise=2))
-        assert health.is_new is is_new
+    for passed in False, True:
+        health.record(passed, Mock(fall=1, rise=2))
+        assert (health.is_new, health.up) == (not passed, passed)
+
+
+@pytest.mark.parametrize("fall", [2, RESULTS_KEPT + 1])
+def test_only_the_failure_that_completes_fall_is_reported_as_a_change(fall):
+    health = Health()
+    changes = [health.record(False, Mock(fall=fall, rise=2)) for _ in range(fall + 1)]
+    assert changes == [False] * (fall - 1) + [True, False]
 
 
 def test_only_a_backend_that_has_begun_to_fail_is_probed_twice_as_often():
     health = Health()
     check = Mock(fall=2, rise=2, interval=4, jitter=0)
-    for passed, seconds in (True, 4), (False, 2), (False, 4):
+    for passed, seconds in (False, 2), (True, 4), (False, 2), (False, 4):
         health.record(passed, check)
         assert health.interval(check, Random(1)) == seconds
+
+
+def test_jitter_only_shortens_the_interval():
+    random = Random(1)
+    intervals = [Health().interval(Mock(interval=4, jitter=0.25), random) for _ in range(100)]
+    assert 3 <= min(intervals) < max(intervals) <= 4

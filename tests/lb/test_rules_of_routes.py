@@ -53,6 +53,15 @@ async def test_a_backend_gets_the_changed_path_and_nobody_climbs_out_of_it(rig):
 
 
 @simulated
+async def test_a_route_adds_a_prefix_and_edits_fields_although_its_listener_edits_nothing(rig):
+    origin = await rig.origin()
+    await rig.start(route('add_prefix = "/v2"', 'request_headers.set.A = "1"', 'response_headers.set.B = "2"'))
+    answer = await rig.ask(target="/x")
+    (seen,) = origin.requests
+    assert (seen.head.target, seen["a"], answer["b"]) == (b"/v2/x", "1", "2")
+
+
+@simulated
 async def test_an_idempotency_key_belongs_to_the_path_that_the_client_has_asked_for(rig):
     await rig.origin()
     routes = [route(f'path = "/{name}/**"', f'strip_prefix = "/{name}"') for name in "ab"]

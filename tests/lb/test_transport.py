@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 
 from lb.l4 import udp_proxy
-from lb.legs.leg import RESET_ON_CLOSE, Leg
+from lb.legs.leg import GIVING_WAY, LAST_BYTES_SECONDS, RESET_ON_CLOSE, Leg
 from lb.wire import proxy_protocol
-from serving.connection import PARTNER_CROWDED
+from serving.connection import PARTNER_CROWDED, RELAY_LIMITS
 from tests.certificates import self_signed
 from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
@@ -110,8 +110,10 @@ async def test_back_pressure_works_in_both_directions_at_once(rig):
 async def test_a_silent_tunnel_ends(rig, half_closed, seconds):
     await rig.origin(script=lambda peer: asyncio.Future())
     await rig.start(TCP)
+    await rig.connect()  # the timer that new legs share fires for this one, and must start again for the next
+    await asyncio.sleep(10)
     client = await rig.connect()
-    await asyncio.sleep(100)
+    await asyncio.sleep(90)
     client.writer.write_eof() if half_closed else client.write(b"x")
     with suppress(ConnectionResetError):
         await client.reader.read()
@@ -155,9 +157,10 @@ async def test_tls_follows_a_proxy_header_and_carries_large_bodies(rig):
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @on_sockets
 async def test_the_server_name_chooses_a_route_without_decryption_and_a_certificate_with_it(rig, version):
-    (a, b), options = await rig.several("ab"), [trusting(rig, name) for name in ("a.test", "b.test")]
-    certificates = 'tls = [{ certificate = "a.test.pem" }, { certificate = "b.test.pem", host = "b.test" }]\n'
-    terminating = f'{TCP}{certificates}routes = {{ host = "b.test", pool = "b" }}'
+    (a, b), options = await rig.several("ab"), [trusting(rig, name) for name in ("a.test", "b.c.test")]
+    certificates = 'tls = [{ certificate = "a.test.pem" }, { certificate = "b.c.test.pem", host = "b.c.test" }]\n'
+    routes = 'routes = [{ host = "b.c.test", pool = "b" }, { host = "*.c.test", pool = "web" }]'  # the first match wins
+    terminating = TCP + certificates + routes
     await rig.start(terminating, pools := f"[pools.b]\nbackends = {b.port}\n", a.port)
     passing = f'[[listeners]]\nlisten = 0\n{TCP}routes = {{ host = "*.test", pool = "on" }}\n'
     passing += f"[pools.on]\nbackends = {rig.port}"
@@ -315,6 +318,7 @@ async def test_a_client_is_reset_if_no_backend_can_be_reached(rig):
     client = await rig.connect()
     with pytest.raises(ConnectionResetError):
         await asyncio.wait_for(client.reader.read(), 60)
+    assert [line["status"] for line in rig.log()] == [503]
 
 
 @simulated
@@ -337,9 +341,17 @@ class LegWithoutSocket(Leg):
 
     def __init__(self):
         super().__init__(Mock(), lambda: 100.0)
-        for name in ("loop", "sender", "hold", "resume", "abort"):
+        for name in ("loop", "sender", "hold", "resume", "abort", "go_on"):
             setattr(self, name, Mock())
         self.is_delivering = lambda: False
+
+    def fire_timer(self):
+        _, callback = self.loop.call_later.call_args.args
+        callback()
+
+    def take_turn(self):
+        (callback,) = self.loop.call_soon.call_args.args
+        callback()
 
 
 async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure():
@@ -352,6 +364,14 @@ async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure
     assert client.early == b""
 
 
+async def test_a_new_tunnel_passes_on_a_reset_that_has_come_early():
+    client = LegWithoutSocket()
+    backend = LegWithoutSocket()
+    backend.closing = True
+    client.join(backend, Mock(tunnel=10))
+    client.abort.assert_called_once_with("the other side was reset")
+
+
 @pytest.mark.parametrize("reader", [0, 1], ids=["client", "backend"])
 async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(reader):
     legs = client, backend = LegWithoutSocket(), LegWithoutSocket()
@@ -360,6 +380,50 @@ async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(rea
     client.now = lambda: 110.0
     client._check_tunnel(backend)
     assert (client.deadline, client.abort.called) == (120, False)
+
+
+async def test_a_leg_sets_a_new_timer_only_for_an_earlier_deadline():
+    leg = LegWithoutSocket()
+    for deadline in 110, 120, 105:
+        leg.expire_at(deadline)
+    assert [call.args[0] for call in leg.loop.call_later.call_args_list] == [10, 5]
+
+
+async def test_a_leg_that_is_lost_cancels_its_timer():
+    leg = LegWithoutSocket()
+    leg.expire_at(110)
+    leg.lost(None)
+    leg.loop.call_later.return_value.cancel.assert_called_once()
+
+
+async def test_after_a_pause_of_the_balancer_a_leg_reads_for_a_moment_before_it_times_out():
+    leg = LegWithoutSocket()
+    leg.expire_at(110)
+    leg.now = lambda: 115.0
+    leg.fire_timer()
+    leg.abort.assert_not_called()
+    leg.fire_timer()
+    leg.abort.assert_called_once_with("timed out")
+
+
+async def test_a_leg_that_gives_way_reads_nothing_until_its_input_is_worked_off():
+    leg = LegWithoutSocket()
+    leg.give_way()
+    leg.hold.assert_called_once_with(GIVING_WAY, deaf=True)
+    leg.go_on.side_effect = leg.give_way  # one turn is not enough
+    leg.take_turn()
+    leg.resume.assert_not_called()
+    leg.go_on.side_effect = None
+    leg.take_turn()
+    leg.resume.assert_called_once_with(GIVING_WAY)
+
+
+async def test_a_leg_that_breaks_while_it_gives_way_does_not_go_on():
+    leg = LegWithoutSocket()
+    leg.give_way()
+    leg.closing = True
+    leg.take_turn()
+    leg.go_on.assert_not_called()
 
 
 @simulated
@@ -372,10 +436,92 @@ async def test_a_client_that_its_listener_denies_is_refused_although_its_route_a
 
 
 @simulated
-async def test_a_successful_connect_ends_the_failures_in_a_row_of_its_backend(rig):
+async def test_a_successful_connect_counts_as_an_answer_and_ends_the_failures_in_a_row(rig):
     origin = await rig.origin()
     await rig.start(TCP)
     rig.backend(origin).ejection.failures = 1
     await rig.connect()
     await asyncio.sleep(1)
-    assert rig.backend(origin).ejection.failures == 0
+    assert (rig.backend(origin).unanswered, rig.backend(origin).ejection.failures) == (0, 0)
+
+
+@on_sockets
+async def test_ip_hash_chooses_by_the_address_of_the_client(rig):
+    async def backend_of(address):
+        client = await rig.connect()
+        header = proxy_protocol.encode("v2", ((address, 1), (HOST, 2)))
+        return (await client.ask(header + request())).body
+
+    await rig.several("ab")
+    await rig.start(f'{TCP}accept_proxy = "{HOST}"', 'algorithm = "ip_hash"')
+    addresses = [f"10.0.0.{number}" for number in range(9)]
+    homes = [await backend_of(each) for each in addresses]
+    assert set(homes) == {b"a", b"b"}
+    assert [await backend_of(each) for each in addresses] == homes
+
+
+async def queued_client(rig, listener=""):
+    """Start a pool with room for one tunnel.  Return the client that has it, and one that waits in the queue."""
+    await rig.origin(script=echo_at_the_end)
+    await rig.start(TCP + listener, "max_connections = 1")
+    return await rig.connect(), await rig.connect()
+
+
+@simulated
+async def test_the_deadline_for_the_handshakes_does_not_count_in_the_queue(rig):
+    first, queued = await queued_client(rig, "head_timeout = 1")
+    queued.write(b"hello")
+    await asyncio.sleep(3)
+    first.writer.write_eof()
+    queued.writer.write_eof()
+    assert await queued.reader.read() == b"hello"
+
+
+@simulated
+async def test_only_so_many_bytes_of_a_queued_client_are_read_ahead(rig):
+    _, queued = await queued_client(rig)
+    queued.write(bytes(8_000_000))
+    await asyncio.sleep(3)
+    assert queued.writer.transport.get_write_buffer_size() > 6_000_000
+
+
+@simulated
+async def test_a_queued_client_is_read_ahead_so_that_its_end_is_noticed(rig):
+    _, queued = await queued_client(rig)
+    queued.write(b"hello")
+    await asyncio.sleep(1)
+    queued.writer.transport.abort()
+    await asyncio.sleep(1)
+    assert not rig.pool.queue.waiters
+
+
+@simulated
+async def test_a_peer_that_never_reads_its_last_bytes_is_dropped_even_without_a_timeout(rig, monkeypatch):
+    async def end_without_reading(peer):
+        peer.writer.write_eof()
+        await asyncio.Future()
+
+    monkeypatch.setattr(RELAY_LIMITS, "crowded_bytes", 1_000_000)  # so that the balancer reads up to the client's FIN
+    await rig.origin(script=end_without_reading)
+    await rig.start(TCP, 'timeouts.tunnel = "never"')
+    client = await rig.connect()
+    client.write(bytes(1_000_000))
+    client.writer.write_eof()
+    await asyncio.sleep(LAST_BYTES_SECONDS - 1)
+    assert len(rig.server.shared.upstreams) == 1
+    await asyncio.sleep(2)
+    assert len(rig.server.shared.upstreams) == 0
+
+
+@simulated
+async def test_a_tunnel_goes_on_during_a_graceful_shutdown(rig):
+    await rig.origin(script=echo_at_the_end)
+    await rig.start(TCP, drain_seconds=10)
+    client = await rig.connect()
+    await asyncio.sleep(1)
+    stopping = asyncio.create_task(rig.server.stop())
+    await asyncio.sleep(1)
+    client.write(b"hello")
+    client.writer.write_eof()
+    assert await client.reader.read() == b"hello"
+    await stopping

@@ -6,7 +6,7 @@ import h11
 import pytest
 
 from lb.cache import fetch
-from tests.lb.cache.cached import FRESH, get, is_hit, response, start, totals
+from tests.lb.cache.cached import FRESH, get, is_hit, lines, response, start, totals
 from tests.lb.rig import now, request, simulated
 from tests.waiting import eventually
 
@@ -47,10 +47,10 @@ async def make_stale(rig, *targets):
     await asyncio.sleep(60)
 
 
-async def silent_client(rig, target="/"):
+async def silent_client(rig, target="/", fields="", method="GET"):
     """Send a request, and read nothing."""
     client = await rig.connect()
-    client.write(request(target=target))
+    client.write(request(method, target, lines(fields)))
     await asyncio.sleep(0.01)
     return client
 
@@ -66,14 +66,73 @@ async def test_many_misses_share_one_fetch_and_each_keeps_its_own_conditions(rig
         "mini-lb; fwd=uri-miss; collapsed; ttl=56",
     ]
     assert (len(origin.requests), totals(rig)["misses"], totals(rig)["hits"]) == (1, 1, 3)
+    assert (await get(rig))["cache-status"] == "mini-lb; hit; ttl=56"
+
+
+@pytest.mark.parametrize(("is_vary_known", "seconds"), [(False, 2), (True, 1)])
+@simulated
+async def test_each_variant_has_one_fetch(rig, is_vary_known, seconds):
+    origin = await start(rig, response(f"{FRESH} | Vary: A"))
+    if is_vary_known:
+        await get(rig, "A: 0")
+        origin.requests.clear()
+    origin.delay, began = 1, now()
+    await concurrent_gets(rig, *["A: 1", "A: 2", "A: 3"] * 3)
+    assert (sorted(each["a"] for each in origin.requests), round(now() - began)) == (["1", "2", "3"], seconds)
 
 
 @simulated
-async def test_each_variant_has_one_fetch(rig):
-    origin = await start(rig, response(f"{FRESH} | Vary: A"))
-    origin.delay, began = 1, now()
-    await concurrent_gets(rig, *["A: 1", "A: 2", "A: 3"] * 3)
-    assert (sorted(each["a"] for each in origin.requests), round(now() - began)) == (["1", "2", "3"], 2)
+async def test_nobody_waits_for_a_body_whose_head_shows_that_it_is_another_variant(rig):
+    head = CHUNKED.replace(b"OK\r\n", b"OK\r\nVary: A\r\n")
+    origin = await start(rig, script=in_parts(head, chunk(b"one"), chunk(b"")))
+    await silent_client(rig, fields="A: 1")
+    await asyncio.sleep(1.5)
+    await silent_client(rig, fields="A: 2")
+    assert rig.backend(origin).active == 2
+
+
+@simulated
+async def test_nobody_waits_for_the_fetch_of_another_route(rig):
+    origin = await start(rig, listener='routes = [{ header.A = "1", pool = "web" }]')
+    origin.gate.clear()
+    await silent_client(rig, fields="A: 1")
+    await silent_client(rig)
+    assert rig.backend(origin).active == 2
+
+
+@pytest.mark.parametrize("is_stale", [False, True])
+@pytest.mark.parametrize(
+    ("method", "fields"), [("HEAD", ""), ("GET", "Range: bytes=1-"), ("GET", "Cache-Control: no-store")]
+)
+@simulated
+async def test_nobody_waits_for_a_fetch_that_may_bring_nothing_to_store(rig, method, fields, is_stale):
+    origin = await start(rig, response(f'{FRESH} | ETag: "a"'))
+    if is_stale:
+        await make_stale(rig, "/")
+    origin.gate.clear()
+    await silent_client(rig, method=method, fields=fields)
+    await silent_client(rig)
+    assert rig.backend(origin).active == 2
+
+
+@simulated
+async def test_nobody_waits_for_a_fetch_with_the_conditions_of_its_client(rig):
+    origin = await start(rig)
+    origin.gate.clear()
+    await silent_client(rig, fields='If-None-Match: "a"')
+    await silent_client(rig)
+    assert rig.backend(origin).active == 2
+
+
+@simulated
+async def test_nobody_joins_an_earlier_fetch_once_a_response_could_not_be_shared(rig):
+    origin = await start(rig, response("Cache-Control: private"))
+    origin.delay = 3
+    await silent_client(rig)
+    origin.delay = 0
+    await get(rig, "Cache-Control: no-cache")
+    await get(rig)
+    assert now() < 1
 
 
 @pytest.mark.parametrize("fields", ["Cache-Control: private", 'Cache-Control: no-cache | ETag: "a"'])
@@ -178,6 +237,26 @@ async def test_a_client_that_does_not_read_delays_nobody_and_is_disconnected(rig
 
 
 @simulated
+async def test_a_large_hit_is_sent_in_pieces_and_not_copied_for_a_client_that_does_not_read(rig):
+    await start(rig, response(body=LARGE * 2))
+    await get(rig)
+    await silent_client(rig)
+    await asyncio.sleep(1)
+    (leg,) = rig.server.shared.clients
+    assert leg.unread_bytes < 200_000
+
+
+@simulated
+async def test_a_response_that_is_not_stored_ends_with_its_client(rig):
+    origin = await start(rig, response("Cache-Control: private")[:-1])
+    client = await silent_client(rig)
+    await client.reader.readuntil(b"\r\n\r\n")
+    client.writer.transport.abort()
+    await asyncio.sleep(1)
+    assert rig.backend(origin).active == 0
+
+
+@simulated
 async def test_a_body_that_breaks_off_breaks_off_for_all_who_read_along(rig):
     await start(rig, script=in_parts(response(body=b"abcd")[:-1], b""))
     assert [type(each) for each in await concurrent_gets(rig, "", "")] == [h11.RemoteProtocolError] * 2
@@ -187,10 +266,12 @@ async def test_a_body_that_breaks_off_breaks_off_for_all_who_read_along(rig):
 @pytest.mark.parametrize(
     "parts", [[response(body=LARGE)], [CHUNKED, chunk(LARGE[:300_000]), chunk(LARGE[300_000:]), chunk(b"")]], ids=len
 )
+@pytest.mark.parametrize("seconds_later", [0, 1.5], ids=["before the head", "after the head"])
 @simulated
-async def test_a_body_beyond_max_object_reaches_every_client_and_is_not_stored(rig, parts):
+async def test_a_body_beyond_max_object_reaches_every_client_and_is_not_stored(rig, parts, seconds_later):
     await start(rig, cache='{ size = "1MB", max_object = "500KB" }', script=in_parts(*parts))
     slow = await silent_client(rig)
+    await asyncio.sleep(seconds_later)
     assert [each.body for each in await concurrent_gets(rig, "", "")] == [LARGE] * 2
     assert (await slow.ask()).body == LARGE
     assert totals(rig)["bytes"] == 0
@@ -247,6 +328,13 @@ async def test_rfc_5861_3_stale_while_revalidate_answers_at_once_and_refreshes_o
     assert [totals(rig)[name] for name in ("misses", "stale", "hits", "revalidated")] == [1, 3, 1, 1]
 
 
+@simulated
+async def test_a_head_gets_no_stale_response_since_its_fetch_could_not_refresh_the_body(rig):
+    await start(rig, response(f"{FRESH}, stale-while-revalidate=10"))
+    await make_stale(rig, "/")
+    assert (await get(rig, method="HEAD"))["cache-status"] == "mini-lb; fwd=stale"
+
+
 @pytest.mark.parametrize("error", [None, response("", status=500), response(status=503)])
 @pytest.mark.parametrize("by_client", [False, True])
 @simulated
@@ -258,8 +346,18 @@ async def test_rfc_5861_4_stale_if_error_hides_a_failure_within_its_window(rig, 
     origin.answer, origin.delay = error, 0.1
     answers = await concurrent_gets(rig, *[directive * by_client] * 3)
     assert {each["cache-status"] for each in answers} == {"mini-lb; fwd=stale; detail=stale-if-error; ttl=-2"}
+    assert len(origin.requests) == 2, "the waiters do not ask the failing backend again"
     await asyncio.sleep(8)
     assert (await get(rig, directive * by_client)).status >= 500
+
+
+@simulated
+async def test_rfc_5861_4_a_refusal_is_no_error_and_is_hidden_from_no_waiter(rig):
+    origin = await start(rig, response(f"{FRESH}, stale-if-error=10"))
+    await make_stale(rig, "/")
+    origin.answer = response(status=429)
+    origin.delay = 1
+    assert [each.status for each in await concurrent_gets(rig, "", "")] == [429, 429]
 
 
 @pytest.mark.parametrize(("step", "hits"), [(-3600, [True, False]), (3600, [False])])

@@ -207,7 +207,8 @@ async def test_2_the_key_has_the_method_the_host_the_port_and_the_raw_target(rig
     await get(rig, target="/b", method="HEAD")
     await get(rig, target="/b", body=b"a GET with a body")
     assert not is_hit(await get(rig, target="/b"))
-    assert len(origin.requests) == 13
+    assert not is_hit(await get(rig, "Connection: Upgrade | Upgrade: websocket", target="/a"))
+    assert len(origin.requests) == 14
 
 
 @simulated
@@ -573,3 +574,15 @@ async def test_5_2_2_4_and_5_2_2_7_named_fields_reach_only_the_first_client(rig,
     first, hit = await get(rig), await get(rig)
     assert ([first[name] for name in "abc"], [hit[name] for name in "abc"]) == (["1", "2", "3"], ["", "", "3"])
     assert is_hit(hit)
+
+
+@simulated
+async def test_rfc_9211_cache_status_says_why_a_backend_was_asked(rig):
+    async def reason(fields):
+        return (await get(rig, fields))["cache-status"].split("; ")[1]
+
+    await start(rig, response(f"{FRESH} | Vary: A"))
+    reasons = [await reason(fields) for fields in ("", "A: 1", f"{CC} no-cache")]
+    assert reasons == ["fwd=uri-miss", "fwd=vary-miss", "fwd=request"]
+    await asyncio.sleep(60)
+    assert await reason("") == "fwd=stale"
