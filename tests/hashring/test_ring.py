@@ -1,12 +1,14 @@
 """The hash ring beside its definition."""
 
 from collections import Counter
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from hashring import Ring, position_of
+from hashring.ring import ARC_BITS, nodes_after
 
 KEYS = [b"key-%d" % number for number in range(5000)]
 
@@ -23,6 +25,23 @@ def test_the_owners_are_the_nodes_with_the_nearest_points_behind_the_key(weights
 def test_a_walk_yields_all_owners_although_it_looks_them_up_in_steps(nodes):
     ring = Ring({f"n{number}": 1 for number in range(nodes)}, 4)
     assert all(list(ring.walk(position_of(key))) == ring.owners(key, nodes + 1) for key in KEYS[:50])
+
+
+def test_a_walk_that_stops_at_its_first_node_looks_up_only_that_one():
+    ring = Ring(dict.fromkeys("abcde", 1), 4)
+    with patch("hashring.ring.nodes_after", wraps=nodes_after) as look_up:
+        next(ring.walk(0))
+    look_up.assert_called_once_with(ring.positions, ring.nodes, 0, 1)
+
+
+def test_a_position_exactly_on_a_point_belongs_to_the_node_of_that_point():
+    ring = Ring(dict.fromkeys("abc", 1), 4)
+    assert [ring.after(position, 1) for position in ring.positions] == [[node] for node in ring.nodes]
+
+
+def test_a_ring_that_is_built_in_steps_pauses_after_each_node_and_each_arc():
+    steps = Ring.in_steps(dict.fromkeys("abc", 1), 4)
+    assert len(list(steps)) == 3 + 2**ARC_BITS
 
 
 def test_a_leaving_node_moves_only_its_own_keys():

@@ -79,15 +79,29 @@ def test_a_write_survives_a_concurrent_delete():
     assert values(merge(put(first, first.context(), 1, None), put(first, first.context(), 2, b"new"))) == [b"new"]
 
 
-def test_a_full_vector_is_pruned_but_not_of_the_entry_that_was_just_needed():
+@pytest.mark.parametrize("last_write_wins", [False, True])
+def test_a_full_vector_is_pruned_but_not_of_the_entry_that_was_just_needed(last_write_wins):
     held = NOTHING
     for actor in range(100, 300):
         held = put(held, held.context(), actor, b"often")
+        assert len(held.vector) <= ACTORS_MAX
     of_a_fallback = put(NOTHING, {}, 1, b"blind")
     both = merge(held, of_a_fallback)
-    resolved = put(both, both.context(), 2, b"resolved")
+    read = both.last_write() if last_write_wins else both
+    resolved = put(both, read.context(), 2, b"resolved")
     assert values(both) == [b"blind", b"often"]
     assert (len(resolved.vector), values(merge(resolved, of_a_fallback))) == (ACTORS_MAX, [b"resolved"])
+
+
+def test_a_read_marks_the_siblings_as_used_in_its_context_and_leaves_the_copy_unchanged():
+    both = put(put(NOTHING, {}, 1, b"a"), {}, 2, b"b")
+    assert both.context() == {1: (1, 2), 2: (2, 2)}
+    assert both.vector == {1: (1, 1), 2: (2, 2)}
+
+
+def test_a_new_counter_is_higher_than_one_whose_entry_was_pruned():
+    pruned = {1: (1, 9)}  # the entry with the counter 9 is gone, but the actor 1 was used at that time
+    assert put(NOTHING, pruned, 2, b"new").vector == {1: (1, 9), 2: (10, 10)}
 
 
 def test_the_wall_clock_decides_only_among_concurrent_writes():
@@ -110,7 +124,9 @@ def test_encoded_copies_merge_like_decoded_ones_and_a_missing_copy_adds_nothing(
     one = encode(put(NOTHING, {}, 1, b"a"))
     other = encode(put(NOTHING, {}, 2, b"b"))
     assert values(decode(merge_encoded(one, other))) == [b"a", b"b"]
-    assert merge_encoded(one, b"") == merge_encoded(b"", one) == merge_encoded(one, one) == one
+    assert encode(NOTHING) == b""
+    assert merge_encoded(one, b"") == merge_encoded(b"", one) == one
+    assert merge_encoded(one, one) is one  # equal copies are not decoded and encoded again
 
 
 def test_the_start_of_a_copy_rules_out_siblings_only_if_it_shows_a_single_value():

@@ -7,12 +7,13 @@ from random import Random
 import pytest
 
 from ratelimit.idempotency.answer import Answer
-from ratelimit.idempotency.field import Request, header
+from ratelimit.idempotency.field import Request, anyone, header
 from ratelimit.idempotency.handler import Execution, Handler
 from ratelimit.idempotency.policy import Policy
 from ratelimit.idempotency.redis_store import RedisStore
-from ratelimit.idempotency.store import StoreUnavailable
+from ratelimit.idempotency.store import StoreUnavailable, unavailable_error
 from ratelimit.stores import redis_link
+from ratelimit.stores.outage import CALM_MS
 from tests.ratelimit.idempotency.virtual import BreakableStore, in_virtual_time
 
 CREATED = Answer(201, [(b"location", b"/orders/7")], b"order 7")
@@ -26,6 +27,18 @@ def order(key=b'"k"', body=b"book", user=b"anna", method="POST", target=b"/order
 
 def a_handler(store=None, random=1, **options):
     return Handler(store or BreakableStore(), header("authorization"), Policy(**options), Random(random))
+
+
+def delay_replies(store, act, seconds):
+    """Let the store carry out `act` at once, and reply `seconds` later."""
+    carry_out = getattr(store.inner, act)
+
+    async def delayed(*arguments):
+        outcome = await carry_out(*arguments)
+        await asyncio.sleep(seconds)
+        return outcome
+
+    setattr(store.inner, act, delayed)
 
 
 def said(answer):
@@ -107,6 +120,49 @@ async def test_users_neither_see_nor_block_each_other():
 
 
 @in_virtual_time
+async def test_a_request_without_an_owner_is_refused_unless_anyone_may_ask():
+    anonymous = order(user=b"")
+    assert said(await a_handler().begin(anonymous)) == (400, "Idempotency-Key has no owner", None)
+    assert isinstance(await Handler(BreakableStore(), anyone).begin(anonymous), Execution)
+
+
+@in_virtual_time
+async def test_an_async_function_may_name_the_owner():
+    async def who(request):
+        return b"anna"
+
+    store = BreakableStore()
+    await (await a_handler(store).begin(order(user=b"anna"))).complete(CREATED)
+    assert await Handler(store, who).begin(order()) == REPLAYED
+
+
+@in_virtual_time
+async def test_a_handler_needs_a_store_and_a_function_that_names_the_owner():
+    with pytest.raises(TypeError, match="expected a MemoryStore or RedisStore"):
+        Handler("redis://127.0.0.1", anyone)
+    with pytest.raises(TypeError, match="expected a function of the request"):
+        Handler(BreakableStore(), "authorization")
+
+
+@in_virtual_time
+async def test_a_client_may_follow_a_redirect_with_its_key_and_a_retry_may_begin_at_either_target():
+    handler = a_handler()
+    redirect = Answer(307, [(b"location", b"/orders/")], b"")
+    await (await handler.begin(order(target=b"/orders"))).complete(redirect)
+    await (await handler.begin(order(target=b"/orders/"))).complete(CREATED)
+    assert await handler.begin(order(target=b"/orders")) == redirect.replayed(None)
+    assert await handler.begin(order(target=b"/orders/")) == REPLAYED
+
+
+@in_virtual_time
+async def test_a_redirect_to_the_same_target_lets_the_next_one_execute():
+    handler = a_handler()
+    to_https = Answer(308, [(b"location", b"https://example.com/orders")], b"")
+    assert await (await handler.begin(order())).complete(to_https) == to_https
+    assert isinstance(await handler.begin(order()), Execution)
+
+
+@in_virtual_time
 async def test_a_request_longer_than_the_bound_is_refused():
     handler = a_handler(request_bytes=4)
     assert (await handler.begin(order(body=b"books"))).status == 413
@@ -131,8 +187,10 @@ async def test_a_refusal_by_the_application_is_replayed_like_any_response():
 
 @in_virtual_time
 async def test_an_answer_that_is_too_long_is_passed_on_and_not_kept():
-    handler = a_handler(answer_bytes=40)
-    long = CREATED._replace(body=bytes(41))
+    handler = a_handler(answer_bytes=len(CREATED.encode()))
+    await (await handler.begin(order(key=b"fits"))).complete(CREATED)
+    assert await handler.begin(order(key=b"fits")) == REPLAYED
+    long = CREATED._replace(body=CREATED.body + b"!")
     assert await (await handler.begin(order())).complete(long) == long
     assert said(await handler.begin(order())) == (409, "The answer for this Idempotency-Key was not kept", None)
 
@@ -229,6 +287,36 @@ async def test_a_lease_that_ran_out_under_its_worker_executes_twice_and_answers_
 
 
 @in_virtual_time
+async def test_a_holder_ends_its_lease_a_little_before_the_store_does():
+    handler = a_handler(lease_ms=10_000, hold_ms=0)
+    execution = await handler.begin(order())
+    await asyncio.sleep(9.4)
+    assert not execution.lost
+    await asyncio.sleep(0.2)
+    assert execution.lost
+    assert said(await handler.begin(order())) == IN_PROGRESS
+
+
+@in_virtual_time
+async def test_a_renewal_whose_reply_takes_as_long_as_the_lease_proves_nothing():
+    store = BreakableStore()
+    execution = await a_handler(store, lease_ms=1000, hold_ms=0).begin(order())
+    delay_replies(store, "renew", 1)
+    assert not await execution.still_holds()
+
+
+@in_virtual_time
+async def test_a_holder_whose_renewal_is_refused_has_lost_at_once_and_renews_no_more():
+    store = BreakableStore()
+    execution = await a_handler(store, lease_ms=3000).begin(order())
+    await store.inner.forget(execution.name)
+    await asyncio.sleep(1.5)
+    assert execution.lost
+    await asyncio.sleep(10)
+    assert store.acts == ["begin", "renew"]
+
+
+@in_virtual_time
 async def test_a_worker_that_comes_back_before_anybody_asked_has_lost_nothing():
     handler = a_handler()
     slow = await handler.begin(order())
@@ -271,6 +359,37 @@ async def test_fail_open_executes_requests_without_the_store():
 
 
 @in_virtual_time
+async def test_an_outage_is_logged_when_it_begins_and_when_it_ends(caplog):
+    store = BreakableStore()
+    handler = a_handler(store)
+    store.down = True
+    for _ in range(3):
+        await handler.begin(order())
+    store.down = False
+    await asyncio.sleep(2 * CALM_MS / 1000)
+    await handler.begin(order())
+    assert caplog.messages == [
+        "The store does not answer: down.  Until it does, requests with a key are answered 503.",
+        "The store answers again.  Requests decided without it: 3.",
+    ]
+
+
+@in_virtual_time
+async def test_a_timeout_while_the_store_answers_others_is_an_overload_and_no_outage(caplog):
+    store = BreakableStore()
+    handler = a_handler(store)
+
+    async def time_out_behind_another_call(*_):
+        del store.begin
+        await handler.begin(order(user=b"ben"))
+        raise unavailable_error("no reply", sent=False, cause="timeout")
+
+    store.begin = time_out_behind_another_call
+    assert said(await handler.begin(order())) == UNAVAILABLE
+    assert [message.partition(":")[0] for message in caplog.messages] == ["Too many calls wait for the store"]
+
+
+@in_virtual_time
 async def test_a_key_that_was_acquired_without_a_reply_is_let_go():
     store = BreakableStore()
     handler = a_handler(store, takeover=False)
@@ -304,22 +423,17 @@ async def test_a_key_that_was_acquired_for_a_client_that_left_is_let_go():
 @in_virtual_time
 async def test_a_lease_that_expired_before_its_reply_does_not_allow_execution():
     store = BreakableStore()
-    handler, begin = a_handler(store, lease_ms=1000), store.inner.begin
-
-    async def slow_begin(*arguments):
-        outcome = await begin(*arguments)
-        await asyncio.sleep(1)
-        return outcome
-
-    store.inner.begin = slow_begin
+    handler = a_handler(store, lease_ms=1000)
+    delay_replies(store, "begin", 1)
     assert said(await handler.begin(order())) == UNAVAILABLE
     assert store.acts == ["begin", "release"]
 
 
+@pytest.mark.parametrize("hold_ms", [600_000, 0], ids=["with renewal", "without renewal"])
 @in_virtual_time
-async def test_an_answer_that_could_not_be_stored_is_given_and_stored_later():
+async def test_an_answer_that_could_not_be_stored_is_given_and_stored_later(hold_ms):
     store = BreakableStore()
-    handler = a_handler(store, lease_ms=3000)
+    handler = a_handler(store, lease_ms=3000, hold_ms=hold_ms)
     execution = await handler.begin(order())
     store.down = True
     assert await execution.complete(CREATED) == CREATED
@@ -430,3 +544,27 @@ async def test_a_graceful_shutdown_waits_for_a_claim_that_the_store_has_not_answ
     await asyncio.sleep(0.01)
     await handler.finish(5)
     assert (round(asyncio.get_running_loop().time()), claiming.done()) == (5, False)
+
+
+@in_virtual_time
+async def test_a_graceful_shutdown_waits_until_the_store_has_taken_a_response():
+    store = BreakableStore()
+    handler = a_handler(store)
+    execution = await handler.begin(order())
+    store.down = True
+    await execution.complete(CREATED)
+    asyncio.get_running_loop().call_later(2, setattr, store, "down", False)
+    await handler.finish(5)
+    assert await a_handler(store.inner).begin(order()) == REPLAYED
+
+
+@in_virtual_time
+async def test_a_graceful_shutdown_does_not_wait_for_a_claim_that_was_cancelled_and_released():
+    store = BreakableStore()
+    handler = a_handler(store)
+    delay_replies(store, "begin", 10)
+    claiming = asyncio.create_task(handler.begin(order()))
+    await asyncio.sleep(1)
+    claiming.cancel()
+    await handler.finish(5)
+    assert (round(asyncio.get_running_loop().time()), store.acts) == (1, ["begin", "release"])

@@ -14,8 +14,8 @@ def in_virtual_time(test):
     """Run an async test in a simulated world, where a sleep of an hour takes no time."""
 
     @wraps(test)
-    def run() -> None:
-        World(1).run(lambda _: test(), until=100_000)
+    def run(**arguments) -> None:
+        World(1).run(lambda _: test(**arguments), until=100_000)
 
     return run
 
