@@ -2,14 +2,24 @@
 
 import logging
 from asyncio import get_running_loop, sleep
+from unittest.mock import Mock, patch
+
+import pytest
 
 from kvstore.cluster.membership import ALIVE, DEAD, SUSPECT
+from kvstore.network.peers import SLOW_AFTER_S
 from kvstore.wire.peer import PING, PING_REQ
 from tests.kvstore.guards.stepped import RING, A, B, C, D, E, stepped
 
 
 def belief(cluster, believer, name):
     return cluster.nodes[believer].view.membership.table[name].status
+
+
+async def share_the_ring_and_the_buckets(cluster):
+    """Give A and B the same fingerprint.  Until then each reply brings news, and news has rumours too."""
+    await cluster.nodes[A].gossip.ping(B)
+    await cluster.nodes[B].gossip.ping(A)
 
 
 async def probe(cluster, target):
@@ -21,6 +31,7 @@ async def probe(cluster, target):
 
 @stepped
 async def test_a_ping_carries_rumours_in_both_directions(cluster):
+    await share_the_ring_and_the_buckets(cluster)
     cluster.believe_dead(A, C)
     cluster.believe_dead(B, D)
     assert await cluster.nodes[A].gossip.ping(B)
@@ -35,6 +46,57 @@ async def test_the_reply_to_a_ping_brings_a_newer_ring(cluster):
 
 
 @stepped
+async def test_a_reply_brings_no_news_if_the_fingerprints_are_equal(cluster):
+    await share_the_ring_and_the_buckets(cluster)
+    with patch.object(cluster.nodes[A].view, "learn") as learn:
+        assert await cluster.nodes[A].gossip.ping(B)
+    learn.assert_not_called()
+
+
+@stepped
+async def test_a_late_reply_is_no_answer_but_its_rumours_count(cluster):
+    cluster.believe_dead(B, D)
+    cluster.delays[B] = 2 * SLOW_AFTER_S
+    assert not await cluster.nodes[A].gossip.ping(B)
+    await sleep(2 * SLOW_AFTER_S)
+    assert belief(cluster, A, D) == DEAD
+
+
+@pytest.mark.parametrize(
+    ("round_trips", "is_in_time"),
+    [([0.6, 1.1], True), ([0.6, 1.3], False), ([0.6, 0.1, 1.1], False), ([2, 2.9], True), ([2, 3.1], False)],
+)
+@stepped
+async def test_a_slow_member_gets_twice_its_last_round_trip_up_to_the_failure_timeout(cluster, round_trips, is_in_time):
+    node = cluster.start(A, "--failure-timeout", "3")
+    for seconds in round_trips:
+        cluster.delays[B] = seconds
+        has_answered = await node.gossip.ping(B)
+        await sleep(seconds)
+    assert has_answered == is_in_time
+
+
+@pytest.mark.parametrize(("round_trip", "aborts"), [(2.9, 0), (3.1, 1)])
+@stepped
+async def test_a_reply_that_takes_longer_than_the_failure_timeout_ends_the_connection(cluster, round_trip, aborts):
+    node = cluster.start(A, "--failure-timeout", "3")
+    route = Mock(is_open=True)
+    cluster.delays[B] = round_trip
+    with patch.object(node.peers, "route", return_value=route):
+        await node.gossip.ping(B)
+        await sleep(round_trip)
+    assert route.channel.abort.call_count == aborts
+
+
+@stepped
+async def test_news_is_spread_to_the_members_that_are_up_and_those_that_reply_are_returned(cluster):
+    cluster.believe_dead(A, B)
+    cluster.silent.add(C)
+    assert await cluster.nodes[A].gossip.spread() == [D, E]
+    assert cluster.asked(PING) == {C: 1, D: 1, E: 1}
+
+
+@stepped
 async def test_a_ping_that_has_failed_does_not_wait_for_its_timeout(cluster):
     cluster.silent.add(B)
     began = get_running_loop().time()
@@ -44,8 +106,10 @@ async def test_a_ping_that_has_failed_does_not_wait_for_its_timeout(cluster):
 
 @stepped
 async def test_a_member_that_answers_an_indirect_ping_is_not_suspected(cluster):
+    """Only the last of three helpers gets a reply, and that takes longer than one round trip may."""
     cluster.silent.add(B)
-    cluster.before(PING, B, lambda cluster: cluster.silent.clear(), number=2)
+    cluster.before(PING, B, lambda cluster: cluster.silent.clear(), number=4)
+    cluster.delays = dict.fromkeys((C, D, E), 1.5 * SLOW_AFTER_S)
     await probe(cluster, B)
     assert (belief(cluster, A, B), cluster.asked(PING_REQ)) == (ALIVE, {C: 1, D: 1, E: 1})
 
@@ -53,10 +117,29 @@ async def test_a_member_that_answers_an_indirect_ping_is_not_suspected(cluster):
 @stepped
 async def test_a_member_that_answers_nobody_is_suspected_and_the_log_says_so(cluster, caplog):
     caplog.set_level(logging.INFO, "kvstore")
-    cluster.silent.add(B)
+    cluster.silent = {B, C}  # the error of the helper C is no reply from B
     await probe(cluster, B)
     assert belief(cluster, A, B) == SUSPECT
     assert "a suspects b: no reply, even via " in caplog.text
+
+
+@stepped
+async def test_a_node_that_leaves_the_ring_logs_no_suspicion(cluster, caplog):
+    caplog.set_level(logging.INFO, "kvstore")
+    cluster.nodes[A].view.change(RING.left_by(A))
+    cluster.silent.add(B)
+    await probe(cluster, B)
+    assert belief(cluster, A, B) == SUSPECT
+    assert "suspects" not in caplog.text
+
+
+@stepped
+async def test_a_member_that_raises_its_incarnation_during_a_probe_is_not_suspected(cluster):
+    refutation = {B: (2, ALIVE, (B, 1))}
+    cluster.silent.add(B)
+    cluster.before(PING, B, lambda _: cluster.nodes[A].view.membership.hear(refutation, RING.members))
+    await probe(cluster, B)
+    assert belief(cluster, A, B) == ALIVE
 
 
 @stepped

@@ -10,6 +10,7 @@ from kvstore.cluster.ring import Preference
 from kvstore.errors import NoAnswer, StaleRing
 from kvstore.network.peers import SLOW_AFTER_S
 from kvstore.requests.read import Read
+from kvstore.wire.peer import PUT
 
 PREFERENCE = Preference(owners=tuple("abc"), successors=(), holders=tuple("abc"), fallbacks=tuple("de"))
 TIMEOUT_S = 5
@@ -18,17 +19,17 @@ TIMEOUT_S = 5
 class Harness:
     """A read that has begun.  Its requests go nowhere, so the test gives the replies of the nodes."""
 
-    def __init__(self, r=2, slow=(), **quorum):
+    def __init__(self, r=2, slow=(), preference=PREFERENCE, **quorum):
         self.peers = Mock(now=lambda: 0.0, request_timeout=TIMEOUT_S, slow=slow, is_idle=True)
         self.coordinator = Mock(peers=self.peers, operations={}, counts=Counter(), preference=lambda *_: PREFERENCE)
         self.coordinator.view.version = 1
         self.replies = []
-        self.read = Read(self.coordinator, b"key", Quorum(3, r, 2, **quorum), PREFERENCE, self.replies.append)
+        self.read = Read(self.coordinator, b"key", Quorum(3, r, 2, **quorum), preference, self.replies.append)
         self.read.begin()
 
-    def answer(self, names):
+    def answer(self, names, copy=b"copy"):
         for name in names:
-            self.read.on_answer(name, (b"copy", False))
+            self.read.on_answer(name, (copy, False))
 
     def fail(self, names):
         for name in names:
@@ -36,6 +37,9 @@ class Harness:
 
     def asked(self):
         return "".join(call.args[0] for call in self.peers.call.call_args_list)
+
+    def sent_a_copy(self):
+        return "".join(call.args[0] for call in self.peers.call.call_args_list if call.args[1] is PUT)
 
 
 @pytest.mark.parametrize("r", [1, 2, 3])
@@ -45,6 +49,25 @@ def test_the_client_gets_its_reply_as_soon_as_r_owners_have_answered(r):
         harness.answer(name)
         assert harness.replies == ([b"copy"] if votes >= r else [])
     assert harness.coordinator.operations == {}
+
+
+def test_after_the_reply_a_read_waits_for_the_last_owner_and_repairs_it():
+    harness = Harness()
+    harness.answer("ab")
+    harness.answer("c", copy=b"")
+    assert (harness.replies, harness.sent_a_copy()) == ([b"copy"], "c")
+
+
+def test_a_ring_of_fewer_than_n_nodes_needs_no_more_votes_than_it_has_owners():
+    two_nodes = Preference(owners=tuple("ab"), successors=(), holders=tuple("ab"), fallbacks=())
+    harness = Harness(r=3, pr=3, preference=two_nodes)
+    harness.answer("ab")
+    assert harness.replies == [b"copy"]
+
+
+def test_while_a_key_moves_its_old_and_new_owners_are_asked():
+    c_to_d = Preference(owners=tuple("abc"), successors=(("c", "d"),), holders=tuple("abcd"), fallbacks=("e",))
+    assert Harness(preference=c_to_d).asked() == "abcd"
 
 
 def test_fallbacks_vote_in_place_of_failed_owners():
@@ -79,13 +102,38 @@ def test_a_fallback_that_is_known_to_be_slow_gets_the_next_one_at_once():
 
 
 def test_an_owner_that_stays_silent_gets_a_fallback_but_may_still_vote():
-    harness = Harness(r=3)
+    harness = Harness(r=3, pr=3)
     harness.answer("ab")
     harness.read.tick(SLOW_AFTER_S / 2)
     assert harness.asked() == "abc"
     harness.read.tick(SLOW_AFTER_S)
-    harness.answer("c")
+    harness.answer("dc")
     assert (harness.asked(), harness.replies) == ("abcd", [b"copy"])
+
+
+def test_a_slow_owner_is_not_awaited_once_the_client_has_its_reply():
+    harness = Harness(r=3, slow=["c"])
+    harness.answer("abd")
+    assert (harness.replies, harness.coordinator.operations) == ([b"copy"], {})
+
+
+def test_an_empty_fallback_votes_once_it_has_stored_the_copy_of_an_owner():
+    harness = Harness(r=3)
+    harness.fail("c")
+    harness.answer("ab")
+    harness.answer("d", copy=b"")
+    assert (harness.replies, harness.sent_a_copy()) == ([], "d")
+    harness.read.on_answer("d", None)
+    assert harness.replies == [b"copy"]
+
+
+def test_a_read_ends_only_once_if_a_fallback_confirms_its_copy_at_once():
+    harness = Harness(r=3)
+    harness.fail("c")
+    harness.answer("ab")
+    harness.peers.call.side_effect = lambda name, *_: harness.read.on_answer(name, None)
+    harness.answer("d", copy=b"")
+    assert (harness.replies, harness.coordinator.operations) == ([b"copy"], {})
 
 
 def test_a_request_wakes_an_idle_node_so_that_its_timeouts_are_noticed():
@@ -97,6 +145,25 @@ def test_at_its_deadline_a_request_fails_and_is_forgotten():
     harness.read.tick(TIMEOUT_S)
     assert list(map(str, harness.replies)) == ["R-value unsatisfied: 0/2; request timed out"]
     assert harness.coordinator.operations == {}
+
+
+def test_a_failure_at_the_deadline_ends_the_request_and_asks_no_fallback():
+    harness = Harness()
+    harness.peers.now = lambda: TIMEOUT_S
+    harness.fail("abc")
+    assert (harness.asked(), list(map(str, harness.replies))) == (
+        "abc",
+        ["R-value unsatisfied: 0/2; request timed out"],
+    )
+
+
+def test_a_request_that_begins_again_keeps_its_deadline():
+    harness = Harness()
+    harness.peers.now = lambda: TIMEOUT_S - 1
+    harness.coordinator.view.ring.version = 2
+    harness.read.on_answer("a", StaleRing("the ring has changed"))
+    [again] = harness.coordinator.operations
+    assert again.deadline == TIMEOUT_S
 
 
 @pytest.mark.parametrize(("version", "asked"), [(1, "abcd"), (2, "abcabc")])

@@ -93,6 +93,14 @@ def test_a_full_vector_is_pruned_but_not_of_the_entry_that_was_just_needed(last_
     assert (len(resolved.vector), values(merge(resolved, of_a_fallback))) == (ACTORS_MAX, [b"resolved"])
 
 
+def test_a_vector_keeps_the_entries_of_all_its_siblings_until_an_overwrite_replaces_them():
+    held = NOTHING
+    for actor in range(ACTORS_MAX + 5):
+        held = put(held, {}, actor, b"concurrent")
+    assert len(held.vector) == ACTORS_MAX + 5
+    assert len(overwritten(held, {}, 0, 0, (), b"new").vector) == ACTORS_MAX
+
+
 def test_a_read_marks_the_siblings_as_used_in_its_context_and_leaves_the_copy_unchanged():
     both = put(put(NOTHING, {}, 1, b"a"), {}, 2, b"b")
     assert both.context() == {1: (1, 2), 2: (2, 2)}

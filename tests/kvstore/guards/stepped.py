@@ -4,7 +4,7 @@ The tests in this folder are about the conditions that guard a deletion.  In a r
 each other, and some matter only between two messages.  Here each term of a condition decides alone.
 """
 
-from asyncio import sleep
+from asyncio import get_running_loop, sleep
 from collections import Counter
 from functools import partial
 from inspect import Signature, signature
@@ -48,12 +48,14 @@ class SteppedCluster:
     """Five nodes that call each other directly.
 
     silent    the nodes that do not answer
+    delays    how many seconds a message takes to reach each node; by default it arrives at once
     sent      how often each node was sent each message
     """
 
     def __init__(self, world):
         self.clock, self._random, self._actions = world.host(A).clock, Random(1), {}
         self.disks, self.nodes, self.silent, self.sent = {}, {}, set(), Counter()
+        self.delays = {}
         for name in NAMES:
             self.disks[name] = SimulatedDisk(Random(1), DiskOptions(stall=0))
             self.start(name)
@@ -70,6 +72,12 @@ class SteppedCluster:
         self.sent[message, name] += 1
         if action := self._actions.get((message, name, self.sent[message, name])):
             action(self)
+        if name in self.delays:
+            get_running_loop().call_later(self.delays[name], self._arrive, name, message, version, arguments, callback)
+        else:
+            self._arrive(name, message, version, arguments, callback)
+
+    def _arrive(self, name, message, version, arguments, callback):
         if name in self.silent:
             callback(name, NoAnswer(f"{name} does not answer"))
         else:
