@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from kvstore.keys import PARTITION_BITS, POSITION_BITS
-from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, ROOT, Tree, hashes_at
+from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, ROOT, Tree, hashes_at
 
 RANDOM = Random(1)
 COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
@@ -57,6 +57,13 @@ def test_each_child_of_a_branch_has_the_xor_of_the_digests_below_it(depth):
         if position >> parent_shift == parent:
             children[position >> (POSITION_BITS - BITS[depth])] ^= digest
     assert hashes_at(trees_of(COPIES), depth, [parent]) == children
+
+
+def test_two_levels_of_32_branches_lead_to_a_partition_and_two_of_16_to_a_leaf():
+    one_key_in_each_leaf = [(leaf << LEAF_SHIFT, Random(leaf).getrandbits(64)) for leaf in range(LEAVES)]
+    trees = {(partition, 3): tree_of(one_key_in_each_leaf[:1]) for partition in range(2**PARTITION_BITS)}
+    trees[0, 3] = tree_of(one_key_in_each_leaf)
+    assert [len(hashes_at(trees, depth, [0])) for depth in range(LEAF_DEPTH + 1)] == [1, 32, 32, 16, 16]
 
 
 def test_the_descent_ends_at_the_leaf_of_the_only_key_that_differs():

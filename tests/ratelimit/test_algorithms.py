@@ -5,8 +5,9 @@ from random import Random
 
 import pytest
 
-from ratelimit import CostTooHigh, Decision, Limit
+from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.algorithms import ALGORITHMS, algorithm, plain
+from ratelimit.algorithms.sliding_window_log import SMALL
 from ratelimit.limit import BUCKETS, REMEMBERED_MS
 from tests.effort import THOROUGH
 from tests.ratelimit.oracle import ORACLES
@@ -214,6 +215,15 @@ def test_a_log_never_holds_more_than_twice_its_rate(log_denied):
         assert len(state) <= 100
 
 
+@pytest.mark.parametrize(("expired", "counting", "kept"), [(SMALL, 1, SMALL + 1), (20, 30, 50), (30, 20, 20)])
+def test_expired_entries_are_cut_off_only_if_they_are_many_and_most_of_the_log(expired, counting, kept):
+    log = algorithm(Limit(100, 1000, algorithm="sliding_window_log"))
+    state, _ = log.take(None, NOW, expired)
+    state, _ = log.take(state, NOW + 500, counting)
+    state, _ = log.take(state, NOW + 1000)
+    assert len(state) == kept + 1
+
+
 @pytest.mark.parametrize("limit", every(rate=0), ids=lambda limit: limit.algorithm)
 def test_a_rate_of_zero_lets_nothing_pass_and_remembers_nothing(limit):
     assert algorithm(limit).take(None, NOW, 5) == (None, Decision(False, 0, 1000, 1000))
@@ -227,14 +237,21 @@ def test_a_cost_that_can_never_pass_is_an_error(limit, cost):
 
 
 @pytest.mark.parametrize("limit", every(), ids=lambda limit: limit.algorithm)
-def test_a_clock_that_goes_back_less_than_a_period_gives_nothing_away(limit):
+def test_a_clock_that_goes_back_up_to_a_period_gives_nothing_away(limit):
     decides, state = algorithm(limit), None
     for _ in range(3):
         state, _ = decides.take(state, NOW, 1)
-    for back in (1, 500, 999):
+    for back in (1, 500, 999, 1000):
         state, decision = decides.take(state, NOW - back, 1)
         assert not decision.allowed
     assert decides.take(state, NOW + 2000, 1)[1].allowed
+
+
+@pytest.mark.parametrize("name", ["token_bucket", "fixed_window", "sliding_window_log"])
+def test_a_clock_that_goes_back_is_held_for_up_to_a_period_and_beyond_that_the_key_is_new(name):
+    limit = Limit(2, 1000, algorithm=name)
+    assert drive(limit, [(NOW, 1), (NOW - 1000, 1), (NOW, 1)]) == drive(limit, [(NOW, 1)] * 3)
+    assert drive(limit, [(NOW, 2), (NOW - 1001, 1)])[1:] == drive(limit, [(NOW - 1001, 1)])
 
 
 @pytest.mark.parametrize("limit", every(), ids=lambda limit: limit.algorithm)
@@ -266,6 +283,18 @@ def test_a_hit_that_is_given_back_makes_room_for_exactly_one_more(limit):
     assert (first.allowed, second.allowed) == (True, False)
 
 
+def test_the_horizon_of_a_bucket_is_the_life_of_an_empty_one():
+    bucket = algorithm(Limit(3, 1000, 2, algorithm="token_bucket"))
+    state, _ = bucket.take(None, NOW, 2)
+    assert bucket.horizon_ms == bucket.expires_ms(state) - NOW == 667
+
+
+def test_a_bucket_that_starts_empty_begins_to_fill_at_a_denied_hit_also_beside_another_limit():
+    asks = [Ask(Limit(1, 1000, algorithm="token_bucket", start_full=False), "a"), Ask(Limit(9, 1000), "a")]
+    store = MemoryStore(now_ms=lambda: NOW)
+    assert [store.hit(asks, NOW + ms)[0].allowed for ms in (0, 1000)] == [False, True]
+
+
 def test_a_bucket_that_starts_empty_is_remembered_after_it_is_full():
     bucket = algorithm(Limit(3, 1000, algorithm="token_bucket", start_full=False))
     state, _ = bucket.take(None, NOW)
@@ -278,7 +307,22 @@ def test_a_bucket_that_starts_empty_fills_again_after_the_clock_has_gone_far_bac
     assert [allowed for allowed, *_ in decisions] == [False, False, True]
 
 
+def test_a_bucket_takes_back_no_more_tokens_than_fit():
+    bucket = algorithm(Limit(3, 1000, algorithm="token_bucket"))
+    state, _ = bucket.take(None, NOW)
+    assert bucket.give_back(state, 2) == bucket.give_back(state, 1)
+
+
 def test_a_fixed_window_gives_back_no_more_hits_than_it_has_counted():
     window = algorithm(Limit(3, 1000, algorithm="fixed_window"))
     state, _ = window.take(None, NOW)
     assert window.give_back(state, 2) == window.give_back(state, 1)
+
+
+def test_a_log_gives_back_its_newest_entries_and_is_forgotten_when_it_is_empty():
+    log = algorithm(Limit(3, 1000, algorithm="sliding_window_log"))
+    state, _ = log.take(None, NOW)
+    state, _ = log.take(state, NOW + 1)
+    state = log.give_back(state, 1)
+    assert list(state) == [NOW]
+    assert log.give_back(state, 1) is None

@@ -40,10 +40,25 @@ async def test_the_limit_of_a_key_is_kept_by_the_servers_clock(redis_port):
         assert 0 < decisions[3].retry_after_ms <= 20_000
 
 
+async def test_the_servers_clock_is_read_to_the_millisecond(redis_port):
+    async def servers_time_ms():
+        seconds, microseconds = await store.link.call("TIME")
+        return int(seconds) * 1000 + int(microseconds) // 1000
+
+    async with live_store(redis_port) as store:
+        before_ms = await servers_time_ms()
+        await store.hit([Ask(Limit(3, 60_000, algorithm="token_bucket"), "k")])
+        after_ms = await servers_time_ms()
+        [key] = await store.link.call("KEYS", "*")
+        last_hit_ms, _credit = (await store.link.call("GET", key)).split(b":")
+        assert before_ms <= int(last_hit_ms) <= after_ms
+
+
 async def test_peek_changes_nothing(redis_port):
     async with live_store(redis_port) as store:
         expected = [Decision(True, 3, 0, 0)]
-        assert [await store.peek([Ask(MINUTE, "k")], START_MS) for _ in range(5)] == [expected] * 5
+        assert [await store.peek([Ask(MINUTE, "k", 2)], START_MS) for _ in range(5)] == [expected] * 5
+        await store.peek([Ask(Limit(3, 60_000, start_full=False), "k")], START_MS)  # a denied hit would store this one
         assert await store.link.call("DBSIZE") == 0
 
 
