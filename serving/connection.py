@@ -49,8 +49,9 @@ PARTNER_CROWDED = "partner crowded"
 TURN = "the turn of the others"
 _TURNS_SKIPPED = 2
 """A connection that gives way skips so many turns of the loop: one reads the others' requests, and one writes the replies."""
-_OTHERS_BUSY_SECONDS = TURN_SECONDS / 4
-"""If the others have worked longer than this between two turns of a connection, it skips no turn the next time."""
+_OTHERS_BUSY_SECONDS = TURN_SECONDS / 3
+"""If the others have worked longer than this between two turns of a connection, it skips no turn the next time.
+The connection's own writes count as such work too.  So with a lower limit, a lone flood would often skip none."""
 READ_AHEAD = 256 * 1024
 """Bytes that are read while requests are held.  This is enough for a pipeline, and too little to exhaust memory."""
 CLOSE_SECONDS = 10
