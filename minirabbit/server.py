@@ -470,7 +470,8 @@ class Server:
 
         buffered_bytes = sum(client.unread_bytes + session.held_bytes for session, client in self.clients.items())
         broker = self.broker
-        if broker.alarms:  # their end carries out the held publishes, and only a turn's end writes and sends the results
+        # The end of the alarms carries out the held publishes.  Only a turn's end writes and sends their results.
+        if broker.alarms:
             self.begin_turn()
         have_alarms_changed = broker.look_at_alarms(broker.memory_bytes() + buffered_bytes, disk_free)
         if not have_alarms_changed:

@@ -29,8 +29,8 @@ FAULTS = (*POINTS, "kill a service", "kill redis", "kill a node of the store")
 HARSHER = (
     # The clock steps back at every second reading.  It begins alike in each process, so two with one worker number collide.
     Edit("ids.py", "import time", "from itertools import cycle"),
-    Edit("ids.py", "def wall_clock_ms", "READINGS = cycle([EPOCH_MS + 2**30, EPOCH_MS + 2**30 + 1])\ndef wall_clock_ms"),
-    Edit("ids.py", "time.time_ns() // 1_000_000", "next(READINGS)"),
+    Edit("ids.py", "def wall_clock_ms", "READINGS = cycle([0, 1])\ndef wall_clock_ms"),
+    Edit("ids.py", "time.time_ns() // 1_000_000", "EPOCH_MS + 2**30 + next(READINGS)"),
     Edit("ids.py", "RANGE_SIZE = 1000", "RANGE_SIZE = 3"),
     Edit("limits.toml", "20 per minute", "1000 per second"),
 )
