@@ -37,7 +37,8 @@ PROGRESS_S = 1.0  # and at most once in this time
 _PENDING_RECORDS = 20_000
 """Reading pauses while this many records have no outcome.  Otherwise it would leave the sender no time to run."""
 _PAUSE_MAX_S = 1.0
-"""After a longer pause, the limit doubles.  Or the records of a partition without a leader would hold up all others."""
+"""After a longer pause, the limit doubles if some records are still being written.  Otherwise those of a partition without
+a leader would hold up all others."""
 _INTERRUPTED = "the command was interrupted"
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
@@ -161,6 +162,7 @@ def produce(
     async def send_all(producer: Producer, pending_max: int) -> None:
         """Send each line without waiting for its response."""
         number = tally.sent = 0
+        produced_before = 0  # when the limit last doubled
         async for lines in records_of(body):
             for line in lines:
                 number += 1
@@ -171,11 +173,13 @@ def produce(
                 except click.ClickException:
                     await producer.flush()  # the earlier lines are still written
                     raise
-                if tally.sent - tally.ended >= pending_max:
+                while tally.sent - tally.ended >= pending_max:
                     try:
                         await asyncio.wait_for(tally.until_ended(tally.sent - pending_max // 2), _PAUSE_MAX_S)
                     except TimeoutError:
-                        pending_max *= 2
+                        if tally.produced > produced_before:
+                            produced_before = tally.produced
+                            pending_max *= 2
                 tally.sent += 1
                 future = await producer.send(
                     topic,

@@ -338,7 +338,7 @@ def test_records_without_an_outcome_do_not_hold_up_the_later_ones(mini, monkeypa
     monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
     monkeypatch.setattr("cli.kafka.produce._PAUSE_MAX_S", 0.01)
     mini("topics create stuck --partitions 1")
-    assert "a total of 3 records" in mini("produce stuck --batch-size 200", "stuck\n" * 50 + "x\n" * 3)[2]
+    assert "a total of 50 records" in mini("produce stuck --batch-size 200", "stuck\nx\n" * 50)[2]
 
 
 # -- real processes ---------------------------------------------------------------------------------------------------
