@@ -157,7 +157,7 @@ _POOL = re.compile(
 )
 _READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["'](\./)?backends\.txt["']""")
 _ON_LOOPBACK = re.compile(r"(?P<start>127\.0\.0\.1:)(?P<port>\d+)")
-_LISTED = re.compile(r"(?m)^[ \t]*(?:127\.0\.0\.1:)?(?P<port>\d+)(?P<options>[ \t].*)?$")
+_LISTED = re.compile(r"(?m)^[ \t]*(?:http://)?(?:127\.0\.0\.1:|localhost:|:)?(?P<port>\d+)(?P<options>[ \t].*)?$")
 _ADDRESS = re.compile(r"""(?P<start>\baddress *= *["']127\.0\.0\.1:)(?P<port>\d+)""")
 
 
@@ -206,8 +206,20 @@ def _list_demo_backends(file: Path, before: Sequence[int], now: Sequence[int]) -
     # If a backend has several lines, the last one counts, as it does for the balancer.
     options_by_old_port = {line["port"]: line["options"] or "" for line in _LISTED.finditer(content)}
     options = {new: options_by_old_port.get(str(old), "") for old, new in zip(before, now, strict=False)}
-    lines = [f"127.0.0.1:{port}{options.get(port, '')}\n" for port in now]
+    lines = [_line_of(f"127.0.0.1:{port}", options.get(port, "")) for port in now]
     file.write_text("".join(lines), "utf-8")
+
+
+def _line_of(address: str, options: str) -> str:
+    """Return a line of backends.txt.  Wrong options become a comment, or a typo would keep the whole lab from starting."""
+    if options:
+        from lb.discovery.file import read_backends  # most starts do not need the balancer's modules
+
+        try:
+            read_backends(f"{address}{options}".encode())
+        except ValueError:
+            return f"{address} # not understood:{options}\n"
+    return f"{address}{options}\n"
 
 
 def _with_key(content: str, table: str, key: str, value: str) -> str:
