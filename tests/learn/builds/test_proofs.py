@@ -28,8 +28,12 @@ def test_a_planted_bug_fails_its_stage(bug, tmp_path, monkeypatch):
     monkeypatch.setattr(cluster, "EVENTUALLY_S", bug.eventually_s)
     (file := tmp_path / "mine.py").write_text(bug.planted())
     factor = 5 if bug.stage in (1, 2) or bug.is_quick else 1  # a later stage may have a name such as "5a"
-    code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=factor)
-    print(output)
+    attempts = 2 if bug.stage == 8 else 1  # in the chaos stage, a timely repair can hide a bug's only trace
+    for _ in range(attempts):
+        code, output = check(bug.subject, bug.stage, *PYTHON, file, factor=factor)
+        print(output)
+        if code != 0:
+            break
     broken = " ".join(output.splitlines()[1:3])
     assert code == 1 and any(rule in broken for rule in (bug.rule, bug.other_rule) if rule), output
 
