@@ -173,6 +173,8 @@ def produce(
                 except click.ClickException:
                     await producer.flush()  # the earlier lines are still written
                     raise
+
+                # Pause while too many records have no outcome.  _PAUSE_MAX_S explains when the limit grows.
                 while tally.sent - tally.ended >= pending_max:
                     try:
                         await asyncio.wait_for(tally.until_ended(tally.sent - pending_max // 2), _PAUSE_MAX_S)
@@ -180,6 +182,7 @@ def produce(
                         if tally.produced > produced_before:
                             produced_before = tally.produced
                             pending_max *= 2
+
                 tally.sent += 1
                 future = await producer.send(
                     topic,

@@ -19,7 +19,7 @@ def with_shares(status: dict[str, Any], limit: int | None = None) -> dict[str, A
         requests = sum(backend["requests"] for backend in backends)
         pool["totals"] = {"backends": len(backends), "requests": requests}
         if limit is not None:
-            # The weights stay the same.  By their counts of requests, equal backends would take turns in the list.
+            # Choose by weight.  The counts of requests keep changing, so a list that followed them would flicker.
             backends = keep_largest(backends, limit, lambda backend: backend["weight"])
         pool["backends"] = [each | {"share": round(each["requests"] / (requests or 1), 3)} for each in backends]
     return status

@@ -144,7 +144,7 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     is_bad = world.network.options.loss >= BAD_LOSS or world.network.options.latency_mean_s >= BAD_LATENCY_S
     is_busy = plan.pace.think_s == THINK_S[0]
     is_strained = layout.moves and (is_busy or is_bad)
-    # Nor does acks=all wait for a restarted follower, if the leader alone is enough.
+    # With min.insync.replicas=1, even acks=all does not wait for a restarted follower.  So busy producers outrun it.
     is_outrun = is_busy and layout.min_isr == 1 and layout.stops != "none"
     if plan.pace.acks != wire.ALL or is_strained or is_outrun:
         del shape.settings["replica.fetch.max.bytes"]

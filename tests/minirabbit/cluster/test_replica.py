@@ -107,7 +107,9 @@ def test_a_node_that_has_only_paused_loses_its_exclusive_queues_and_keeps_its_ot
 
 
 def test_an_exclusive_queue_belongs_to_one_connection_and_ends_with_it(cluster):
-    owner, neighbour, stranger = cluster.b.client(), cluster.b.client(), cluster.c.client()
+    owner = cluster.b.client()
+    neighbour = cluster.b.client()
+    stranger = cluster.c.client()
     for client, name in ((owner, "one"), (owner, "two"), (neighbour, "neighbour"), (stranger, "stranger")):
         client.declare(name, durable=False, exclusive=True)
     assert (owner.counts("one"), cluster.b.replica.proxies[1].owner.name) == ((0, 0), owner.session.name)

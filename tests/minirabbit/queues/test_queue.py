@@ -91,7 +91,8 @@ def test_purge_leaves_what_is_unacknowledged(host):
 
 
 def test_a_deleted_queue_cancels_its_consumers_and_forgets_late_answers(host):
-    queue, client = host.queue(durable=True, dead_letter_exchange="dead"), Client()
+    queue = host.queue(durable=True, dead_letter_exchange="dead")
+    client = Client()
     queue.add_consumer(client)
     publish(queue, "a", "b", "c", persistent=True)
     queue.delete()
