@@ -140,6 +140,7 @@ class Process(Generic[SettingsType]):
     own_files: list[str] = field(default_factory=list)  # paths that are removed when the process ends
     _stop: asyncio.Event = field(default_factory=asyncio.Event)
     _force: asyncio.Event = field(default_factory=asyncio.Event)
+    _is_signalled: bool = field(default=False, init=False)  # whether SIGTERM or SIGINT has asked for this stop
 
     def __post_init__(self) -> None:
         self.background = Background(on_vital_failure=lambda error: self.request_stop(FAILED))
@@ -409,6 +410,7 @@ async def _run_until_stopped(
             # The server refused to stop.  Wait for the next request.
             log.warning("Not stopping: %s", error)
             process.exit_code = None
+            process._is_signalled = False
             process._stop.clear()
             stop_asked = asyncio.create_task(process._stop.wait(), name="stop asked")
     finally:
@@ -424,8 +426,11 @@ async def _run_until_stopped(
 def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> Handlers:
     def asked_to_stop(name: str) -> None:
         log.info("Received %s", name)
+        is_first = not process._is_signalled
+        process._is_signalled = True
         if process._stop.is_set():
-            if name == "SIGTERM" and SUPERVISED_VARIABLE in os.environ:
+            # A server may have begun to stop by itself, as a node that has left does.  Then this signal asks for no more.
+            if is_first or (name == "SIGTERM" and SUPERVISED_VARIABLE in os.environ):
                 return
             process._force.set()
         if not process.stop_on(name):

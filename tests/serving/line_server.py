@@ -21,7 +21,8 @@ OPTIONS = Table(
         Option("logfile", Text, ""),
         Option("io-threads", Integer, 1, effect=False),
         Option("refuse-stop", Flag, False, "Refuse the first stop."),
-        Option("hang", Choice, "no", "Never end this step.", choices=("no", "start", "stop")),
+        Option("hang", Choice, "no", "Hold this step until SIGHUP.", choices=("no", "start", "stop")),
+        Option("stop-itself", Flag, False, "Begin the shutdown without a signal."),
         Option("fail", Choice, "no", choices=("no", "start", "bug", "vital", "stop")),
         *OUR_OPTIONS,
     ]
@@ -34,6 +35,7 @@ class LineServer:
         self.connections = OpenConnections()
         self.listener = Listener(lambda: Lines(self.connections))
         self.refusals = int(self.settings.refuse_stop)
+        self.reloaded = asyncio.Event()
 
     def addresses(self):
         return self.listener.addresses
@@ -48,8 +50,14 @@ class LineServer:
                 self.process.background.start(self.fail(), "heart", vital=True)
         await self.listener.start([Tcp(host, self.settings.port) for host in self.settings.bind])
         if self.settings.hang == "start":
-            print("hanging", flush=True)
-            await asyncio.Event().wait()
+            await self.hang()
+        if self.settings.stop_itself:
+            self.process.request_stop()
+
+    async def hang(self):
+        print("hanging", flush=True)
+        await self.reloaded.wait()
+        await asyncio.sleep(0.1)  # a signal from just before must have the time to cut this step short
 
     async def fail(self):
         raise RuntimeError("the heart stopped")
@@ -61,12 +69,13 @@ class LineServer:
         self.listener.stop_accepting()
         await self.connections.stop(self.settings.drain_seconds)
         if self.settings.hang == "stop":
-            await asyncio.Event().wait()
+            await self.hang()
         if self.settings.fail == "stop":
             raise RuntimeError("a late bug")
 
     def reload(self):
         print("reloaded", flush=True)
+        self.reloaded.set()
 
 
 LINE_SERVER = Program(

@@ -176,6 +176,27 @@ def test_a_second_signal_ends_it_at_once(start):
     assert code == 1 and output.endswith("warning lines: Asked twice: ending at once\n")
 
 
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_first_signal_lets_a_shutdown_finish_that_the_server_has_begun_itself(start, number):
+    child = start("--hang", "stop", "--stop-itself", "yes")
+    child.line_with("hanging")
+    child.process.send_signal(number)
+    child.line_with(f"Received {number.name}")
+    child.process.send_signal(signal.SIGHUP)  # the line server then goes on with its shutdown
+    code, output, _ = child.end()
+    assert code == 0 and output.endswith("lines: Stopped\n")
+
+
+def test_two_signals_end_a_shutdown_that_the_server_has_begun_itself(start):
+    child = start("--hang", "stop", "--stop-itself", "yes")
+    child.line_with("hanging")
+    child.process.send_signal(signal.SIGTERM)
+    child.line_with("Received SIGTERM")
+    child.process.send_signal(signal.SIGTERM)
+    code, output, _ = child.end()
+    assert code == 1 and output.endswith("Asked twice: ending at once\n")
+
+
 def test_a_signal_ends_a_start_that_takes_long(start):
     child = start("--hang", "start")
     child.line_with("hanging")
