@@ -22,7 +22,7 @@ from minikafka.client.cluster import Address, Cluster
 from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
 from minikafka.client.group_member import MemberSettings
-from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition, offsets_at
+from minikafka.client.offsets import EARLIEST, FAILOVER_S, LATEST, TopicPartition, offsets_at
 from minikafka.wire.errors import KafkaError
 
 POLL_S = 60.0
@@ -117,10 +117,12 @@ def consume(
         raise click.UsageError("either --timeout or --timeout-ms")
     timeout = timeout_ms / 1000 if timeout_ms else timeout
     start = begin(offset, from_beginning)
+    # A failover must not use up the timeout, and a new group's first commit should have all partitions.
+    waits_for_failover = timeout is not None or group is not None
     settings = ConsumerSettings(
         reset=EARLIEST if from_beginning else LATEST,
         read_committed=isolation_level == "read_committed",
-        partial_assign=True,
+        assign_wait_s=FAILOVER_S if waits_for_failover else EXPLAIN_S,
     )
     line = formatter(
         [

@@ -60,8 +60,8 @@ class Consumed(NamedTuple):
 class ConsumerSettings:
     """A consumer's settings.  `reset` replaces an unknown or deleted position: EARLIEST, LATEST, or None for an error.
 
-    partial_assign   `assign` does not wait for a partition without a leader, and looks its position up later.  With LATEST,
-                     the records that arrive before that are skipped.
+    assign_wait_s   If set, `assign` waits only this long for a leader that fails, and not at all for a partition without a
+                    leader.  It looks those positions up later.  With LATEST, the records that arrive before are skipped.
     """
 
     reset: int | None = LATEST
@@ -70,7 +70,7 @@ class ConsumerSettings:
     min_bytes: int = 1
     max_bytes: int = 50 * 1024 * 1024
     partition_bytes: int = 1024 * 1024
-    partial_assign: bool = False
+    assign_wait_s: float | None = None
 
 
 @dataclass
@@ -144,11 +144,12 @@ class Consumer:
         self, wanted: Mapping[TopicPartition, int]
     ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, KafkaError]]:
         """Return the offsets for EARLIEST or LATEST, and the errors of the partitions that are left for later."""
-        if not self.settings.partial_assign:
+        wait_s = self.settings.assign_wait_s
+        if wait_s is None:
             found = await find_offsets(self.cluster, wanted, self.settings.read_committed)
             return {partition: each.offset for partition, each in found.items()}, {}
 
-        offsets, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed)
+        offsets, errors = await available_offsets(self.cluster, wanted, self.settings.read_committed, wait_s)
         for error in errors.values():
             if not error.code.retriable:
                 raise error

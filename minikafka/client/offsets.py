@@ -23,8 +23,8 @@ LATEST = -1
 EARLIEST = -2
 MAX_TIMESTAMP = -3
 
-_FAILOVER_S = 15.0
-"""How long `available_offsets` waits for a leader that fails.  By then, another replica usually leads."""
+FAILOVER_S = 15.0
+"""How long `available_offsets` waits by default for a leader that fails.  By then, another replica usually leads."""
 _ATTEMPT_S = 5.0
 """How long it waits for one response, before it asks the cluster again who leads."""
 
@@ -67,11 +67,11 @@ async def find_offsets(
 
 
 async def available_offsets(
-    cluster: Cluster, wanted: Mapping[TopicPartition, int], read_committed: bool = False
+    cluster: Cluster, wanted: Mapping[TopicPartition, int], read_committed: bool = False, wait_s: float = FAILOVER_S
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, KafkaError]]:
-    """Return the offsets that the leaders tell within _FAILOVER_S, and an error for each other partition.
+    """Return the offsets that the leaders tell within `wait_s`, and an error for each other partition.
 
-    The arguments are those of `find_offsets`.  A partition without a leader is not waited for.
+    The other arguments are those of `find_offsets`.  A partition without a leader is not waited for.
     """
     offsets: dict[TopicPartition, int] = {}
     errors: dict[TopicPartition, KafkaError] = {}
@@ -113,7 +113,7 @@ async def available_offsets(
         return offsets, errors
     pauses = Pauses(cluster.random)
     with suppress(TimeoutError):
-        async with asyncio.timeout(_FAILOVER_S):
+        async with asyncio.timeout(wait_s):
             while await ask_all_leaders():
                 await asyncio.sleep(pauses.next_s())
                 with suppress(KafkaError):

@@ -13,7 +13,7 @@ from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Cluster, Timeouts
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
-from minikafka.client.offsets import EARLIEST, LATEST
+from minikafka.client.offsets import EARLIEST, FAILOVER_S, LATEST
 from minikafka.client.producer import Producer, ProducerSettings
 from minikafka.client.reset_offsets import Target, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -182,7 +182,7 @@ def test_a_partition_without_a_leader_is_unavailable_and_is_read_when_it_returns
         await admin.create_topic(cluster, "t", assignments=[[1], [2]])
         await write(nodes, cluster, 0, 1)
         await nodes.stop(2)
-        async with Consumer(cluster, ConsumerSettings(partial_assign=True)) as consumer:
+        async with Consumer(cluster, ConsumerSettings(assign_wait_s=FAILOVER_S)) as consumer:
             await consumer.assign({("t", 0): EARLIEST, ("t", 1): EARLIEST})
             during = await read(consumer, 1), list(consumer.unavailable), consumer.at_end()
             nodes.start(2)
@@ -211,11 +211,28 @@ def test_a_partial_assign_outlasts_the_failover_of_a_frozen_leader():
         await write(nodes, cluster, 0)
         cluster.timeouts = Timeouts()
         nodes.world.pause("n2")
-        async with Consumer(cluster, ConsumerSettings(partial_assign=True)) as consumer:
+        async with Consumer(cluster, ConsumerSettings(assign_wait_s=FAILOVER_S)) as consumer:
             await consumer.assign({("t", 0): LATEST})
             return consumer.positions
 
     assert play(story, 3) == {("t", 0): 1}
+
+
+def test_without_a_controller_assign_waits_for_a_dead_leader_no_longer_than_it_is_told():
+    async def story(nodes, cluster):
+        await admin.create_topic(cluster, "t", assignments=[[1], [2]])
+        await write(nodes, cluster, 0, 1)
+        nodes.world.pause("n2")
+        nodes.world.pause("n3")
+        async with Consumer(cluster, ConsumerSettings(assign_wait_s=2.0)) as consumer:
+            async with asyncio.timeout(3.0):
+                await consumer.assign({("t", 0): EARLIEST, ("t", 1): EARLIEST})
+                during = await read(consumer, 1), list(consumer.unavailable)
+            nodes.world.resume("n2")
+            nodes.world.resume("n3")
+            return during, await read(consumer, 1)
+
+    assert play(story, 3) == (([(0, 0)], [("t", 1)]), [(1, 0)])
 
 
 def test_a_late_response_of_the_old_leader_duplicates_no_record():
