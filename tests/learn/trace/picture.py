@@ -18,7 +18,7 @@ def photograph(trace, picture):
         page = browser.new_page(viewport={"width": 1520, "height": 760})
         page.goto(trace.as_uri())
         page.locator(".seq-arrow:visible", has_text="fetch_offset=2").last.click()
-        page.get_by_role("button", name="high_watermark").click()
+        page.get_by_role("button", name="high_watermark", exact=True).click()
         page.screenshot(path=picture)
 
 
