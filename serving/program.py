@@ -426,15 +426,16 @@ async def _run_until_stopped(
 def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> Handlers:
     def asked_to_stop(name: str) -> None:
         log.info("Received %s", name)
-        is_first = not process._is_signalled
-        process._is_signalled = True
-        if process._stop.is_set():
-            # A server may have begun to stop by itself, as a node that has left does.  Then this signal asks for no more.
-            if is_first or (name == "SIGTERM" and SUPERVISED_VARIABLE in os.environ):
+        if process._is_signalled:
+            if name == "SIGTERM" and SUPERVISED_VARIABLE in os.environ:
                 return
             process._force.set()
+        elif process._stop.is_set():  # the server has begun to stop by itself, as a node that has left does
+            process._is_signalled = True
+            return
         if not process.stop_on(name):
             process.request_stop()
+        process._is_signalled = process._stop.is_set()  # a signal that `stop_on` has refused does not count
 
     nothing_to_reload = partial(log.info, "Received SIGHUP: nothing to reload")
     return {

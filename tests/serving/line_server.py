@@ -21,6 +21,7 @@ OPTIONS = Table(
         Option("logfile", Text, ""),
         Option("io-threads", Integer, 1, effect=False),
         Option("refuse-stop", Flag, False, "Refuse the first stop."),
+        Option("refuse-signal", Flag, False, "Refuse the first signal, and then stop without one."),
         Option("hang", Choice, "no", "Hold this step until SIGHUP.", choices=("no", "start", "stop")),
         Option("stop-itself", Flag, False, "Begin the shutdown without a signal."),
         Option("fail", Choice, "no", choices=("no", "start", "bug", "vital", "stop")),
@@ -36,6 +37,12 @@ class LineServer:
         self.listener = Listener(lambda: Lines(self.connections))
         self.refusals = int(self.settings.refuse_stop)
         self.reloaded = asyncio.Event()
+        if self.settings.refuse_signal:
+            process.stop_on = self.refuse_signal
+
+    def refuse_signal(self, name):
+        asyncio.get_running_loop().call_soon(self.process.request_stop)
+        return True
 
     def addresses(self):
         return self.listener.addresses

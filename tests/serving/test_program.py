@@ -187,6 +187,17 @@ def test_a_first_signal_lets_a_shutdown_finish_that_the_server_has_begun_itself(
     assert code == 0 and output.endswith("lines: Stopped\n")
 
 
+def test_a_refused_signal_does_not_count_against_a_later_shutdown(start):
+    child = start("--hang", "stop", "--refuse-signal", "yes")
+    child.line_with("Ready")
+    child.process.send_signal(signal.SIGINT)
+    child.line_with("hanging")
+    child.process.send_signal(signal.SIGTERM)
+    child.line_with("Received SIGTERM")
+    child.process.send_signal(signal.SIGHUP)
+    assert child.end()[0] == 0
+
+
 def test_two_signals_end_a_shutdown_that_the_server_has_begun_itself(start):
     child = start("--hang", "stop", "--stop-itself", "yes")
     child.line_with("hanging")
