@@ -37,8 +37,9 @@ PROGRESS_S = 1.0  # and at most once in this time
 _PENDING_RECORDS = 20_000
 """Reading pauses while this many records have no outcome.  Otherwise it would leave the sender no time to run."""
 _PAUSE_MAX_S = 1.0
-"""After a longer pause, the limit doubles if some records are still being written.  Otherwise those of a partition without
-a leader would hold up all others."""
+"""After a longer pause, the limit doubles, so that the records of a partition without a leader hold up no others."""
+_PENDING_RECORDS_MAX = 320_000
+"""From here on, the limit stays.  Each such record takes about 1 kB, and Ctrl-C has to fail each of them."""
 _INTERRUPTED = "the command was interrupted"
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 
@@ -162,7 +163,6 @@ def produce(
     async def send_all(producer: Producer, pending_max: int) -> None:
         """Send each line without waiting for its response."""
         number = tally.sent = 0
-        produced_before = 0  # when the limit last doubled
         async for lines in records_of(body):
             for line in lines:
                 number += 1
@@ -179,8 +179,7 @@ def produce(
                     try:
                         await asyncio.wait_for(tally.until_ended(tally.sent - pending_max // 2), _PAUSE_MAX_S)
                     except TimeoutError:
-                        if tally.produced > produced_before:
-                            produced_before = tally.produced
+                        if pending_max < _PENDING_RECORDS_MAX:
                             pending_max *= 2
 
                 tally.sent += 1

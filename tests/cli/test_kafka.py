@@ -338,7 +338,27 @@ def test_records_without_an_outcome_do_not_hold_up_the_later_ones(mini, monkeypa
     monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
     monkeypatch.setattr("cli.kafka.produce._PAUSE_MAX_S", 0.01)
     mini("topics create stuck --partitions 1")
-    assert "a total of 50 records" in mini("produce stuck --batch-size 200", "stuck\nx\n" * 50)[2]
+    assert "a total of 3 records" in mini("produce stuck --batch-size 200", "stuck\n" * 50 + "x\n" * 3)[2]
+
+
+@pytest.mark.slow
+def test_reading_stops_at_the_largest_limit_while_no_record_ends(mini, monkeypatch):
+    waiting, counts = set(), []
+
+    async def send_slowly(producer, topic, value, **options):
+        outcome = asyncio.create_task(asyncio.sleep(0.3))
+        waiting.add(outcome)
+        outcome.add_done_callback(waiting.remove)
+        counts.append(len(waiting))
+        return outcome
+
+    monkeypatch.setattr(Producer, "send", send_slowly)
+    monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS", 20)
+    monkeypatch.setattr("cli.kafka.produce._PENDING_RECORDS_MAX", 40)
+    monkeypatch.setattr("cli.kafka.produce._PAUSE_MAX_S", 0.01)
+    mini("topics create bounded --partitions 1")
+    mini("produce bounded --batch-size 200", "x\n" * 100)
+    assert len(counts) == 100 and max(counts) <= 40
 
 
 # -- real processes ---------------------------------------------------------------------------------------------------
