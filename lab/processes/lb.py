@@ -122,7 +122,7 @@ cache = { size = "16MB" }
 """
 _EXAMPLE_PORT = 8001
 LB_TOML = f"""# Change this file, and then type `mini lb reload`.  `mini lb settings` lists all keys.
-# At each start, `mini up` sets the port of the first listener and those of the demo backends.
+# At each start, `mini up` sets the port of the first listener and those of the demo backends in the pool demo.
 # It lists just those backends in backends.txt, and keeps the words that you have written after their addresses.
 # It sets the mode and the algorithm only if you have changed them in mini.toml.
 
@@ -157,7 +157,7 @@ _POOL = re.compile(
 )
 _READS_DEMO_BACKENDS = re.compile(r"""(?m)^[ \t]*backends_file *= *["'](\./)?backends\.txt["']""")
 _ON_LOOPBACK = re.compile(r"(?P<start>127\.0\.0\.1:)(?P<port>\d+)")
-_LISTED = re.compile(r"(?m)^[ \t]*(?:http://)?(?:127\.0\.0\.1:|localhost:|:)?(?P<port>\d+)(?P<options>[ \t].*)?$")
+_LISTED = re.compile(r"(?m)^[ \t]*(?:http://)?(?:127\.0\.0\.1:|localhost:|:)?(?P<port>\d+)/?(?P<options>[ \t].*)?$")
 _ADDRESS = re.compile(r"""(?P<start>\baddress *= *["']127\.0\.0\.1:)(?P<port>\d+)""")
 
 

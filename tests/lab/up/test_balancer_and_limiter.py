@@ -73,6 +73,7 @@ def test_an_uncommented_weight_stays_with_its_backend_at_the_next_start():
         ("# 127.0.0.1:9002 standby\n10.0.0.7:9002 standby\n127.0.0.1:9003 standby\n", ""),
         ("localhost:9002 standby\n", " standby"),
         ("http://127.0.0.1:9002 standby\n", " standby"),
+        ("http://127.0.0.1:9002/ weight=2\n", " weight=2"),
         ("127.0.0.1:9002 stanby\n", " # not understood: stanby"),
         ("", ""),
     ],
