@@ -430,7 +430,7 @@ def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> H
             if name == "SIGTERM" and SUPERVISED_VARIABLE in os.environ:
                 return
             process._force.set()
-        elif process._stop.is_set():  # the server has begun to stop by itself, as a node that has left does
+        elif process._stop.is_set():  # the server is already stopping by itself, for example after SHUTDOWN
             process._is_signalled = True
             return
         if not process.stop_on(name):

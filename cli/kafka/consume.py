@@ -117,7 +117,8 @@ def consume(
         raise click.UsageError("either --timeout or --timeout-ms")
     timeout = timeout_ms / 1000 if timeout_ms else timeout
     start = begin(offset, from_beginning)
-    # A failover must not use up the timeout, and a new group's first commit should have all partitions.
+    # Usually, reading begins without the partitions whose leader fails.  But a failover must not use up --timeout, and a
+    # new group's first commit should have all partitions.
     waits_for_failover = timeout is not None or group is not None
     settings = ConsumerSettings(
         reset=EARLIEST if from_beginning else LATEST,

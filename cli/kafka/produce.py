@@ -39,7 +39,7 @@ _PENDING_RECORDS = 20_000
 _PAUSE_MAX_S = 1.0
 """After a longer pause, the limit doubles, so that the records of a partition without a leader hold up no others."""
 _PENDING_RECORDS_MAX = 320_000
-"""From here on, the limit stays.  Each such record takes about 1 kB, and Ctrl-C has to fail each of them."""
+"""The limit stops doubling at this size.  Each pending record takes about 1 kB of memory, and makes Ctrl-C slower."""
 _INTERRUPTED = "the command was interrupted"
 ACKS = {"all": -1, "-1": -1, "1": 1, "0": 0}
 

@@ -343,7 +343,8 @@ def test_records_without_an_outcome_do_not_hold_up_the_later_ones(mini, monkeypa
 
 @pytest.mark.slow
 def test_reading_stops_at_the_largest_limit_while_no_record_ends(mini, monkeypatch):
-    waiting, counts = set(), []
+    waiting = set()
+    counts = []
 
     async def send_slowly(producer, topic, value, **options):
         outcome = asyncio.create_task(asyncio.sleep(0.3))
