@@ -117,9 +117,9 @@ def consume(
         raise click.UsageError("either --timeout or --timeout-ms")
     timeout = timeout_ms / 1000 if timeout_ms else timeout
     start = begin(offset, from_beginning)
-    # Usually, reading begins without the partitions whose leader fails.  But a failover must not use up --timeout, and a
-    # new group's first commit should have all partitions.
-    waits_for_failover = timeout is not None or group is not None
+    # Reading can begin without the partitions whose leader fails, except in three cases.  An end that is found later would
+    # skip records, a failover must not use up --timeout, and a new group's first commit should have all partitions.
+    waits_for_failover = start == LATEST or timeout is not None or group is not None
     settings = ConsumerSettings(
         reset=EARLIEST if from_beginning else LATEST,
         read_committed=isolation_level == "read_committed",
