@@ -21,6 +21,7 @@ COMMITS = {
     "0.8.0": "c2b1cf31",
     "0.9.0": "abc408fd",
     "0.10.0": "be702212",
+    "0.11.0": "6fed682d",
 }
 """All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
 

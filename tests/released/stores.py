@@ -4,6 +4,7 @@ The archives were made by `python -P tests/released/stores.py FOLDER`, with an e
 store is there twice, shut down gracefully and killed.  up.tar.xz is the folder of a whole `mini up`, without its logs.
 From 134e189d on, redis-fields.tar.xz has hash fields that expire.
 From b0b47ef8 on, rabbit-4.2.tar.xz has run as RabbitMQ 4.2.
+From 6fed682d on, redis-moved.tar.xz has a log that CONFIG SET dir has moved from `data` to `data/new`.
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
 """
@@ -89,6 +90,15 @@ def write_expiring_fields(port):
 
 
 FIELD_DEADLINES = {"plain": -1, "late": YEAR_2100, "persisted": -1, "expired": -2}  # as HEXPIRETIME answers
+
+
+def write_moved_log(port, new_folder):
+    """The old log has the key "before", and the mark of the move.  The new log has "after" too."""
+    new_folder.mkdir()
+    with redis.Redis(port=port) as client:
+        client.set("before", "1")
+        client.config_set("dir", str(new_folder))
+        client.set("after", "2")
 
 
 # Kafka
@@ -293,6 +303,10 @@ def write_archives(into):
         write_expiring_fields(server.port)
         server.kill()
         pack(server.folder, into / "redis-fields.tar.xz")
+    with Redis({"enable-protected-configs": "yes"}) as server:
+        write_moved_log(server.port, server.folder / "new")
+        server.kill()
+        pack(server.folder, into / "redis-moved.tar.xz")
     with Rabbit({"rabbitmq_version": "4.2"}) as server:
         write_priorities(server.port, "jobs")
         server.kill()

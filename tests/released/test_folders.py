@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from mini_infra.testing import Rabbit, Redis
+from mini_infra.testing import Rabbit, Redis, ServerError
 from tests.released.sources import since
 from tests.released.stores import FIELD_DEADLINES, PRIORITIES_DELIVERED, STORES, lab_in, ports_of, read_priorities
 
@@ -49,6 +49,16 @@ def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):
             for key in "base", "tail":
                 assert client.hexpiretime(key, *FIELD_DEADLINES) == list(FIELD_DEADLINES.values())
                 assert client.hgetall(key) == dict.fromkeys([b"plain", b"late", b"persisted"], b"value")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.11.0"))
+def test_a_moved_log_opens_whole_and_its_old_folder_is_refused(release, tmp_path):
+    unpack(release, "redis-moved", tmp_path)
+    with pytest.raises(ServerError, match="CONFIG SET dir"), Redis({"dir": tmp_path / "data"}):
+        pass
+    with Redis({"dir": tmp_path / "data/new"}) as server, redis.Redis(port=server.port) as client:
+        assert client.mget("before", "after") == [b"1", b"2"]
 
 
 @pytest.mark.slow
