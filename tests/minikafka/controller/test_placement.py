@@ -93,6 +93,25 @@ def test_the_brokers_of_one_rack_get_about_as_many_replicas_if_the_racks_differ_
                 assert max(counts) - min(counts) <= 1
 
 
+@pytest.mark.parametrize("partitions", [1, 2])
+@pytest.mark.parametrize("size", range(3, 7))
+def test_many_small_topics_favour_no_broker(size, partitions):
+    """Each topic is as even as it can be, but their sum must be even too.  The test tries every pair of draws."""
+    cluster = brokers("-" * size)
+    draws = list(product(range(size), range(size * (size - 1))))  # either bound of the second draw divides its range
+    for replicas in range(2, size):
+        placed = [each for pair in draws for each in place(cluster, 0, partitions, replicas, FixedDraws(pair))]
+        assert replica_counts(placed, range(size)) == [len(placed) * replicas / size] * size
+
+
+class FixedDraws:
+    def __init__(self, numbers):
+        self._numbers = iter(numbers)
+
+    def randrange(self, bound):
+        return next(self._numbers) % bound
+
+
 def test_many_small_topics_favour_no_broker_of_a_larger_rack():
     random = Random(1)
     placed = [place(brokers("aaabbcc"), 0, 1, 3, random)[0] for _ in range(1500)]
