@@ -144,6 +144,73 @@ async def test_small_hits_do_not_starve_a_large_one():
     assert await asyncio.gather(admitted_at(limiter, cost=5), admitted_at(limiter), admitted_at(limiter)) == [5, 6, 7]
 
 
+async def beside_an_outsider(algorithm, share, cost, outsider_stops_s=math.inf):
+    """Let a costly call wait ahead of three cheap callers, while another process takes `share` of ten hits a second.
+
+    Return the seconds that the costly call took, or None if 30 did not suffice, and the cheap admissions until then.
+    """
+    limit = Limit(10, 1000, algorithm=algorithm)
+    store = DistantStore(0.002, jitter=0.9)  # without jitter, the same caller would win each race for a token
+    limiter = AsyncLimiter(limit, store)
+    outsider = AsyncLimiter(limit, store)
+    cheap_admissions = 0
+
+    # Use the key up, with hits that a log forgets one by one.
+    for _ in range(9):
+        await outsider.hit("k")
+        await asyncio.sleep(0.1)
+    while (await outsider.hit("k")).allowed:
+        pass
+    began = now()
+
+    async def take_share():
+        while now() - began < outsider_stops_s:
+            await outsider.acquire("k")
+            await asyncio.sleep(0.1 / share if share < 1 else 0)
+
+    async def call_cheaply():
+        nonlocal cheap_admissions
+        while True:
+            await limiter.acquire("k")
+            cheap_admissions += 1
+
+    tasks = [
+        asyncio.create_task(each)
+        for each in (admitted_at(limiter, cost=cost), take_share(), *(call_cheaply() for _ in range(3)))
+    ]
+    costly = tasks[0]
+    await asyncio.wait([costly], timeout=30)
+    seconds = costly.result() - began if costly.done() else None
+    for task in tasks:
+        task.cancel()
+    await asyncio.wait(tasks)
+    return seconds, cheap_admissions
+
+
+@pytest.mark.parametrize("cost", [2, 5, 10])
+@pytest.mark.parametrize("algorithm", ["token_bucket", "sliding_window_log"])
+@virtual
+async def test_cheap_calls_go_on_while_a_busy_outsider_starves_a_costly_one(algorithm, cost):
+    seconds, cheap_admissions = await beside_an_outsider(algorithm, share=1, cost=cost)
+    assert seconds is None
+    assert cheap_admissions >= 20
+
+
+@pytest.mark.parametrize("share", [0.3, 0.5, 0.7])
+@virtual
+async def test_a_costly_call_passes_beside_an_outsider_who_leaves_it_a_part_of_the_rate(share):
+    seconds, _ = await beside_an_outsider("token_bucket", share, cost=10)
+    assert seconds == pytest.approx(1 / (1 - share), abs=0.5)
+
+
+@pytest.mark.parametrize("cost", [2, 5, 10])
+@pytest.mark.parametrize("algorithm", ["token_bucket", "sliding_window_log"])
+@virtual
+async def test_a_starving_call_passes_once_the_outsider_has_stopped(algorithm, cost):
+    seconds, _ = await beside_an_outsider(algorithm, share=1, cost=cost, outsider_stops_s=10)
+    assert seconds == pytest.approx(11.5, abs=1.5)
+
+
 @virtual
 async def test_a_line_holds_up_no_other_key_and_no_other_limiter():
     limiter, tasks = await with_waiters(2)
