@@ -18,7 +18,7 @@ IS_NO_SPEED = re.compile(r"memory|MB of|The share of")
 PAGES = {
     "redis.md": (
         ["redis-server"],
-        ("-P 1, persistence everysec", "SET"),
+        ("-P 1, persistence off", "SET, by CPU time"),
         ("A start from the snapshot", "100,000 stream entries with four fields"),
     ),
     "kafka.md": (["kafka"], ("With one broker", "1 KB, produced and consumed by librdkafka"), ("a flood", "p50")),
@@ -82,6 +82,8 @@ def shares(page):
         for other in PAGES[page][0]:
             if (each := ratio(numbers, other)) and not IS_NO_SPEED.search(title) and not IS_NO_SPEED.match(caption):
                 found[caption, title, other] = 1 / each if is_time else each
+        if "redis-server µs" in numbers and "mini µs" in numbers:
+            found[caption, f"{title}, by CPU time", "redis-server"] = numbers["redis-server µs"] / numbers["mini µs"]
     for name, its_page, ours, theirs in BY_PROGRAM.get(page, []):
         table = {title: (caption, numbers) for caption, title, numbers in rows(its_page)}
         caption, our_numbers = table[ours]
@@ -120,5 +122,5 @@ def test_latencies_and_starts_count():
     redis = shares("redis.md")
     rabbit = shares("rabbit.md")
     assert percentages(redis, "a start", "as a command") < percentages(redis, "-P 16, persistence off", "GET")
-    assert percentages(rabbit, "Times", "an empty broker: start in ms")[0] > 100
+    assert percentages(rabbit, "Times", "restart after a kill, 50,000 messages: start in ms")[0] > 100
     assert percentages(rabbit, "Times", "latency at 2,000 messages a second: p99 in ms")

@@ -1,15 +1,54 @@
-"""What one ping carries, and when a node suspects a member.  Only the node A sends pings by itself."""
+"""SWIM's table, what one ping carries, and when a node suspects a member.  Only the node A sends pings by itself."""
 
 import logging
 from asyncio import get_running_loop, sleep
+from random import Random
 from unittest.mock import Mock, patch
 
 import pytest
 
-from kvstore.cluster.membership import ALIVE, DEAD, SUSPECT
+from kvstore.cluster.membership import ALIVE, DEAD, SUSPECT, Membership
 from kvstore.network.peers import SLOW_AFTER_S
 from kvstore.wire.peer import PING, PING_REQ
 from tests.kvstore.guards.stepped import RING, A, B, C, D, E, stepped
+
+
+def membership():
+    table = Membership("a", Random(1), 3, lambda *change: None)
+    table.hear({name: (5, ALIVE, (name, 1)) for name in "bcdx"}, "abcd")
+    return table
+
+
+@pytest.mark.parametrize(
+    ("rumours", "believed"),
+    [
+        ([(5, SUSPECT), (5, ALIVE)], SUSPECT),
+        ([(5, SUSPECT), (6, ALIVE)], ALIVE),
+        ([(5, DEAD), (5, SUSPECT)], DEAD),
+        ([(5, DEAD), (6, ALIVE)], ALIVE),
+        ([(4, DEAD)], ALIVE),
+    ],
+)
+def test_rumours_override_each_other_as_in_swim(rumours, believed):
+    for order in (rumours, rumours[::-1]):
+        table = membership()
+        for rumour in order:
+            table.hear({"b": (*rumour, ("b", 1))}, "abcd")
+        assert table.table["b"].status == believed
+
+
+def test_a_member_denies_its_death_with_the_next_incarnation():
+    table = membership()
+    table.hear({"a": (9, DEAD, ("old", 1))}, "abcd")
+    assert table.table["a"][:2] == (10, ALIVE)
+
+
+def test_every_member_is_pinged_in_its_turn_and_a_suspect_dies_after_its_rounds():
+    table = membership()
+    table.suspect("b", 5)
+    assert (sorted(table.next_round() for _ in range(3)), table.is_up("b")) == (["b", "c", "d"], True)
+    table.next_round()
+    assert not table.is_up("b")
 
 
 def belief(cluster, believer, name):

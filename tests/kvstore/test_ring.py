@@ -1,14 +1,12 @@
-"""Placement, the count of votes, and SWIM's table: the parts of a cluster that need no network."""
+"""Placement, the count of votes, and the properties of buckets: the parts of a cluster that need no network."""
 
 from collections import Counter
-from random import Random
 from statistics import mean
 
 import pytest
 
 import hashring
 from kvstore.cluster.buckets import Catalog
-from kvstore.cluster.membership import ALIVE, DEAD, SUSPECT, Membership
 from kvstore.cluster.ring import Preference, Ring
 from kvstore.keys import PARTITIONS, position_of
 from kvstore.requests.tally import Tally
@@ -60,44 +58,6 @@ def test_each_failed_node_gets_one_fallback_which_is_no_primary_vote():
     tally = Tally(Preference(("a", "b", "c"), (), ("a", "b", "c"), ("d", "e")), ("d", "e"))
     assert [tally.give_up(name) for name in "bbdc"] == ["d", None, "e", None]
     assert tally.votes({"a", "e"}) == (2, 1)
-
-
-def membership():
-    table = Membership("a", Random(1), 3, lambda *change: None)
-    table.hear({name: (5, ALIVE, (name, 1)) for name in "bcdx"}, "abcd")
-    return table
-
-
-@pytest.mark.parametrize(
-    ("rumours", "believed"),
-    [
-        ([(5, SUSPECT), (5, ALIVE)], SUSPECT),
-        ([(5, SUSPECT), (6, ALIVE)], ALIVE),
-        ([(5, DEAD), (5, SUSPECT)], DEAD),
-        ([(5, DEAD), (6, ALIVE)], ALIVE),
-        ([(4, DEAD)], ALIVE),
-    ],
-)
-def test_rumours_override_each_other_as_in_swim(rumours, believed):
-    for order in (rumours, rumours[::-1]):
-        table = membership()
-        for rumour in order:
-            table.hear({"b": (*rumour, ("b", 1))}, "abcd")
-        assert table.table["b"].status == believed
-
-
-def test_a_member_denies_its_death_with_the_next_incarnation():
-    table = membership()
-    table.hear({"a": (9, DEAD, ("old", 1))}, "abcd")
-    assert table.table["a"][:2] == (10, ALIVE)
-
-
-def test_every_member_is_pinged_in_its_turn_and_a_suspect_dies_after_its_rounds():
-    table = membership()
-    table.suspect("b", 5)
-    assert (sorted(table.next_round() for _ in range(3)), table.is_up("b")) == (["b", "c", "d"], True)
-    table.next_round()
-    assert not table.is_up("b")
 
 
 def test_concurrent_changes_of_different_properties_both_hold():
