@@ -6,7 +6,7 @@
     kept         persistent messages with 100 confirms outstanding, and no consumer
     drained      a consumer finds a long queue
     latency      2,000 messages a second: alone, and while the broker removes the files of a deleted queue
-    others       connections a second, start, idle memory, restart after a kill
+    others       connections a second, idle memory, restart after a kill
 
 The other loads come from driver.c, which builds a message once and sends it often.  It counts every delivery and every
 confirm, and a missing one is a fault in the report.
@@ -126,7 +126,7 @@ ROWS = (
     Row("latency", "latency at 2,000 messages a second", "latency", PACED, aim=1.0),
     Row("latency-delete", "the same, while 200 MB are deleted", "latency", PACED, aim=1.0, deletes_backlog=True),
     Row("connect", "connections a second", "connect", ("--publishers=8",), aim=2.0),
-    Row("start", "start, idle memory", "start"),
+    Row("start", "idle memory", "start"),
     Row("restart", "restart after a kill", "restart", (*KEPT[:2], "--window=5000"), durable=True),
     Row("pika", "a work queue with pika, 1 KB", "client", durable=True, aim=1.0),
     Row("pika-quorum", "the same with a quorum queue", "client", durable=True, aim=1.0, quorum=True),
@@ -337,8 +337,8 @@ def lines(results: Results) -> list[str]:
         if row.kind == "latency":
             others |= by_figure(row.text, measured, ("p50_ms", "p99_ms"), [Aim("p50_ms", row.aim, against=REAL.name)])
         elif row.kind == "start":
-            aims = Aim("start_ms", START_MS_MAX), Aim("memory_mb", MEMORY_MB_MAX)
-            others |= by_figure("an empty broker", measured, ("start_ms", "memory_mb"), aims)
+            aim = Aim("memory_mb", MEMORY_MB_MAX)  # `mini bench start` reports the time of this start
+            others |= by_figure("an empty broker", measured, ["memory_mb"], [aim])
         elif row.kind == "restart":
             aim = Aim("start_ms", START_MS_MAX + 3000 * size.restarted / 1_000_000)
             others |= by_figure(f"{row.text}, {size.restarted:,} messages", measured, ["start_ms"], [aim])
