@@ -30,6 +30,12 @@ def test_book_copies_the_examples_and_overwrites_nothing(tmp_path, monkeypatch):
     assert (said("book", "--copy-examples").exit_code, example.read_text()) == (1, "mine")
 
 
+def test_book_names_the_map_for_a_topic_that_has_no_page():
+    result = said("book", "standby", "--text")
+    assert result.exit_code == 2
+    assert result.output.endswith("book learn/map.md` leads from each topic to its code.\n")
+
+
 def test_help_lists_every_command_and_examples():
     result = said("--help")
     assert result.exit_code == 0
