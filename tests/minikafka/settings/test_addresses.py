@@ -4,7 +4,7 @@ import pytest
 
 from minikafka.settings.addresses import listeners_of, name_this_machine, voters_of
 from minikafka.settings.options import OPTIONS
-from serving.config import Given, Settings
+from serving.config import Given, SettingError, Settings
 from tests.minikafka.settings_asked import BROKER, INTERNAL, MAPPED, said
 
 
@@ -61,3 +61,14 @@ def test_a_broker_may_know_only_where_to_ask_for_controllers():
     servers = "controller.quorum.bootstrap.servers=one:9093,[::1]:9094"
     settings = load(f"{BROKER} | !controller.quorum.voters | {servers}")
     assert voters_of(settings) == {-2: ("one", 9093), -3: ("::1", 9094)}
+
+
+def test_a_file_for_zookeeper_is_told_the_cause_and_a_step_that_works():
+    def load_with(listeners):
+        properties = {"broker.id": "2", "listeners": listeners, "zookeeper.connect": "localhost:2181"}
+        return OPTIONS.load(Given(name, [value], "a file") for name, value in properties.items())
+
+    with pytest.raises(SettingError, match=r"has no ZooKeeper.*add CONTROLLER://127\.0\.0\.1:0 to listeners"):
+        load_with("PLAINTEXT://localhost:9092")
+    settings = load_with("PLAINTEXT://localhost:9092,CONTROLLER://127.0.0.1:0")
+    assert voters_of(settings) == {2: ("127.0.0.1", 0)}
