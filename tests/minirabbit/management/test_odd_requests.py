@@ -152,6 +152,19 @@ async def test_numbers_that_json_lacks_are_shown_as_texts():
         assert shown["properties"] == {"headers": {"a": "Infinity"}}
 
 
+async def test_only_an_empty_list_may_stand_for_a_table_of_headers():
+    async with site() as (live, ask, _):
+        client = await live.client()
+        await client.call(QueueDeclare(queue="jobs"))
+        for headers, expected in (([], 200), (["a"], 400), ("", 400)):
+            message = {**MESSAGE, "routing_key": "jobs", "properties": {"headers": headers}}
+            status, _ = await ask("POST", "/exchanges/%2F/amq.default/publish", message)
+            assert status == expected
+
+        _, (shown,) = await ask("POST", "/queues/%2F/jobs/get", GET)
+        assert shown["properties"] == {"headers": {}}
+
+
 async def test_the_export_of_the_largest_timestamp_can_be_imported(tmp_path):
     async with site(dir=str(tmp_path)) as (live, ask, _):
         client = await live.client()
