@@ -42,6 +42,20 @@ def test_each_reader_of_toml_says_what_is_wrong(tmp_path, text, said):
             read(file if read is read_project else text)
 
 
+@pytest.mark.parametrize("text", ["# limits\n\ndomain: auth\n", "---\n", "frontend web\n  bind :80\n", '{"a": 1}'])
+def test_a_file_of_another_program_is_told_the_format(text):
+    with pytest.raises(RulesError, match="must be TOML"):
+        read_rules(text)
+    with pytest.raises(ConfigError, match="must be TOML"):
+        read_configuration(text, None)
+
+
+@pytest.mark.parametrize("text", ["# limits\n[[rules]]\nname: a\n", "[[rules]\n", "a = b\n"])
+def test_a_typo_in_toml_gets_only_its_position(text):
+    with pytest.raises(RulesError, match=r"line \d, column \d\)$"):
+        read_rules(text)
+
+
 @pytest.mark.parametrize(("text", "said"), JSON.values(), ids=JSON)
 def test_a_file_of_definitions_says_what_is_wrong(text, said, monkeypatch):
     monkeypatch.setattr("minirabbit.definitions.loading.is_folder", lambda *_: False)
