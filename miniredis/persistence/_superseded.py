@@ -17,15 +17,18 @@ Redis needs no mark, because it appends to the old files until its next rewrite.
 from __future__ import annotations
 
 import logging
+import os
 from contextlib import closing
 from posixpath import join
 from typing import TYPE_CHECKING
 
 from durable.replace_file import replace_file
 from miniredis.persistence.aof_manifest import as_word
+from miniredis.wire.requests import split_words
 
 if TYPE_CHECKING:
     from miniredis.persistence.aof_folder import LogFolder
+    from miniredis.process._data_folder import DataFolder
 
 logger = logging.getLogger("miniredis")
 
@@ -55,6 +58,15 @@ def moved_to(folder: LogFolder) -> str | None:
     text = folder.disk.read(path).decode(errors="replace")
     new_dir, _, description = text.partition("\n")
     return new_dir if description == _description(folder) else None
+
+
+def names_this_folder(new_dir: str, data_folder: DataFolder) -> bool:
+    """Return whether the `dir` of a mark leads to `data_folder`.  The marked log was then put in place of the new one."""
+    try:
+        (path,) = split_words(new_dir.encode()) or ()  # the mark has it in quotes if it has a space
+        return data_folder.is_at(os.fsdecode(path))
+    except (OSError, ValueError):  # the folder is gone, or the mark was edited
+        return False
 
 
 def remove_mark(folder: LogFolder) -> None:

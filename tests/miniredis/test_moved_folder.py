@@ -126,6 +126,24 @@ def test_a_backup_into_another_folder_can_be_repeated_after_a_restart(old, new):
         assert ask(restored, "GET n") == ["$1", "2"]
 
 
+def test_a_backup_that_is_restored_in_the_folder_that_its_mark_names_is_told_to_delete_the_mark(new, tmp_path):
+    data = tmp_path / "my data"
+    data.mkdir()
+    mark = data / f"{LOG}.superseded"
+    with server_in(data) as server:
+        run(server, f'INCR n; CONFIG SET dir {new}; SAVE; CONFIG SET dir "{data}"; INCR n')
+        server.kill()
+        data.rename(tmp_path / "before")
+        shutil.copytree(new, data)
+        with pytest.raises(ServerError, match=f"restoring a backup.*To start from it anyway, delete {mark}") as refusal:
+            server.restart()
+        assert "--dir" not in str(refusal.value)
+
+        mark.unlink()
+        server.restart()
+        assert ask(server, "GET n") == ["$1", "1"]
+
+
 def test_the_log_can_leave_a_folder_that_was_removed(old, new):
     with server_in(old) as server:
         run(server, "INCR n")
