@@ -73,5 +73,8 @@ async def test_the_snippet_of_the_tour_turns_a_denial_into_429(tmp_path):
                 assert pages[2].headers["Retry-After"] == "30"
                 assert pages[2].headers["RateLimit"] == '"each";r=0;t=30'
                 assert (await client.post("/busiest", data="x")).status == 429
+                for coding in ("br", "zstd"):  # the service decides, although it cannot unpack these
+                    upload = await client.post("/busiest", data="x", headers={"Content-Encoding": coding})
+                    assert upload.status == 429
         finally:
             await nginx.stopped()
