@@ -60,6 +60,8 @@ class Mounts:
             return self._saved(path, source)
         if source is None:
             raise ComposeError(f"{path} is not mounted from a file of this machine")
+        if not isinstance(source, Path):  # YAML has read JSON without quotes as a mapping or a list
+            raise ComposeError(f"the content of {path} must be a text: put it in quotes")
         if not source.exists():
             raise ComposeError(f"{path} is mounted from {source}, which does not exist")
         return str(source)

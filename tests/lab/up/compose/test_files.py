@@ -101,6 +101,19 @@ def test_a_bad_file_gets_its_reason(refusal, others, reason):
     assert reason in refusal(REDIS, others)
 
 
+@pytest.mark.parametrize("value", ["{}", "[]", '{"a": 1}'])
+def test_json_without_quotes_is_an_error_only_where_we_read_it(translate, refusal, value):
+    variable = f"environment: {{FLAGS: {value}}}"
+    assert "cache: environment: cannot read it" in refusal(f"  cache: {{image: redis, {variable}}}")
+
+    configs = f"configs: {{flags: {{content: {value}}}}}"
+    reader = "cache: {image: redis, command: redis-server /flags, configs: [flags]}"
+    assert "cache: the content of /flags must be a text" in refusal(f"  {reader}\n{configs}")
+
+    others = f"  cache: {{image: redis}}\n  web: {{image: web, configs: [flags], {variable}}}\n{configs}"
+    assert list(translate(others).document) == ["cache"]
+
+
 def test_an_override_merges_variables_replaces_commands_and_can_reset(translate):
     services = """
       cache: {image: redis, command: --maxclients 5, ports: ["7001:6379"]}
