@@ -7,7 +7,7 @@ controllers of their own.
 import logging
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from logging.handlers import BufferingHandler
 from typing import Any
 
@@ -17,6 +17,7 @@ from lab.up.compose.variables import ComposeError
 from minikafka.main import arguments_of, known, refuse_protection_at_end
 from minikafka.settings.addresses import LISTENER, PROTOCOL_MAP
 from minikafka.settings.block import Block
+from minikafka.settings.broker_options import base_option, refuse_if_lacking
 from minikafka.settings.image_variables import completed, image_variables, without_value
 from minikafka.settings.options import OPTIONS
 from minikafka.settings.security_options import JAAS_FILE, PROTOCOLS, without_open_authorizer
@@ -34,6 +35,14 @@ FIRST_TAG_OF_KAFKA_4 = {"apache": 4, "bitnami": 4, "confluentinc": 8}
 """By the owner of the image.  wurstmeister/kafka has no such tag."""
 FIRST_GENERATED_ID = 1001
 """ZooKeeper gives a broker without an id one above reserved.broker.max.id."""
+_TLS_OR_SASL = (
+    r"(advertised\.)?listeners=.*(SSL|SASL_PLAINTEXT)://.*",
+    r"(listener\.security\.protocol\.map|security\.inter\.broker\.protocol)=.*(SSL|SASL_PLAINTEXT) *(,.*)?",
+    r"(.*\.)?(sasl|ssl\.keystore)\..*=.+",
+)
+"""The lines of a properties file that protect a listener, or that give it users or a key."""
+_STOCK_PROTOCOL = re.compile(r"\b(\w+):\1\b")
+"""An entry such as SSL:SSL, which the map of protocols has whether or not a listener uses it."""
 
 
 def read(service: Service) -> None:
@@ -137,6 +146,37 @@ def _properties(service: Service) -> list[Given]:
         roles = Given("process.roles", [""], "")  # with it, `completed` leaves ZooKeeper to us
         lines += completed([roles, *lines], variables, OPTIONS, mounts.exists) + arguments.given
         return [each._replace(words=[" ".join(each.words).strip()]) for each in without_open_authorizer(lines)]
+
+
+def protection_in_script_files(service: Service) -> str | None:
+    """Return the name of a property in the files of a service's script that asks for a protection, or None.
+
+    The lines are judged one by one, because the file as a whole may be invalid.
+    """
+    lines: list[Given] = []
+    for path in service.script_files:
+        with suppress(ComposeError):  # it is no readable file
+            lines += read_properties(service.mounts.text(path), path)
+    with _warnings([]):
+        lines = without_open_authorizer(lines)
+    return next((line.name for line in lines if _is_lacking(line) or _is_tls_or_sasl(line)), None)
+
+
+def _is_lacking(line: Given) -> bool:
+    """Return whether a line turns on a protection that minikafka lacks, at all or for a single listener."""
+    option = base_option(OPTIONS, line.name)
+    if option is None or not (option.lacking or line.name.endswith(".max.connections")):
+        return False
+    try:
+        refuse_if_lacking(OPTIONS, line.name, line.words[0])
+    except ValueError:  # the value is not the default, and may be a placeholder
+        return True
+    return False
+
+
+def _is_tls_or_sasl(line: Given) -> bool:
+    value = _STOCK_PROTOCOL.sub("", line.words[0])
+    return any(re.fullmatch(pattern, f"{line.name}={value}", re.IGNORECASE) for pattern in _TLS_OR_SASL)
 
 
 def _block(service: Service) -> Block:

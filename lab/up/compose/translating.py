@@ -27,6 +27,8 @@ class Translator:
         self._scratch = scratch
         self._services: dict[str, Service] = {}
         self._refused: dict[str, str] = {}  # the reason, by service
+        self._with_script_files: dict[str, Service] = {}  # also those that were refused
+        self._unread_files: dict[str, str] = {}  # the note that says why, by service
         self.network = Network(descriptions, self._services)
 
     def document(self, chosen: list[str], preferred: Collection[str] = ()) -> dict[str, Any]:
@@ -34,11 +36,9 @@ class Translator:
 
         If two services publish the same port, one that is `preferred` gets it.
         """
-        for name in chosen:
-            with self._refusing(name):
-                self._read(name, self.descriptions[name])
-        while not self._translate_all(preferred):
-            self.tables.clear()  # the remaining tables may refer to a service that was refused
+        self._translate(chosen, preferred)
+        while self._give_up_refused_files():
+            self._translate(chosen, preferred)
 
         document = {name: table for service in self._services for name, table in self.tables[service].items()}
         for service in self._services.values():
@@ -66,6 +66,43 @@ class Translator:
         if self._refused:
             self.notes.append(f"Not asked for, and mini could not start them: {', '.join(self._refused)}")
 
+    def _translate(self, chosen: list[str], preferred: Collection[str]) -> None:
+        """Fill `tables` for the `chosen` services, and forget the results of an earlier attempt."""
+        for results in (
+            self.notes,
+            self.tables,
+            self.for_docker,
+            self._services,
+            self._refused,
+            self._with_script_files,
+        ):
+            results.clear()
+        for name in chosen:
+            with self._refusing(name):
+                self._read(name, self.descriptions[name])
+        while not self._translate_all(preferred):
+            self.tables.clear()  # the remaining tables may refer to a service that was refused
+
+    def _give_up_refused_files(self) -> bool:
+        """Let each refused service do without the properties file of its script.  Return whether there was one.
+
+        The script may fill in placeholders, or start a ZooKeeper, so the file may be right although we cannot use it.
+        A service whose file asks for a protection stays refused, because it would start as an open broker.
+        """
+        has_given_up = False
+        for name, service in self._with_script_files.items():
+            if name not in self._refused:
+                continue
+            files = " and ".join(service.script_files)
+            reason = self._refused[name]
+            protection = _module_of(service).protection_in_script_files(service)
+            if protection is None:
+                self._unread_files[name] = f"it starts without {files}, which mini cannot use: {reason}"
+                has_given_up = True
+            elif protection not in reason:
+                self._refused[name] = f"{reason}; it cannot start without {files}, where {protection} protects it"
+        return has_given_up
+
     def _read(self, name: str, description: Description) -> None:
         """Read a service if it is ours, or else note what becomes of it."""
         is_built = "build" in description
@@ -76,6 +113,11 @@ class Translator:
             raise ComposeError("; ".join(errors))
         if row:
             service = Service.of(name, row, description, self._scratch)
+            if name in self._unread_files:
+                service.script_files = []
+                service.notes.append(self._unread_files[name])
+            elif service.script_files:
+                self._with_script_files[name] = service
             if service.is_client():
                 self.notes.append(f"{name}: is not started, because no command of the file is run")
             else:

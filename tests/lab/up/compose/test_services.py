@@ -189,6 +189,86 @@ def test_kafkas_listeners_move_to_the_loopback_and_its_script_is_not_run(transla
     ]
 
 
+START = "kafka-storage format -t ID -c /k/server.properties && kafka-server-start /k/server.properties"
+SCRIPTS = {"in the command": f'sh -c "{START}"', "mounted": "sh /k/start.sh"}
+PROPERTIES = """
+    process.roles=broker,controller
+    controller.quorum.voters=1@localhost:9093
+    listeners=PLAINTEXT://:9092,CONTROLLER://:9093
+    listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL
+    auto.create.topics.enable=false
+"""
+NOT_RUN = "log: its command is not run; the server starts from its variables and files"
+
+
+def scripted(command, *more_lines):
+    """Return the services and the files of a broker whose script names PROPERTIES.  Later lines win."""
+    service = f"  log: {{image: confluentinc/cp-kafka, volumes: [./k:/k], command: '{command}'}}"
+    return service, {"k/start.sh": START, "k/server.properties": PROPERTIES + "\n".join(more_lines)}
+
+
+@pytest.mark.parametrize("command", SCRIPTS.values(), ids=SCRIPTS)
+def test_the_file_with_which_a_script_starts_kafka_is_read(translate, command):
+    found = translate(*scripted(command))
+    assert found.document["log"]["settings"]["auto.create.topics.enable"] == "false"
+    assert found.notes == [NOT_RUN]
+
+
+@pytest.mark.parametrize("command", SCRIPTS.values(), ids=SCRIPTS)
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["node.id=@ID@", "authorizer.class.name="],
+        ["advertised.listeners=PLAINTEXT://HOST:PORT"],
+        ["controller.quorum.voters=VOTERS"],
+    ],
+)
+def test_a_broker_starts_without_the_file_of_its_script_if_that_is_refused(translate, command, lines):
+    found = translate(*scripted(command, *lines))
+    assert found.document == translate("  log: {image: confluentinc/cp-kafka}").document
+    assert found.notes[0].startswith("log: it starts without /k/server.properties, which mini cannot use: ")
+    assert found.notes[1:] == [NOT_RUN]
+
+
+def test_a_file_for_zookeeper_is_read_only_if_that_is_a_service(translate):
+    service, files = scripted(SCRIPTS["mounted"])
+    files["k/server.properties"] = "broker.id=0\nzookeeper.connect=zk:2181\nnum.partitions=3"
+    assert translate(service, files).notes[0].endswith("cannot use: its peer zk:2181 is no service of the file")
+
+    found = translate(f"{service}\n  zk: {{image: zookeeper}}", files)
+    assert found.document["log"]["settings"]["num.partitions"] == "3"
+
+
+@pytest.mark.parametrize(
+    ("lines", "named"),
+    [
+        (["authorizer.class.name=kafka.security.authorizer.AclAuthorizer"], "authorizer.class.name"),
+        (["node.id=@ID@", "max.connections.per.ip=@LIMIT@"], "max.connections.per.ip"),
+        (["listener.name.plaintext.max.connections=5"], "max.connections"),
+        (["listeners=SASL_SSL://HOST:PORT"], "where listeners protects it"),
+        (["node.id=@ID@", "listener.security.protocol.map=PLAINTEXT:SSL"], "listener.security.protocol.map"),
+        (["listeners=@LISTENERS@", "sasl.enabled.mechanisms=PLAIN"], "sasl.enabled.mechanisms"),
+    ],
+)
+def test_a_refused_file_that_asks_for_a_protection_fails_the_run(refusal, lines, named):
+    assert named in refusal(*scripted(SCRIPTS["mounted"], *lines))
+
+
+def test_a_file_that_the_script_copies_is_not_read(translate):
+    service, _ = scripted('sh -c "cp /k/server.properties /tmp/s && kafka-server-start /tmp/s"')
+    found = translate(service, {"k/server.properties": "num.partitions=3"})
+    assert "num.partitions" not in found.document["log"]["settings"]
+    assert found.notes == [NOT_RUN]
+
+
+def test_a_script_that_starts_two_servers_gets_neither_file(translate):
+    service, files = scripted(
+        'sh -c "kafka-server-start /k/other.properties & kafka-server-start /k/server.properties"'
+    )
+    found = translate(service, files | {"k/other.properties": "process.roles=controller"})
+    assert found.notes[0].endswith("which mini cannot use: its script starts several servers")
+
+
 def test_brokers_that_share_a_zookeeper_form_one_cluster(translate):
     found = translate("""
       zk: {image: zookeeper}
