@@ -208,6 +208,20 @@ async def test_a_reset_is_free_once_the_final_response_has_begun(rig, monkeypatc
     assert (client.goaway is None) == is_free
 
 
+@pytest.mark.parametrize(("waited_s", "is_free"), [(0.03, False), (0.06, True)])
+@simulated
+async def test_a_reset_is_free_once_the_client_has_waited_for_the_response(rig, monkeypatch, waited_s, is_free):
+    monkeypatch.setattr("lb.http2.session.CREDIT_MAX", 10)
+    (await rig.origin()).gate.clear()
+    await rig.start(ON)
+    client = await connect(rig)
+    ids = [client.begin() for _ in range(20)]
+    await client.read_for(waited_s)
+    client.write(b"".join(map(reset, ids)))
+    await client.read_for(1)
+    assert (client.goaway is None) == is_free
+
+
 @pytest.mark.heavy
 @simulated
 async def test_a_busy_client_may_cancel_every_second_request(rig):
