@@ -93,6 +93,35 @@ async def test_a_standby_that_is_discovered_later_as_a_primary_is_logged(rig, ca
     assert f"web/{HOST}:8001 is a primary, since listed lists it without standby" in caplog.messages
 
 
+IGNORED_WEIGHTS = "the weights in web have no effect with round_robin; weighted_round_robin uses them"
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "weight", "warnings"),
+    [
+        ('algorithm = "round_robin"', 3, (f"lb.toml, line 7: pools.web.algorithm: {IGNORED_WEIGHTS}",)),
+        ('algorithm = "round_robin"', 0, ()),
+        ('algorithm = "maglev"', 3, ()),
+        ("", 3, ()),
+    ],
+)
+@simulated
+async def test_a_reload_warns_of_weights_that_the_algorithm_ignores(rig, algorithm, weight, warnings):
+    await rig.start(backends="[8001]")
+    await rig.reload(pool=algorithm, backends=f"[8001, {{ address = 8002, weight = {weight} }}]")
+    assert (len(rig.pool.backends), rig.server.warnings) == (2, warnings)
+
+
+@pytest.mark.parametrize("at_first", ["8002", "8002 weight=2"])
+@simulated
+async def test_a_discovered_weight_that_the_algorithm_ignores_is_logged_once(rig, caplog, at_first):
+    (rig.folder / "listed").write_text(at_first)
+    await rig.start(pool='backends_file = "listed"\nalgorithm = "round_robin"', backends="[8001]")
+    (rig.folder / "listed").write_text("8002 weight=3\n8003")
+    await asyncio.sleep(2)
+    assert (len(rig.pool.backends), caplog.text.count(IGNORED_WEIGHTS)) == (3, 1)
+
+
 @pytest.mark.parametrize("text", ["counter=1 lease=5", "counter=1 lease=5 weight=1"])
 def test_an_entry_of_a_registry_states_a_weight_only_if_it_was_given_one(text):
     assert str(read_entry("a:1", text)) == text
