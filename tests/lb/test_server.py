@@ -7,9 +7,12 @@ import pytest
 from click.testing import CliRunner
 from prometheus_client.parser import text_string_to_metric_families
 
+from cli.lb.admin import show
 from cli.main import main
+from lab.status.lb import with_shares
 from lb.admin.site import AdminSite
-from tests.lb.rig import HOST, now, on_sockets, request, simulated
+from lb.admin.status import status_of
+from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
 
@@ -120,6 +123,42 @@ async def test_the_commands_steer_a_running_balancer(rig):
     ]:
         assert said in await mini(*words)
         assert set(await rig.who(2)) == set(serving)
+
+
+def shown_row(status, capsys):
+    """Return the cells of the only backend in the table of `mini lb status`, by their columns."""
+    show(with_shares(status))
+    _, head, row = capsys.readouterr().out.splitlines()
+    return dict(zip(head.split(), row.split(), strict=True))
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+@simulated
+async def test_a_backend_that_answers_500_at_once_shows_its_failures_and_its_real_latency(rig, capsys, fast_paths):
+    origin = await rig.origin()
+    origin.delay = 0.02
+    await rig.start(fast_paths=fast_paths)
+    for status in (200, 404, 500, 503):
+        origin.answer = ok(status=status)
+        await asyncio.sleep(5)  # the earlier samples fade
+        await rig.ask()
+
+    status = status_of(rig.server)
+    (backend,) = status["pools"][0]["backends"]
+    assert (backend["failures"], backend["errors"], round(backend["recent_ms"])) == (0, 2, 1000)
+    row = shown_row(status, capsys)
+    assert (row["failures"], float(row["latency_ms"])) == ("2", pytest.approx(20, abs=5))
+
+
+@simulated
+async def test_the_table_of_an_older_balancer_has_the_columns_that_it_knows(rig, capsys):
+    await rig.start(backends="[8001]")
+    await rig.ask()
+    status = status_of(rig.server)
+    (backend,) = status["pools"][0]["backends"]
+    del backend["errors"], backend["latency_ms"]
+    row = shown_row(status, capsys)
+    assert (row["failures"], row["recent_ms"]) == ("1", "1000.0")
 
 
 @on_sockets

@@ -2,6 +2,7 @@
 
 import re
 
+from lab.processes.kv import http
 from tests.page.visitor import (
     POSITIVE,
     counter,
@@ -70,6 +71,21 @@ def test_a_slow_backend_still_gets_requests_and_each_is_slow(page):
     (slow,) = run_experiment(page, "Slow a backend down")
     expect(backend(page, slow)).to_have_text(re.compile(r"(?<!not )serving[1-9]\d*%share([2-9]\d\d|\d,\d+)ms latency"))
     expect(backend(page, slow)).to_contain_text(re.compile(r"weight 1, \d+ active request"))
+
+
+def test_the_errors_of_a_sick_backend_count_as_failures(page, lab):
+    def ask(name, *request):
+        return http(("127.0.0.1", lab.rows()[name]["port"]), *request).status
+
+    visit(page, TITLE)
+    sick = backend(page, "demo-2")
+    expect(sick).to_contain_text("upserving")
+    before = int(re.search(r"(\d+)failure", sick.text_content())[1])
+    ask("demo-2", "POST", "/fail")
+    errors = [ask("lb", "GET", "/") for _ in range(6)].count(500)
+    ask("demo-2", "POST", "/recover")
+    assert errors > 0
+    expect(sick).to_contain_text(f"ms latency{before + errors}failure")
 
 
 def test_a_healthy_standby_is_called_one(page, lab):

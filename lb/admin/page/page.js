@@ -62,7 +62,8 @@ function showBackend(row, backend) {
     state: backend.state.endsWith("open") ? `circuit ${backend.state}` : backend.state,
     note: [role, backend.mode === "enabled" && backend.state !== "up" && backend.last_failure].filter(Boolean).join("; "),
     rate: rateOf(row, backend.requests),
-    recent: ms(backend.recent_ms), p50: ms(backend.p50_ms, "≤ "), p99: ms(backend.p99_ms, "≤ "),
+    failures: backend.failures + backend.errors,
+    recent: ms(backend.latency_ms), p50: ms(backend.p50_ms, "≤ "), p99: ms(backend.p99_ms, "≤ "),
   };
   row.dataset.state = backend.state;
   for (const cell of row.querySelectorAll("[data-show]")) cell.textContent = values[cell.dataset.show].toLocaleString("en");
