@@ -46,7 +46,7 @@ export function perSecond(server, counter) {
 
 const RECEIVERS = {
   hello: (hello) => ({ hello, feedError: "" }),
-  nodes: (nodes) => ({ nodes }),
+  nodes: (nodes) => ({ nodes: nodes.filter((node) => !node.left) }), // a node that has left its cluster is not drawn
   traffic(traffic) {
     const { round } = traffic, last = lab.traffic?.round;
     const hasEnded = lab.traffic && round?.phase === "done" && round.ended !== last?.ended;
