@@ -63,7 +63,7 @@ def moved_to(folder: LogFolder) -> str | None:
 def names_this_folder(new_dir: str, data_folder: DataFolder) -> bool:
     """Return whether the `dir` of a mark leads to `data_folder`.  The marked log was then put in place of the new one."""
     try:
-        (path,) = split_words(new_dir.encode()) or ()  # the mark has it in quotes if it has a space
+        (path,) = split_words(new_dir.encode()) or []  # the mark has it in quotes if it has a space
         return data_folder.is_at(os.fsdecode(path))
     except (OSError, ValueError):  # the folder is gone, or the mark was edited
         return False
