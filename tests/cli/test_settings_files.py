@@ -4,6 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
+import lb.main
+import ratelimit.main
 from lab.up.project import ProjectError, read_project
 from lb.config.configuration import ConfigError
 from lb.config.reading import read_configuration
@@ -48,6 +50,9 @@ def test_a_file_of_another_program_is_told_the_format(text):
         read_rules(text)
     with pytest.raises(ConfigError, match="must be TOML"):
         read_configuration(text, None)
+    for program in (lb.main.PROGRAM, ratelimit.main.PROGRAM):  # a start reads the table [server] first
+        with pytest.raises(SettingError, match="must be TOML; `mini ratelimit example` and `mini lb example`"):
+            program.read_file(text, "other.conf", None)
 
 
 @pytest.mark.parametrize("text", ["# limits\n[[rules]]\nname: a\n", "[[rules]\n", "a = b\n"])
