@@ -1,6 +1,7 @@
 """What mini.toml says of the lab's balancer and limiter, and what becomes of a reader's edits to their files."""
 
 import re
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -111,6 +112,49 @@ def test_an_address_moves_only_if_it_stands_for_a_demo_backend(pool, port, next_
     edit(next_to, table + next_to if next_to.startswith("[") else next_to + table)
     lb_command(8080, Path(), 9002, admin=8404)
     assert table.replace("9001", str(port)) in Path("lb.toml").read_text()
+
+
+WEIGHT_AFTER_ANOTHER_POOL = """
+[pools.mine]
+backends = [{ address = "127.0.0.1:9001" }]
+
+[[pools.demo.backends]]
+address = "127.0.0.1:9001"
+weight = 3
+
+[[pools.yours.backends]]
+address = "127.0.0.1:9001"
+"""
+AS_SAVED = {
+    "plain": lambda text: text,
+    "CR LF": lambda text: text.replace("\n", "\r\n"),
+    "byte order mark": lambda text: f"\ufeff{text}",
+    "no last line end": str.rstrip,
+    "indented": lambda text: textwrap.indent(text, "\t"),
+    "spaces and a comment": lambda text: text.replace("[[pools.demo.backends]]", "[[ pools.demo.backends ]] # mine"),
+    "quoted": lambda text: text.replace("pools.demo.", "pools.'demo'."),
+}
+
+
+@pytest.mark.parametrize("saved", AS_SAVED.values(), ids=AS_SAVED)
+def test_a_table_of_the_demo_pool_moves_also_after_another_pool(saved):
+    lb_command(8080, Path(), 9001, admin=8404)
+    file = Path("lb.toml")
+    file.write_text(saved(file.read_text() + WEIGHT_AFTER_ANOTHER_POOL), "utf-8")
+    lb_command(8080, Path(), 9002, admin=8404)
+    explanation = explain(check(file))
+    assert "The pool demo has 127.0.0.1:9002 (weight 3)." in explanation
+    assert "The pool mine has 127.0.0.1:9001." in explanation
+    assert "The pool yours has 127.0.0.1:9001." in explanation
+
+
+def test_a_table_of_a_pool_that_reads_backends_txt_moves_also_after_another_pool():
+    lb_command(8080, Path(), 9001, admin=8404)
+    edit("[pools.demo]", '[pools.mine]\nbackends_file = "backends.txt"\n[pools.demo]')
+    table = '[[pools.mine.backends]]\naddress = "127.0.0.1:9001"\n'
+    edit("fall = 2 }\n", f"fall = 2 }}\n{table}")
+    lb_command(8080, Path(), 9002, admin=8404)
+    assert table.replace("9001", "9002") in Path("lb.toml").read_text()
 
 
 def test_the_name_of_the_demo_pool_may_be_quoted():
