@@ -24,6 +24,26 @@ def test_an_invalid_port_is_refused(tmp_path, word):
     assert f"{word!r} is not NAME=PORT with NAME one of {', '.join(each.name for each in ALL_SERVERS)}" in result.output
 
 
+@pytest.mark.parametrize(
+    ("content", "names", "chosen"),
+    [
+        ('[redis.settings]\nappendonly = "no"', [], "redis"),
+        ("[lb]", [], "demo, lb"),
+        ("[redis]", ["redis"], None),
+        ("[redis]\n[kafka]\n[rabbit]\n[kv]\n[ratelimit]\n[lb]", [], None),
+        ("", [], None),
+    ],
+)
+def test_up_names_the_mini_toml_that_has_chosen_other_servers(tmp_path, monkeypatch, content, names, chosen):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("cli.up.supervise", Mock(side_effect=SystemExit(0)))
+    file = tmp_path / "mini.toml"
+    file.write_text(content)
+    result = CliRunner().invoke(main, ["up", *names])
+    remark = f"{file} chooses the servers: {chosen}.  `mini up -d NAME` adds another.\n" if chosen else ""
+    assert (result.exit_code, result.stdout, result.stderr) == (0, "", remark)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("call", "flags", "what"),
