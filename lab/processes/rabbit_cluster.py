@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import unquote, urlsplit
 
+from lab.processes._whole_files import write_whole
 from lab.processes.child import Child, free_ports, kept_for_a_server
 from lab.processes.kv import http
 from lab.processes.links import Dial, Links
@@ -53,12 +54,12 @@ def _secret_file(folder: Path) -> Path:
     An argument would be visible to all users.  The file is in no node's folder, because such a folder may be emptied.
     """
     folder.mkdir(0o700, parents=True, exist_ok=True)
-    (folder / ".gitignore").write_text("*\n")
+    write_whole(folder / ".gitignore", "*\n")
     file = folder / "secret.conf"
     file.touch(0o600)
     file.chmod(0o600)  # a copy may have lost its mode
     if not file.stat().st_size:
-        file.write_text(f"cluster_secret = {COOKIE}\n")
+        write_whole(file, f"cluster_secret = {COOKIE}\n")
     return file
 
 

@@ -4,14 +4,16 @@
     cut, slow, heal              change the links between the nodes of a cluster (lab/processes/links.py)
 
 The event is logged before the action, so that a cause stands before its effects in `mini events`.  An action that
-would change nothing says so, and logs nothing.
+would change nothing says so, and logs nothing.  Only the demo backends are told before the event: that can fail on a
+full disk, and the action is then refused as a whole.
 """
 
 from collections.abc import Mapping, Sequence
 from itertools import chain
+from typing import Any
 
 from lab.plurals import listed
-from lab.processes import demo
+from lab.processes import _demo_faults
 from lab.processes.links import Links
 from lab.terminal import mini
 from lab.up.members import Lab, Member, ending
@@ -88,8 +90,10 @@ SIGNALS = {"kill": kill, "stop": stop, "pause": pause, "resume": resume}
 
 def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
     """Cut the members off from the rest of their clusters.  If they are a whole cluster, cut it into single nodes."""
+    clusters = _by_cluster(lab, members)
+    _notify_demo_backends(lab, members, cut=True)
     lines = []
-    for nodes in _by_cluster(lab, members):
+    for nodes in clusters:
         server, links, names = nodes[0].server, nodes[0].links, [node.name for node in nodes]
         rest = [member for member in lab.cluster_of(nodes[0]) if member not in nodes]
         if server.plays_faults:
@@ -105,7 +109,6 @@ def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
         lab.log.info("Cut %s off from %s", _names(nodes), others, extra={"event": "cut"})
         for side in sides:
             links.cut(side)
-        _notify_demo_backends(lab, nodes)
         lines.append(f"{_names(nodes)}: cut off from {others}")
     return lines
 
@@ -121,10 +124,11 @@ def slow(lab: Lab, members: Sequence[Member], delay_ms: object) -> list[str]:
         raise Refused(f"a delay is 1 to {DELAY_MS_MAX} ms")
     if all(member.links.delays_ms.get(member.name) == delay_ms for member in members):
         return [f"{_names(members)}: {delay_ms} ms of delay each way already"]
-    for nodes in _by_cluster(lab, members):
+    clusters = _by_cluster(lab, members)
+    _notify_demo_backends(lab, members, slow_ms=delay_ms)
+    for nodes in clusters:
         lab.log.info("Delayed the links of %s by %d ms each way", _names(nodes), delay_ms, extra={"event": "slowed"})
         nodes[0].links.slow([node.name for node in nodes], delay_ms)
-        _notify_demo_backends(lab, nodes)
     return [f"{_names(members)}: {delay_ms} ms of delay each way"]
 
 
@@ -133,10 +137,10 @@ def heal(lab: Lab, members: Sequence[Member]) -> list[str]:
     affected = [member for member in members if member.name in member.links.sides | member.links.delays_ms]
     if not affected:
         return ["nothing to heal"]
+    _notify_demo_backends(lab, affected, cut=False, slow_ms=0)
     lab.log.info("Healed the links of %s", _names(affected), extra={"event": "healed"})
     for member in affected:
         member.links.heal([member.name])
-    _notify_demo_backends(lab, affected)
     return [f"{_names(affected)}: healed"]
 
 
@@ -154,9 +158,14 @@ def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
     return list(clusters.values())
 
 
-def _notify_demo_backends(lab: Lab, members: Sequence[Member]) -> None:
-    """Tell the members that play their faults themselves what these are now."""
+def _notify_demo_backends(lab: Lab, members: Sequence[Member], **changes: Any) -> None:
+    """Change the faults of those members that play their faults themselves, for all or for none.  Raises OSError."""
+    orders = {}
     for member in members:
         if member.server.plays_faults:
             row = member.row()
-            demo.order_faults(lab.data / member.name, row["cut"], row["slow_ms"])
+            present = _demo_faults.Faults(row["cut"], row["slow_ms"])
+            wanted = present._replace(**changes)
+            if wanted != present:
+                orders[lab.data / member.name] = wanted
+    _demo_faults.order(orders)

@@ -19,7 +19,9 @@ from pathlib import Path
 from typing import Any
 
 from durable.system import flock
+from lab.processes._whole_files import naming
 from lab.terminal import mini
+from lab.up._folder_advice import ADVICE
 
 SOCKET = "control.sock"
 LOCK = "lab.lock"
@@ -59,8 +61,8 @@ def needing(what: str, data: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        advice = "Name a folder on another file system with --data, or with: export MINI_DATA=~/mini-data"
-        raise OSError(error.errno, f"cannot create {what} here ({error.strerror}).\n{advice}", str(data)) from None
+        message = f"cannot create {what} here ({error.strerror}).\n{ADVICE.get()}"
+        raise OSError(error.errno, message, str(data)) from None
 
 
 def hold(data: Path) -> int:
@@ -77,8 +79,14 @@ def hold(data: Path) -> int:
         os.close(lock)
         advice = "`mini ps` shows its servers, and `mini up -d NAME` adds one"
         raise AlreadyRunning(f"`mini up` runs already in {data} (pid {pid});\n{advice}")
-    os.truncate(lock, 0)
-    os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+    try:
+        with naming(data / LOCK):
+            # The file is not emptied first, because a full disk might not give its block back.
+            size = os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+            os.truncate(lock, size)
+    except OSError:
+        os.close(lock)
+        raise
     return lock
 
 

@@ -16,6 +16,7 @@ from os import pathsep
 from pathlib import Path
 from typing import NamedTuple
 
+from lab.processes._whole_files import read_whole, write_whole
 from lab.processes.child import our_program, python_path
 from lab.processes.lb import http_status
 from lab.processes.peer import PeerMissing, how_to_get
@@ -90,10 +91,11 @@ class Example:
 
     def balancer_command(self, port: int, admin: int, folder: Path, ports: Mapping[str, Sequence[int]]) -> list[str]:
         """Write the balancer's files into `folder`, and return its command.  `ports` has those of each service."""
-        content = (SOURCES / self.name / "lb.toml").read_text()
-        (folder / "lb.toml").write_text(re.sub(r"(?m)^listen = \d+", f"listen = {port}", content, count=1))
+        content = read_whole(SOURCES / self.name / "lb.toml")
+        write_whole(folder / "lb.toml", re.sub(r"(?m)^listen = \d+", f"listen = {port}", content, count=1))
         for service in self.services:
-            (folder / f"{service.name}.txt").write_text("".join(f"127.0.0.1:{each}\n" for each in ports[service.name]))
+            lines = [f"127.0.0.1:{each}\n" for each in ports[service.name]]
+            write_whole(folder / f"{service.name}.txt", "".join(lines))
         return our_program("cli.main", "lb", "start", str(folder / "lb.toml"), "--admin-port", str(admin))
 
 
