@@ -58,3 +58,30 @@ def test_a_file_system_that_lacks_a_feature_is_named_with_a_remedy(tmp_path, mon
     result = CliRunner().invoke(main, ["up", "redis", "--port=redis=0", "--port=page=0", f"--data={tmp_path}", *flags])
     assert result.exit_code == 1 and "--data" in result.output
     assert result.output.startswith(f"Error: {tmp_path}: cannot create {what} here (Not supported).")
+    assert result.output.endswith("--data, or with: export MINI_DATA=~/mini-data\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("call", ["asyncio.start_unix_server", "lab.up.control.flock"])
+@pytest.mark.parametrize("server", ["kafka", "kv"])
+def test_a_cluster_command_does_not_advise_the_variable_that_it_ignores(tmp_path, monkeypatch, server, call):
+    monkeypatch.setattr(call, Mock(side_effect=OSError(errno.EOPNOTSUPP, "Not supported")))
+    monkeypatch.setattr("cli.kafka.cluster.free_ports", lambda first, count: first)  # no node is started
+    result = CliRunner().invoke(main, [server, "cluster", f"--data={tmp_path}"])
+    assert result.exit_code == 1
+    assert result.output.endswith("(Not supported).\nName a folder on another file system with --data\n")
+
+
+@pytest.mark.parametrize(("free", "remark"), [(0, ", and the disk of {} is full"), (4096, "")])
+def test_a_start_in_the_background_that_fails_names_a_full_disk(tmp_path, monkeypatch, free, remark):
+    monkeypatch.setattr("lab.up.detached.start", Mock(return_value=None))
+    monkeypatch.setattr("shutil.disk_usage", Mock(return_value=Mock(free=free)))
+    result = CliRunner().invoke(main, ["up", "-d", "redis", f"--data={tmp_path}"])
+    assert (result.exit_code, result.output) == (1, f"Error: the servers did not start{remark.format(tmp_path)}\n")
+
+
+@pytest.mark.parametrize(("encoding", "shown"), [("latin-1", b"\xe9\\u20ac"), ("utf-8", "é€".encode())])
+def test_a_letter_that_the_terminal_lacks_is_escaped(tmp_path, encoding, shown):
+    result = CliRunner(charset=encoding).invoke(main, ["down", f"--data={tmp_path}/é€"])
+    assert result.exit_code == 0
+    assert result.stdout_bytes.endswith(shown + b", because that folder does not exist\n")
