@@ -1,4 +1,4 @@
-"""Which services of a compose file a run starts, and which can stop it.  Nothing is started here."""
+"""Which servers a run starts, which services can stop it, and what a dry run prints.  Nothing is started here."""
 
 from pathlib import Path
 
@@ -57,6 +57,53 @@ def test_only_the_named_services_and_what_they_need_are_started_and_judged(wante
 def test_a_needed_service_that_cannot_start_stops_the_run(wanted, reason):
     with pytest.raises(ProjectError, match=reason):
         plan_of(wanted, print)
+
+
+TOML = """# the shop
+[redis]
+port = 7002
+[ratelimit]
+[kafka]
+nodes = 2
+[redis-ha]
+password = "secret"
+[jobs]
+kind = "rabbit"
+"""
+
+
+@pytest.mark.parametrize(
+    ("toml", "wanted"),
+    [
+        (TOML, Wanted()),
+        (TOML, Wanted(["kv"])),
+        (TOML, Wanted(["kafka", "lb"])),
+        (TOML, Wanted(["ratelimit"])),
+        (TOML, Wanted(["rabbit"])),
+        (TOML, Wanted(["redis-ha"])),
+        (TOML, Wanted(["ha-2"])),
+        (TOML, Wanted(without=["kafka", "redis-ha"])),
+        ("[redis]  # without a line end", Wanted(["redis", "kafka", "kafka"])),
+        ("# no table yet", Wanted(["redis"])),
+        ("", Wanted(["kv"], ["compose.yaml"])),
+        ("", Wanted(["cache", "kafka", "ratelimit"], ["compose.yaml"])),
+        ("", Wanted(as_service="web")),
+    ],
+    ids=lambda value: " ".join(value.names) if isinstance(value, Wanted) else "",
+)
+def test_the_text_of_a_dry_run_plans_the_same_nodes_on_the_same_ports(toml, wanted):
+    def nodes(plan):
+        return {(node, server.port) for server in plan.servers for node in server.names()}
+
+    Path("mini.toml").write_text(toml)
+    plan = plan_of(wanted, print)
+    Path("printed.toml").write_text(plan.toml)
+    assert nodes(plan_of(Wanted(files=["printed.toml"]), print)) == nodes(plan)
+
+
+def test_a_dry_run_of_a_whole_file_keeps_its_comments():
+    Path("mini.toml").write_text(TOML)
+    assert plan_of(Wanted(), print).toml == TOML
 
 
 def test_a_known_name_ignores_the_compose_file():
