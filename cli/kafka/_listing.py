@@ -3,10 +3,10 @@
 from contextlib import suppress
 
 from cli._reporting import say_missing
-from cli.kafka._faults import NO_ANSWER
 from cli.kafka.client import text_of
 from lab.plurals import count_of
 from minikafka.client import admin
+from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Cluster
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.groups import ListGroupsResponse

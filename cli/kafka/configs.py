@@ -10,13 +10,14 @@ import click
 
 from cli._reporting import say_missing
 from cli.addresses import json_option
-from cli.kafka._faults import NO_ANSWER, sending
+from cli.kafka._faults import sending
 from cli.kafka._listing import fenced_brokers, listed_groups
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.status import print_json
 from cli.words import Group
 from lab.terminal import printable
 from minikafka.client import admin
+from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Address, Cluster
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import DescribeConfigsResponse

@@ -9,6 +9,9 @@ from typing import Any
 
 from minikafka.wire.errors import ErrorCode, KafkaError
 
+NO_ANSWER = (ErrorCode.NETWORK_EXCEPTION, ErrorCode.REQUEST_TIMED_OUT)
+"""The errors of a request that has got no response."""
+
 AFTER_THE_WRITE = {
     ErrorCode.REQUEST_TIMED_OUT,
     ErrorCode.NETWORK_EXCEPTION,
@@ -42,6 +45,14 @@ RESULTS: dict[str, Callable[[Any], Iterable[Any]]] = {
     ],
 }
 """The admin APIs that change something, with the parts of their responses that have an error code."""
+
+
+class NoAnswer(KafkaError):
+    """The failure of a request to which `broker` has not responded.  Another broker may have taken over its role since."""
+
+    def __init__(self, code: ErrorCode, message: str, broker: int) -> None:
+        super().__init__(code, message)
+        self.broker = broker
 
 
 class InDoubt(KafkaError):

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from mini_former.attributes import keep_former_names
+from minikafka.client._outcomes import NoAnswer
 from minikafka.client.cluster import Cluster, Pauses
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsResponse
@@ -78,7 +79,7 @@ async def available_offsets(
 
     async def ask(leader: int, timestamps: dict[TopicPartition, int]) -> None:
         # The partitions count as failed until the response comes, because the time may run out before.
-        silence = KafkaError(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered")
+        silence = NoAnswer(ErrorCode.REQUEST_TIMED_OUT, f"broker {leader} has not answered", leader)
         errors.update(dict.fromkeys(timestamps, silence))
         timeout_s = min(_ATTEMPT_S, cluster.timeouts.request)
         try:

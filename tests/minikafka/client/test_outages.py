@@ -7,13 +7,13 @@ import click
 import pytest
 
 from cli._reporting import OutcomeUnknown
-from cli.kafka._faults import sending
+from cli.kafka._faults import by_reason, sending
 from minikafka.client import admin, reassignment
 from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Cluster, Timeouts
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
-from minikafka.client.offsets import EARLIEST, FAILOVER_S, LATEST
+from minikafka.client.offsets import EARLIEST, FAILOVER_S, LATEST, available_offsets
 from minikafka.client.producer import Producer, ProducerSettings
 from minikafka.client.reset_offsets import Target, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -233,6 +233,49 @@ def test_without_a_controller_assign_waits_for_a_dead_leader_no_longer_than_it_i
             return during, await read(consumer, 1)
 
     assert play(story, 3) == (([(0, 0)], [("t", 1)]), [(1, 0)])
+
+
+async def reasons_after_the_failover(cluster, errors):
+    """Return what the commands say of these errors, once broker 1 has taken the topic t over."""
+    async with asyncio.timeout(60):
+        while cluster.topics["t"].partitions[0].leader != 1:
+            await asyncio.sleep(0.5)
+            cluster.brokers.pop(2, None)  # so that a broker that answers is asked
+            await cluster.refresh(["t"])
+    return by_reason(cluster, errors)
+
+
+@pytest.mark.parametrize("fault", ["killed", "paused"])
+def test_a_consumers_error_names_the_broker_that_was_asked_and_not_its_successor(fault):
+    async def story(nodes, cluster):
+        await admin.create_topic(cluster, "t", assignments=[[2, 1]])
+        await write(nodes, cluster, 0)
+        async with Consumer(cluster) as consumer:
+            await consumer.assign({("t", 0): LATEST})
+            await consumer.poll(0.1)
+            if fault == "killed":
+                await nodes.kill(2)
+            else:
+                nodes.world.pause("n2")
+            await eventually(lambda: consumer.unavailable)
+            return await reasons_after_the_failover(cluster, dict(consumer.unavailable))
+
+    assert play(story, 3) == {"broker 2 does not answer": "t-0"}
+
+
+@pytest.mark.parametrize(("request_s", "text"), [(3.0, "broker 2 has not answered"), (0.08, "no answer within 0.08 s")])
+def test_a_missing_offset_names_the_broker_that_was_asked_and_not_its_successor(request_s, text):
+    async def story(nodes, cluster):
+        await admin.create_topic(cluster, "t", assignments=[[2, 1]])
+        await write(nodes, cluster, 0)
+        await cluster.connection(2)
+        nodes.world.pause("n2")
+        cluster.timeouts = Timeouts(request=request_s)
+        _, errors = await available_offsets(cluster, {("t", 0): LATEST}, wait_s=0.1)
+        cluster.timeouts = Timeouts()
+        return str(errors["t", 0]), await reasons_after_the_failover(cluster, errors)
+
+    assert play(story, 3) == (text, {"broker 2 does not answer": "t-0"})
 
 
 def test_a_late_response_of_the_old_leader_duplicates_no_record():
