@@ -74,6 +74,13 @@ def test_consume_can_give_everything_back(run):
 
 
 @pytest.mark.slow
+def test_a_key_without_an_exchange_gets_a_remark_before_the_first_message(run):
+    run(publish, "--key", "jobs", "one")
+    assert run(consume, "jobs", "--key", "a", "--count", "1") == (0, "--key has no effect without --exchange.\none\n")
+    assert run(consume, "--exchange", "amq.topic", "--key", "a", "--timeout", "0") == (0, "")
+
+
+@pytest.mark.slow
 def test_a_whole_message_is_an_object_as_in_the_management_api(run):
     options = ("--header", "who=me", "--header", "tries:=3", "--property", "content-type=text/plain", "--transient")
     run(publish, "--key", "jobs", *options, "héllo")
