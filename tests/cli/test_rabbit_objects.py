@@ -78,7 +78,6 @@ def test_an_export_can_be_imported_again(run, tmp_path):
     [
         (("import", "-"), {"input": "[]"}, "Error: bad_request: "),
         (("import", "-"), {"input": "```json\n{}\n```"}, "Error: the file is not valid JSON: Expecting value: line 1"),
-        (("queues", "--vhost", "none"), {}, "Error: Object Not Found: Not Found"),
         (("queues",), {"at": "http://127.0.0.1:1"}, "Error: cannot reach 127.0.0.1:"),
         (("queues",), {"at": "here"}, "Error: Invalid value for --api: 'here' is no URL"),
     ],
@@ -87,6 +86,30 @@ def test_a_failure_is_one_line(run, words, how, said):
     code, lines = run(*words, **how)
     assert code in (1, 2)
     assert lines[-1].startswith(said)
+
+
+@pytest.mark.parametrize("line", ["queues", "exchanges", "bindings", "export", "import -"])
+def test_a_missing_virtual_host_is_named(run, api, line):
+    error = f"Error: Object Not Found: {api.rpartition('@')[2]} has no virtual host 'none'"
+    assert run(*line.split(), "--vhost", "none", input="{}") == (1, [error])
+
+
+def test_a_wrong_path_is_not_taken_for_a_missing_virtual_host(run, api):
+    assert run("queues", "--vhost", "shop", at=f"{api}/api") == (1, ["Error: Object Not Found: Not Found"])
+
+
+@pytest.mark.parametrize("word", ["status", "queues"])
+@pytest.mark.parametrize("typed", ["15672", "guest:guest@15672", "http://15672/"])
+def test_a_bare_port_is_refused_before_any_connection(monkeypatch, word, typed):
+    monkeypatch.setattr("socket.getaddrinfo", lambda *_, **__: pytest.fail("an address was looked up"))
+    monkeypatch.setattr("socket.socket.connect", lambda *_: pytest.fail("a connection was opened"))
+    result = CliRunner().invoke(rabbit, [word, "--api", typed])
+    assert (result.exit_code, f"{typed!r} is no URL" in result.stderr) == (2, True), result.output
+
+
+def test_status_takes_an_address_without_a_scheme(run, api):
+    assert run("status", at=api.removeprefix("http://"))[0] == 0
+    assert run("status", at=api.rpartition("@")[2])[0] == 0
 
 
 @pytest.mark.parametrize(
