@@ -118,7 +118,7 @@ def test_a_full_queue_is_not_taken_for_a_missing_one(run):
     run("declare-queue small --argument x-max-length=2 --argument x-overflow=reject-publish")
     assert run("seq 3 | publish --key small --lines", exit_code=1).splitlines() == [
         "Messages: 2 confirmed, 0 refused, 1 unknown.",
-        "Error: the broker refused the message: a queue is full, or its node has failed; "
+        "Error: the broker did not confirm the message: a queue is full, or its node has failed; "
         "in the second case, the publish may still take effect",
     ]
 
