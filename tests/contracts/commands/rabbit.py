@@ -102,7 +102,8 @@ class Gate:
                     return
                 if source is client:
                     self.is_shut = self.is_shut or marker in data
-                    node.sendall(data)
+                    # Otherwise the node would close after its answer, and the command would fail before its fault.
+                    node.sendall(data.replace(b"Connection: close\r\n", b"Connection: keep-alive\r\n"))
                 elif not self.is_shut:
                     client.sendall(data)
 
@@ -367,6 +368,7 @@ def ctrl_c_says_that_a_change_goes_on(lab):
         for command in reversed(commands):  # the import has a timeout
             code = 1 if "import" in command.line else 130
             assert (command.interrupt().code, command.says_unknown) == (code, True), command
+            assert "Interrupted; " in command.stderr, command
 
 
 @ROWS.add("consume", Condition.CTRL_C, in_ci=True)
