@@ -8,21 +8,28 @@ import asyncio
 import os
 import signal
 import sys
-import threading
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
 
 import click
 
-from cli._reporting import EXPLAIN_S, INTERRUPTED, OutcomeUnknown, say_after_interrupt, say_waiting, unknown_outcome
+from cli._interrupts import Interrupts
+from cli._reporting import (
+    EXPLAIN_S,
+    INTERRUPTED,
+    Change,
+    OutcomeUnknown,
+    say_after_interrupt,
+    say_waiting,
+    unknown_outcome,
+)
 from cli.addresses import no_answer
 from minirabbit.client import Address, Connection, ConnectionLost, connect
 from minirabbit.client.channel import Channel, PublishFailed, QueueGone
 from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, InternalError, NotFound
 
 Result = TypeVar("Result")
-Argument = TypeVar("Argument")
 
 FAILURES = (AmqpError, ConnectionLost, PublishFailed, QueueGone, ValueError, OSError)
 """All that the client raises."""
@@ -33,17 +40,19 @@ POLL_S = 0.25
 def run_session(url: str, work: Callable[["Session"], Awaitable[Result]]) -> Result:
     """Connect, and return the result of `work`.  A failure or Ctrl-C ends the program with a line on stderr."""
     session = Session(url)
+    change = session.change
     try:
         return asyncio.run(session.run(work))
     except (*FAILURES, click.ClickException, asyncio.CancelledError, KeyboardInterrupt) as error:
-        if session.is_interrupted or isinstance(error, KeyboardInterrupt):
-            if session.pending:
-                say_after_interrupt(unknown_outcome(session.pending))
-            if session.signal_number != signal.SIGINT:
-                signal.raise_signal(session.signal_number)  # its default action is back, and ends the process
+        signal_number = session.interrupts.signal_number
+        if signal_number or isinstance(error, KeyboardInterrupt):
+            if change.is_pending:
+                say_after_interrupt(unknown_outcome(change.name))
+            if signal_number and signal_number != signal.SIGINT:
+                signal.raise_signal(signal_number)  # its default action is back, and ends the process
             sys.exit(INTERRUPTED)
-        if session.pending:
-            raise OutcomeUnknown(session.reason_of(error), session.pending) from None
+        if change.is_pending and not isinstance(error, OutcomeUnknown):
+            raise OutcomeUnknown(session.reason_of(error), change.name) from None
         if isinstance(error, click.ClickException):
             raise
         if session.connection is None and isinstance(error, OSError):
@@ -75,33 +84,27 @@ def place_of(url: str) -> str:
 
 
 class Session:
-    """A connection with one channel.
-
-    pending   the change that is sent and not answered, as a noun such as "the purge", or ""
-    """
+    """A connection with one channel.  `change` is the latest change that the command has sent, such as "the purge"."""
 
     channel: Channel
 
     def __init__(self, url: str) -> None:
         self.url = url
         self.connection: Connection | None = None
-        self.pending = ""
-        self.is_interrupted = False
-        self.signal_number: int = signal.SIGINT  # of the interruption
-        self._is_ending = False
-        self._is_blocked = False
+        self.change = Change("the request")
+        self.interrupts = Interrupts(grace_s=POLL_S)
         self._has_explained = False
 
     async def run(self, work: Callable[["Session"], Awaitable[Result]]) -> Result:
         """Connect, return the result of `work`, and close the connection."""
-        with self._cancelled_by_signals():
+        with self.interrupts.cancelling_at(signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             try:
                 self.connection = await self.answer_to(connect(self.url, name="mini rabbit"))
                 self.connection.on_blocked = tell_of_alarm
                 self.channel = await self.answer_to(self.connection.channel())
                 return await work(self)
             finally:
-                self._begin_to_end()
+                self.interrupts.protect_last_steps()
                 if self.connection is not None:
                     await self.connection.close()
 
@@ -128,20 +131,20 @@ class Session:
         self.note_answer()
         return answer
 
-    async def change(self, name: str, request: Awaitable[Result], is_forwarded: bool = False) -> Result:
+    async def make_change(self, name: str, request: Awaitable[Result], is_forwarded: bool = False) -> Result:
         """Return the answer to a request that changes something.  `name` is pending until its outcome is known.
 
         is_forwarded   the queue's node carries the request out, and may have done so before it went down
         """
-        self.pending = name
+        self.change.sent(name)
         try:
             answer = await self.answer_to(request)
         except FAILURES as error:
             is_lost_on_the_way = is_forwarded and is_node_down(error)
             if is_refusal(error) and not is_lost_on_the_way:
-                self.pending = ""
+                self.change.answered()
             raise
-        self.pending = ""
+        self.change.answered()
         return answer
 
     async def new_channel(self) -> Channel:
@@ -168,7 +171,7 @@ class Session:
         except (AccessRefused, NotFound) as error:  # an auto-delete queue, for one, has gone with its consumer
             if is_node_down(error):
                 raise
-        self.pending = ""
+        self.change.answered()
 
     # Waits
 
@@ -185,69 +188,7 @@ class Session:
 
     async def finish(self, last_step: Awaitable[object]) -> None:
         """Give the last step of a failed or interrupted command a few seconds.  Its own failure adds nothing."""
-        self._begin_to_end()
+        self.interrupts.protect_last_steps()
         with suppress(*FAILURES):
             async with asyncio.timeout(EXPLAIN_S):
                 await last_step
-
-    # Ctrl-C
-
-    def blocking(self, function: Callable[[Argument], Result], argument: Argument) -> Result:
-        """Return the result of a read or a write of a standard stream, which Ctrl-C can end although the loop stands."""
-        if self.is_interrupted:
-            raise asyncio.CancelledError
-        self._is_blocked = True
-        try:
-            return function(argument)
-        finally:
-            self._is_blocked = False
-
-    @contextmanager
-    def _cancelled_by_signals(self) -> Iterator[None]:
-        """Let Ctrl-C, SIGTERM and SIGHUP cancel the current task, so that it can acknowledge what it has printed.
-
-        A cancellation reaches a task only at an `await`, and a full pipe may keep it from getting there.  So a timer
-        then ends the blocking call.  That does not happen at once, because a printed message should be acknowledged.
-        """
-        if threading.current_thread() is not threading.main_thread():  # no other thread gets signals
-            yield
-            return
-        task = asyncio.current_task()
-        loop = asyncio.get_running_loop()
-        former_handlers: dict[int, Any] = {}
-
-        def cancel() -> None:
-            if task is not None and not self._is_ending:
-                task.cancel()
-
-        def end_blocking_call(*_: object) -> None:
-            if self._is_blocked:
-                raise TimeoutError
-
-        def on_signal(number: int, _: object) -> None:
-            self.is_interrupted = True
-            self.signal_number = number
-            loop.call_soon_threadsafe(cancel)
-            former_handlers.setdefault(signal.SIGALRM, signal.signal(signal.SIGALRM, end_blocking_call))
-            signal.setitimer(signal.ITIMER_REAL, POLL_S, POLL_S)
-
-        # A background job ignores Ctrl-C, and a command under `nohup` ignores SIGHUP.  That must stay so.
-        if callable(signal.getsignal(signal.SIGINT)):
-            former_handlers[signal.SIGINT] = signal.signal(signal.SIGINT, on_signal)
-        for ending in (signal.SIGTERM, signal.SIGHUP):
-            if signal.getsignal(ending) is signal.SIG_DFL:
-                former_handlers[ending] = signal.signal(ending, on_signal)
-        try:
-            yield
-        finally:
-            if self.is_interrupted:
-                signal.setitimer(signal.ITIMER_REAL, 0)
-            for number, handler in former_handlers.items():
-                signal.signal(number, handler)
-
-    def _begin_to_end(self) -> None:
-        """Keep Ctrl-C from cancelling the last steps, which have deadlines of their own."""
-        self._is_ending = True
-        task = asyncio.current_task()
-        while task is not None and task.cancelling():  # before Python 3.11.3, `asyncio.timeout` needs this
-            task.uncancel()
