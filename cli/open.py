@@ -20,8 +20,11 @@ def open_page(data: Path, only_print: bool) -> None:
     """Open the lab's dashboard in a browser, and print its URL.  Anyone with that URL can control the lab."""
     if not control.is_held(data):
         raise click.ClickException(control.no_lab(data))
-    if not (address := address_of(data)):
+    address = address_of(data)
+    if address is None:
         raise click.ClickException(f"the lab in {data} has no dashboard yet; `{mini()} wait` waits for its start")
+    if not address:
+        raise click.ClickException(f"the lab in {data} has no dashboard, because the disk was full at its start")
     click.echo(address)
     if not only_print:
         open_in_browser(address)
