@@ -6,6 +6,8 @@ All servers of a run append to the file that the variable MINI_CONNECTION_LOG na
 import asyncio
 import logging
 
+from serving._log_handlers import LogFile
+
 VARIABLE = "MINI_CONNECTION_LOG"
 CONNECTIONS_MAX = 1000
 """Later connections are not noted, so the file stays small and a busy server pays nothing."""
@@ -16,7 +18,7 @@ logger.propagate = False
 
 def start(path: str) -> None:
     """Append to this file from now on.  Raises OSError."""
-    logger.addHandler(logging.FileHandler(path))
+    logger.addHandler(LogFile(path))
     logger.setLevel(logging.INFO)
 
 
