@@ -31,6 +31,7 @@ import socket
 import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
@@ -370,6 +371,8 @@ def _write_ready_file(program: Program, process: Process, server: Server, log: l
         aside.write_text(json.dumps(content) + "\n")
         aside.replace(ready_file)
     except OSError as error:
+        with suppress(OSError):
+            aside.unlink()
         log.error("Cannot write the ready file %s: %s", ready_file, error.strerror)
         process.request_stop(FAILED)
         return False

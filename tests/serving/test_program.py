@@ -86,6 +86,13 @@ def test_a_ready_file_that_cannot_be_written_ends_the_program(start, tmp_path):
     assert f"error   lines: Cannot write the ready file {path}: No such file or directory\n" in output
 
 
+def test_a_ready_file_that_cannot_be_put_in_place_leaves_no_temporary_file(start, tmp_path):
+    path = tmp_path / "state" / "ready.json"
+    path.mkdir(parents=True)
+    code, _, _ = start("--ready-file", str(path)).end()
+    assert (code, list(path.parent.iterdir())) == (1, [path])
+
+
 def test_a_taken_port_is_one_line_and_exit_code_2(start):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
