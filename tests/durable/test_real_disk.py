@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from durable import real_disk
+from durable import mapped_file, real_disk
 from durable.disk import FsyncFailed
 from durable.real_disk import RealDisk
 from tests.systems import only_linux
@@ -154,3 +154,38 @@ def test_a_file_in_the_place_of_a_folder_is_told(tmp_path):
     (tmp_path / "f").touch()
     with pytest.raises(FileExistsError):
         RealDisk().mkdir(str(tmp_path / "f"))
+
+
+def refuse_folder_fsyncs(monkeypatch, number):
+    def fsync(fd):
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr(real_disk, "full_fsync", fsync)
+    monkeypatch.setattr(real_disk, "_first_warning", threading.Lock())
+
+
+@pytest.mark.parametrize("number", [errno.EINVAL, errno.EBADF])
+def test_a_file_system_that_cannot_sync_folders_gets_one_warning(tmp_path, monkeypatch, caplog, number):
+    refuse_folder_fsyncs(monkeypatch, number)
+    RealDisk().mkdir(str(tmp_path / "a" / "b"))
+    RealDisk().fsync_dir(str(tmp_path))
+    assert caplog.messages == [
+        f"The file system of {tmp_path} cannot fsync a folder ({os.strerror(number)}), "
+        "so a new or renamed file may not survive a power failure"
+    ]
+
+
+@pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC, errno.EROFS])
+def test_any_other_error_of_a_folders_fsync_counts(tmp_path, monkeypatch, number):
+    refuse_folder_fsyncs(monkeypatch, number)
+    with pytest.raises(FsyncFailed) as raised:
+        RealDisk().fsync_dir(str(tmp_path))
+    assert (raised.value.errno, raised.value.filename) == (number, str(tmp_path))
+
+
+@pytest.mark.parametrize(("files_max", "is_mapped"), [(1_000_000, True), (float("inf"), True), (8, False)])
+def test_a_view_is_a_copy_if_descriptors_are_scarce(tmp_path, monkeypatch, files_max, is_mapped):
+    monkeypatch.setattr(mapped_file, "open_files_max", lambda: files_max)
+    (tmp_path / "file").write_bytes(b"0123456789")
+    view = RealDisk().view(str(tmp_path / "file"), 6, 100)
+    assert (bytes(view), mapped_file.mapping_of(view) is not None) == (b"6789", is_mapped)
