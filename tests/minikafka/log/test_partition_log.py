@@ -1,6 +1,7 @@
 """A partition's log from outside: what it takes, what it gives back, when it rolls, what it does about a broken disk."""
 
 import asyncio
+import errno
 from contextlib import closing
 from dataclasses import replace
 from random import Random
@@ -529,6 +530,19 @@ def test_a_log_takes_no_batch_after_a_failed_write():
     log.disk.fail_next("append")
     assert [code_of(append, log, value) for value in "bc"] == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
     assert log.log_end_offset == 1
+
+
+@pytest.mark.parametrize(
+    "read", [lambda log: log.read(0, 1000, 1), lambda log: log.first_with_records(0, 1)], ids=["read", "skip"]
+)
+def test_a_failed_read_is_logged_once(read, caplog):
+    log = open_log(disk(), LARGE)
+    append(log, "a")
+    with patch.object(OpenFiles, "get", side_effect=OSError(errno.EMFILE, "Too many open files")):
+        assert [code_of(read, log), code_of(read, log)] == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
+    assert caplog.messages == [
+        f"The log of {log.name} is offline, because a read has failed: [Errno {errno.EMFILE}] Too many open files"
+    ]
 
 
 def test_a_failed_fsync_is_never_tried_again():
