@@ -1,5 +1,6 @@
 """The program: how it starts and ends, and what it leaves when it is killed."""
 
+import logging
 import socket
 from random import SystemRandom
 
@@ -10,6 +11,7 @@ from lab.processes.child import Child, ChildError, free_port, our_program
 from lab.processes.rabbit import mini_rabbit, rabbit_answers
 from mini_infra.testing import Rabbit
 from minirabbit.main import build
+from minirabbit.settings.option_kinds import INFINITY
 from serving.program import Process
 from tests.minirabbit.brokers import make_settings
 
@@ -119,3 +121,24 @@ def test_sigterm_causes_a_graceful_shutdown(tmp_path):
 def test_a_log_file_beside_the_console_is_named_as_without_effect(tmp_path):
     with Rabbit({"log.console": "true", "log.file": tmp_path / "rabbit.log"}) as rabbit:
         assert "log.file has no effect" in rabbit.log
+
+
+@pytest.mark.parametrize(
+    ("given", "limit", "logged"),
+    [
+        (INFINITY, 960, [(logging.INFO, "connection_max is 960, because the limit of open files is 1024")]),
+        (960, 960, []),
+        (
+            961,
+            961,
+            [(logging.WARNING, "connection_max = 961 leaves fewer than 64 of the 1024 open files for the data")],
+        ),
+    ],
+)
+async def test_only_an_unlimited_connection_max_is_lowered(monkeypatch, caplog, given, limit, logged):
+    monkeypatch.setattr("minirabbit.main.allow_many_files", lambda: 1024)
+    caplog.set_level(logging.INFO)
+    settings = make_settings(dir="", connection_max=given)
+    build(Process(settings))
+    lines = [(level, text.partition(", so ")[0]) for _, level, text in caplog.record_tuples]
+    assert (settings.connection_max, lines) == (limit, logged)
