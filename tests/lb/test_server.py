@@ -2,6 +2,7 @@
 
 import asyncio
 
+import h11
 import httpx
 import pytest
 from click.testing import CliRunner
@@ -148,6 +149,23 @@ async def test_a_backend_that_answers_500_at_once_shows_its_failures_and_its_rea
     assert (backend["failures"], backend["errors"], round(backend["recent_ms"])) == (0, 2, 1000)
     row = shown_row(status, capsys)
     assert (row["failures"], float(row["latency_ms"])) == ("2", pytest.approx(20, abs=5))
+
+
+@pytest.mark.parametrize("fast_paths", [True, False])
+@pytest.mark.parametrize("status", [200, 500])
+@simulated
+async def test_a_response_that_breaks_off_is_one_failure(rig, capsys, status, fast_paths):
+    origin = await rig.origin()
+    await rig.start(fast_paths=fast_paths)
+    origin.answer = ok(status=500)
+    await rig.ask()
+    origin.answer = ok(b"whole", status=status)[:-1]
+    origin.closes = True
+    with pytest.raises((h11.RemoteProtocolError, ConnectionError)):
+        await rig.ask()
+
+    row = shown_row(status_of(rig.server), capsys)
+    assert (row["requests"], row["failures"]) == ("2", "2")
 
 
 @simulated
