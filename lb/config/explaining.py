@@ -185,8 +185,6 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
     algorithm = ALGORITHMS[algorithm_of(pool, weights)]
     about_key = f"  The key is {pool.hash_by}." if algorithm.keyed else ""
     yield f"{algorithm.__doc__}{about_key}"
-    if len(weights) > 1 and not algorithm.weighted:
-        yield f"The weights have no effect with {pool.algorithm}."
     if sticky := pool.sticky:
         until = "" if sticky.secret else ", until the balancer restarts"
         yield f"A client keeps its backend by {sticky.by}{until}."

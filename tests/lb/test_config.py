@@ -44,6 +44,13 @@ def test_a_good_file_is_told_in_words_however_it_was_saved(check):
     assert "save it as UTF-8" in check(SMALL.encode("utf-16"))[1][0]
 
 
+def test_weights_that_the_algorithm_ignores_are_mentioned_once(check):
+    content = SMALL.format("", 'algorithm = "round_robin"').replace("[8001]", "[8001, { address = 8002, weight = 3 }]")
+    exit_code, lines = check(content)
+    (mention,) = [line for line in lines if "no effect" in line]
+    assert (exit_code, mention.startswith("warning: lb.toml, line 7")) == (0, True)
+
+
 def test_all_mistakes_are_told_at_once(check):
     content = SMALL.format("sticky = 1", 'algoritm = "random"\ncheck.fall = 0\n[server]\nadmin_prot = 1')
     assert check(content.replace('"web"', '"wep"')) == (1, [
