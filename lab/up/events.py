@@ -18,6 +18,8 @@ from lab.up.log_files import older_part
 
 SUPERVISOR = "lab"
 """The name of the supervisor's log, and so the `node` of its events."""
+STOPPING_THE_LAB = "Stopping the lab"
+"""The text of the supervisor's event that affects all nodes, and names none."""
 TIME = r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}"
 TIMED = re.compile(rf'({TIME})|\{{"time": "([^"]+)"')
 MARKED = re.compile(rf"({TIME}) \w+ +[\w.]+: (.*) \[([a-z][a-z -]*), ([\w/]+\.py:\d+)\]$")
