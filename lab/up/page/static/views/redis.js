@@ -44,7 +44,7 @@ export function experiments() {
   return [
     {
       title: "Crash Redis",
-      expect: "Its clients fail. After “Restore all”, it reads its file again, and “Check” finds that nothing is lost.",
+      expect: "Its clients fail. After “Restore all”, it reads its file again, and “Check” finds that nothing is lost, if the append-only file is on.",
       chapter: "learn/1-redis.md#a-crash-the-aof",
       action: { do: "kill", name: "redis" },
     },
