@@ -185,7 +185,19 @@ def test_any_other_error_of_a_folders_fsync_counts(tmp_path, monkeypatch, number
 
 @pytest.mark.parametrize(("files_max", "is_mapped"), [(1_000_000, True), (float("inf"), True), (8, False)])
 def test_a_view_is_a_copy_if_descriptors_are_scarce(tmp_path, monkeypatch, files_max, is_mapped):
+    monkeypatch.setattr(mapped_file, "_FEW_MAPPINGS", 0)
     monkeypatch.setattr(mapped_file, "open_files_max", lambda: files_max)
     (tmp_path / "file").write_bytes(b"0123456789")
     view = RealDisk().view(str(tmp_path / "file"), 6, 100)
     assert (bytes(view), mapped_file.mapping_of(view) is not None) == (b"6789", is_mapped)
+
+
+def test_a_few_views_are_always_mapped_and_a_dropped_one_makes_room(tmp_path, monkeypatch):
+    monkeypatch.setattr(mapped_file, "_mappings", set())
+    monkeypatch.setattr(mapped_file, "_FEW_MAPPINGS", 2)
+    monkeypatch.setattr(mapped_file, "open_files_max", lambda: 8)
+    (tmp_path / "file").write_bytes(b"content")
+    views = [RealDisk().view(str(tmp_path / "file"), 0, 7) for _ in range(3)]
+    assert [mapped_file.mapping_of(view) is not None for view in views] == [True, True, False]
+    del views[0]
+    assert mapped_file.mapping_of(RealDisk().view(str(tmp_path / "file"), 0, 7)) is not None

@@ -104,6 +104,6 @@ PLANTED_BUGS = [
     (
         "few descriptors",
         "out of descriptors",
-        Change(mapped_file._descriptors_are_scarce, "limit - spare", "0.75 * limit"),
+        Change(mapped_file._descriptors_are_scarce, "_SPARE_DESCRIPTORS", "256"),
     ),
 ]
