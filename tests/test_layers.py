@@ -144,7 +144,7 @@ MEETS_THE_MACHINE = {
     "serving/_cpu_limit.py",  # only a signal can interrupt `re`
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket
-    "serving/logs.py",  # the log file
+    "serving/_log_handlers.py",  # the log file
     "serving/program.py",  # the configuration file, the environment, signals
     "serving/resolver.py",  # a thread for each lookup
     "serving/taken_ports.py",  # a probe of a real port
