@@ -44,11 +44,21 @@ def test_a_good_file_is_told_in_words_however_it_was_saved(check):
     assert "save it as UTF-8" in check(SMALL.encode("utf-16"))[1][0]
 
 
-def test_weights_that_the_algorithm_ignores_are_mentioned_once(check):
-    content = SMALL.format("", 'algorithm = "round_robin"').replace("[8001]", "[8001, { address = 8002, weight = 3 }]")
+@pytest.mark.parametrize(
+    ("algorithm", "advised"),
+    [
+        ("round_robin", "weighted_round_robin"),
+        ("least_connections", "weighted_least_connections"),
+        ("least_response_time", "peak_ewma"),
+    ],
+)
+def test_weights_that_the_algorithm_ignores_are_mentioned_once_with_a_similar_one(check, algorithm, advised):
+    pool = f'algorithm = "{algorithm}"'
+    content = SMALL.format("", pool).replace("[8001]", "[8001, { address = 8002, weight = 3 }]")
     exit_code, lines = check(content)
     (mention,) = [line for line in lines if "no effect" in line]
     assert (exit_code, mention.startswith("warning: lb.toml, line 7")) == (0, True)
+    assert f"; {advised} uses them" in " ".join(line.strip() for line in lines)
 
 
 def test_all_mistakes_are_told_at_once(check):
