@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from lab.processes.child import Child, ChildError
 from lab.processes.kv import http
 from lab.up import _kv_membership
 from lab.up.log_files import new_logger
@@ -55,6 +56,28 @@ async def test_the_next_lab_starts_the_added_nodes_that_were_killed_and_not_the_
 
 
 @pytest.mark.slow
+async def test_an_added_node_that_joins_again_keeps_its_mark_if_the_watch_sees_it_refuse_its_old_folder(
+    tmp_path, monkeypatch
+):
+    until_ready = Child.until_ready
+
+    async def until_ready_or_noticed(child, *arguments):
+        try:
+            await until_ready(child, *arguments)
+        except ChildError:
+            await eventually(lambda: supervisor.members["kv-3"].has_left)
+            raise
+
+    async with lab(tmp_path, CLUSTER) as (supervisor, _):
+        await supervisor.act("start", "kv-3")
+        await eventually(lambda: "kv-3" in supervisor._kv_membership._ever_members)
+        await leave(supervisor, "kv-3")
+        monkeypatch.setattr(Child, "until_ready", until_ready_or_noticed)
+        assert (await supervisor.act("start", "kv-3"))["ok"]
+        assert (supervisor.members["kv-3"].has_left, supervisor.lab.added_mark("kv-3").exists()) == (False, True)
+
+
+@pytest.mark.slow
 async def test_a_node_that_has_left_or_was_removed_is_no_fault(tmp_path, mini):
     async def obstacle():
         loops = (await supervisor.act("traffic", "check"))["traffic"]["loops"]
@@ -68,7 +91,7 @@ async def test_a_node_that_has_left_or_was_removed_is_no_fault(tmp_path, mini):
         await leave(supervisor, "kv-5")
         assert not await obstacle()
         assert (await run("wait kv --timeout 0")).exit_code == 0
-        assert (await run("wait kv-5 --timeout 0")).exit_code == 1
+        assert "kv-5 has left its cluster" in (await run("wait kv-5 --timeout 0")).stderr
         assert "kv-5    left" in (await run("ps")).stdout
         assert "ended" not in (await run("events lab")).stdout
 
