@@ -7,6 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
+from lab.up.page.address import ADDRESS_FILE
 from lab.up.servers import ALL_SERVERS
 
 
@@ -85,3 +86,11 @@ def test_a_letter_that_the_terminal_lacks_is_escaped(tmp_path, encoding, shown):
     result = CliRunner(charset=encoding).invoke(main, ["down", f"--data={tmp_path}/é€"])
     assert result.exit_code == 0
     assert result.stdout_bytes.endswith(shown + b", because that folder does not exist\n")
+
+
+def test_the_dashboard_of_a_lab_that_started_on_a_full_disk_is_not_awaited(tmp_path, monkeypatch):
+    monkeypatch.setattr("lab.up.control.is_held", Mock(return_value=True))
+    (tmp_path / ADDRESS_FILE).touch()
+    result = CliRunner().invoke(main, ["dashboard", f"--data={tmp_path}"])
+    assert result.exit_code == 1
+    assert result.output.endswith("has no dashboard, because the disk was full at its start\n")
