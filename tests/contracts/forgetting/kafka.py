@@ -115,8 +115,9 @@ def refused_batches(client):
 
 def topics(client):
     with client.connected() as connection:
-        # The entries of the metadata log stay until its next snapshot.
-        for name in map(str, client.things(kept_blocks=16, kept_types=("Entry", "Written"))):
+        # A topic's two entries of the metadata log stay until its next snapshot, and take up to 16 blocks.
+        # Its folder takes 4 more, while it waits in the queue of delayed removals.
+        for name in map(str, client.things(kept_blocks=16 + 4, kept_types=("Entry", "Written"))):
             create(connection, name, b"record")
             response = ask(connection, DeleteTopicsRequest(topic_names=[name], timeout_ms=60_000), 3)
             assert not response.responses[0].error_code

@@ -116,7 +116,8 @@ BUGS = [
     Bug("kv", 4, "one vote is enough", "quorums of 3", {"self.quorum(w,": "self.quorum(1,"}),
     Bug("kv", 4, "a delete leaves no tombstone", "finds the last write",
         {"self.data[key] = merged": 'self.data[key] = merged\n            if all(each["value"] is None for each in merged):'
-         "\n                asyncio.get_running_loop().call_later(.02, lambda: self.read(key) is merged and self.drop(key))"}),
+         "\n                asyncio.get_running_loop().call_later(.02, "
+         "lambda: self.read(key) is merged and self.drop(key))"}),
     Bug("kv", 5, "calls between nodes have no timeout", "serve quorums", {"CALL_TIMEOUT = 1.0": "CALL_TIMEOUT = None"}),
     Bug("kv", 5, "only the new version is replicated", "stale read",
         {'self.quorum(w, "write", key, versions)':
