@@ -255,7 +255,7 @@ def test_a_refused_file_that_asks_for_a_protection_fails_the_run(refusal, lines,
 
 
 def test_a_file_that_the_script_copies_is_not_read(translate):
-    service, _ = scripted('sh -c "cp /k/server.properties /tmp/s && kafka-server-start /tmp/s"')
+    service, _ = scripted('sh -c "cp /k/server.properties /copy && kafka-server-start /copy"')
     found = translate(service, {"k/server.properties": "num.partitions=3"})
     assert "num.partitions" not in found.document["log"]["settings"]
     assert found.notes == [NOT_RUN]
