@@ -22,6 +22,7 @@ COMMITS = {
     "0.9.0": "abc408fd",
     "0.10.0": "be702212",
     "0.11.0": "6fed682d",
+    "0.12.0": "f4eb2e5b",
 }
 """All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
 
