@@ -1,7 +1,7 @@
 """The connections that replicas are copied over: one to each leader, kept busy by callbacks alone.
 
     connected -> fetch -> response: records written -> next fetch, in the same callback
-                             | if only durable records count (`flush_counts`): after their fsync
+                             | if only durable records count (flush.messages=1): after their fsync
                              | nothing to ask for (all partitions back off): after a timer
 
 A task dials, and dials again when the connection is lost; no task waits for a response.
@@ -129,8 +129,8 @@ class LeaderLink:
         if self._awaits_response or self._applying or self._flushing or self.link is None or self._stopped:
             return
 
-        # A fetch acknowledges our records, so with `flush_counts` they must be durable first.
-        unflushed = self.fetcher.unflushed() if self.owner.flush_counts else None
+        # A fetch acknowledges our records, so those of a topic with flush.messages=1 must be durable first.
+        unflushed = self.fetcher.unflushed()
         if unflushed:
             self._flushing = True
             self.owner.flush(unflushed, self._flushed)
@@ -205,6 +205,7 @@ class Fetchers:
 
     address_of(leader)        returns the address to dial, or None if it is not known
     flush(partitions, then)   syncs their logs, then calls `then`
+    flush_counts              is not used, since each partition has its own; older programs pass it
 
     `Fetcher` explains the other callbacks.
     """
@@ -223,7 +224,7 @@ class Fetchers:
         failed: Callable[[Partition, KafkaError], None],
         truncated: Callable[[Partition], None],
         flush: Callable[[list[Partition], Callable[[], None]], None],
-        flush_counts: bool,
+        flush_counts: bool = False,
         dialler: Dialler = UNPROTECTED,
     ) -> None:
         self.me = me

@@ -19,7 +19,6 @@ class Owner:
     me: int = 2
     settings: FetchSettings = field(default_factory=FetchSettings)
     throttle: Throttle = field(default_factory=Throttle)
-    flush_counts: bool = True
     flushing: list[Any] = field(default_factory=list)
 
     def now_ms(self) -> int:
@@ -117,7 +116,6 @@ async def test_what_was_taken_while_leading_is_flushed_before_it_is_claimed(owne
 
 
 async def test_without_flush_counts_nothing_waits_for_the_disk(owner):
-    owner.flush_counts = False
     link = await following(owner, replica(me=2))
     link.link.answered(answer(batch("a")))
     assert (link.link.offsets(), owner.flushing) == ([[0], [1]], [])
