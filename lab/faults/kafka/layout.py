@@ -33,6 +33,8 @@ SEGMENTS: dict[str, Settings] = {
     "6 batches": {"log.index.size.max.bytes": 72, "log.index.interval.bytes": 0},
 }
 """`segment.bytes` cannot be below 1 MiB, so a small segment ends because its index is full."""
+FIRST_FLUSH_INTERVALS = {"from each write": 1, "from never": 2**63 - 1}
+"""The log.flush.interval.messages in the brokers' files, if an operator changes it later (flush_changes.py)."""
 QUICK_RETENTION: Settings = {"log.retention.check.interval.ms": 500, "log.segment.delete.delay.ms": 100}
 
 
@@ -47,6 +49,7 @@ class Layout:
     spare         so many more brokers are started for them
     clocks, stops how clocks go wrong (../clocks.py), and which brokers shut down gracefully (stops.py)
     loses_disk    one node comes back with an empty disk (../lost_disk.py)
+    flush_changes "none", or a key of FIRST_FLUSH_INTERVALS; `flushed` then holds only after these changes
     """
 
     nodes: int = 3
@@ -62,6 +65,7 @@ class Layout:
     clocks: str = "right"
     stops: str = "none"
     loses_disk: bool = False
+    flush_changes: str = "none"
 
     @property
     def slowness(self) -> int:
@@ -86,6 +90,9 @@ class Layout:
             shape.settings = dict(KAFKAS_DEFAULTS) if self.settings == "defaults" else {}
             if self.nodes == 2:  # the internal topics have three replicas by default, so two brokers must change that
                 shape.settings |= self._internal_topics(replicas=2, min_isr=1)
+        if self.flush_changes != "none":
+            shape.changes_flushing = True
+            shape.settings["log.flush.interval.messages"] = FIRST_FLUSH_INTERVALS[self.flush_changes]
 
     @staticmethod
     def _internal_topics(replicas: int, min_isr: int) -> Settings:

@@ -92,7 +92,7 @@ async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Rand
 
     # Demand progress, and then end the fault.
     for _ in range(ROUNDS):
-        await _progress(allowed(down), f"the outage of brokers {down} by {way}", patience_s)
+        await demand_progress(allowed(down), f"the outage of brokers {down} by {way}", patience_s)
     cluster.heal()
     for node in down:
         cluster.resume(node)
@@ -110,7 +110,7 @@ def _take_down(cluster: Cluster, node: int, way: str) -> None:
         {"kill": cluster.kill, "stop": cluster.terminate, "pause": cluster.pause}[way](node)
 
 
-async def _progress(demands: list[Demand], fault: str, patience_s: float) -> None:
+async def demand_progress(demands: list[Demand], fault: str, patience_s: float) -> None:
     """Wait until each demand has finished a piece of work that begins after now.  Raises Violated."""
     now = asyncio.get_running_loop().time
     deadline = now() + patience_s

@@ -9,6 +9,7 @@ four changes the brokers' data folders instead: folders/simulated.py.  Another o
 cleaner: transactions/.  In half of the seeds that leave the folders alone, partitions move: moves.py.
 Under producers, those seeds also have a group of the consumer protocol beside the classic one.  Every seed that leaves
 the folders alone draws graceful shutdowns (stops.py), wrong clocks, and a lost disk if min.insync.replicas is above 1.
+In a third of them, an operator changes how often the brokers sync: flush_changes.py.
 """
 
 from dataclasses import replace
@@ -20,10 +21,12 @@ from lab.faults.kafka import scenario, wire
 from lab.faults.kafka.admin import ACTIONS
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.compression import CODECS
+from lab.faults.kafka.flush_changes import ACTIONS as FLUSH_ACTIONS
+from lab.faults.kafka.flush_changes import FlushChanges
 from lab.faults.kafka.folders.scenario import INCIDENTS
 from lab.faults.kafka.folders.simulated import judge_folders
 from lab.faults.kafka.groups.clients import MemberSettings
-from lab.faults.kafka.layout import Layout, draw_layout
+from lab.faults.kafka.layout import FIRST_FLUSH_INTERVALS, Layout, draw_layout
 from lab.faults.kafka.moves import ACTIONS as MOVES
 from lab.faults.kafka.moves import OUTCOMES
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, NemesisSettings
@@ -48,7 +51,7 @@ WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 some seeds lower the limit to reach the code for large ones."""
 POSSIBLE = {
     "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap"),
-    "operator": (*ACTIONS, *INCIDENTS, *MOVES, *OUTCOMES),
+    "operator": (*ACTIONS, *INCIDENTS, *MOVES, *OUTCOMES, *FLUSH_ACTIONS),
 }
 NOT_WITH_TRANSACTIONS = (*INCIDENTS, "outage by cut_off")
 
@@ -127,7 +130,9 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
     for node in cluster.nodes():
         cluster.host(node).disk.options.stall_s = STALL_S
         cluster.start(node)
-    return await watched(cluster, scenario.run(cluster, plan, world.random("scenario")))
+    flush_changes = FlushChanges(cluster, plan.weather.flushed) if shape.changes_flushing else None
+    run = scenario.Run(cluster, plan, world.random("scenario"), flush_changes)
+    return await watched(cluster, run.run())
 
 
 def draw_shape(world: World) -> Layout:
@@ -175,6 +180,8 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
             return await judge_folders(world, layout)
         layout = replace(layout, clocks=draw_clocks(world), stops=world.draw("orderly stops", ("none", *STOPS)))
         layout = replace(layout, loses_disk=layout.min_isr > 1 and world.draw("lost disk", (False, True, True, True)))
+        flush_changes = world.draw("changes of flushing", ("none",) * 4 + tuple(FIRST_FLUSH_INTERVALS))
+        layout = replace(layout, flush_changes=flush_changes)
         if transactions or (chance >= 1 - WITH_TRANSACTIONS and not moves):
             return await judge_transactions(world, layout=layout)
         return await judge_layout(world, layout)

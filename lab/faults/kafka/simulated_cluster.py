@@ -53,6 +53,7 @@ class Shape:
     slowness           how many times longer than the short timeouts here its timeouts are
     rebuilds_indexes   whether the checks of invariants_of_logs.py run too
     clocks, stops      how clocks go wrong (../clocks.py), and which brokers shut down gracefully (stops.py)
+    changes_flushing   whether an operator changes how often the brokers sync (flush_changes.py)
     """
 
     nodes: tuple[int, ...] = NODES
@@ -62,6 +63,7 @@ class Shape:
     rebuilds_indexes = loses_disk = False
     clocks = "right"
     stops = "none"
+    changes_flushing = False
 
     def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
         heartbeat = random.choice((100, 200))

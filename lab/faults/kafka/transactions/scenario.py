@@ -24,7 +24,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from lab.faults.frame import Violated, fork
 from lab.faults.kafka import admin, wire
@@ -47,6 +47,9 @@ from lab.faults.kafka.transactions.clients import (
 )
 from lab.faults.kafka.transactions.wire import Pair, Place, Request, fetch_committed
 from lab.faults.violations import Gravity, found_now
+
+if TYPE_CHECKING:
+    from lab.faults.kafka.flush_changes import FlushChanges
 
 WORKERS = 2
 TOPICS = (INPUT, OUTPUT[0], TABLE[0], kafka.OFFSETS_TOPIC, "__transaction_state")
@@ -122,6 +125,7 @@ class Run:
     outage   how brokers are taken down before the other faults; if it is empty, there is no outage and no operator
     calm_s   how long each step may take
     moves    whether partitions move while the operator acts
+    flush_changes   the changes of `flush.messages` that come before the outage, if any
     """
 
     def __init__(
@@ -135,7 +139,9 @@ class Run:
         outage: str = "",
         calm_s: float = CALM_S,
         moves: bool = False,
+        flush_changes: FlushChanges | None = None,
     ) -> None:
+        self._flush_changes = flush_changes
         self.replicas = replicas
         self.outage = outage
         self.calm_s = calm_s
@@ -224,6 +230,8 @@ class Run:
         demand = Demand("the way from the input to the reader of the output", needs, lambda: sum(self.inputs), checked)
         await self.cluster.stop_in_order()
         await self.cluster.lose_disk()
+        if self._flush_changes is not None:
+            await self._flush_changes.run(self, self.pace, TOPICS, [demand], self.calm_s)
         await outage(self.cluster, self.outage, [demand], self.random, self.calm_s)
         operator = admin.Operator(self, self.pace, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
         with self.cluster.wrong_clocks():

@@ -11,6 +11,7 @@ from dataclasses import replace
 from random import Random
 
 from lab.faults.kafka.clients import Pace
+from lab.faults.kafka.flush_changes import FlushChanges
 from lab.faults.kafka.invariants import InvariantViolated
 from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.nemesis import NemesisSettings
@@ -113,6 +114,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout:
         outage=random.choice(OUTAGE_WAYS) if layout else "",
         calm_s=CALM_S * fitted.slowness,
         moves=fitted.moves,
+        flush_changes=FlushChanges(cluster, fitted.flushed) if shape.changes_flushing else None,
     )
     try:
         async with asyncio.TaskGroup() as tasks:
