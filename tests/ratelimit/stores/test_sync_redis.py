@@ -1,9 +1,11 @@
-"""The store over redis-py: its wait for a connection, and the URLs that it shares with the asynchronous store."""
+"""The store over redis-py: its wait for a connection, and what it shares with the asynchronous store: URLs and failovers."""
 
 import asyncio
 import errno
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, closing, contextmanager, suppress
+from functools import partial
 from unittest.mock import patch
 
 import pytest
@@ -140,3 +142,77 @@ def test_the_error_for_an_unescaped_password_shows_no_part_of_it(make, password)
     with pytest.raises(AddressError, match="percent-encode") as caught:
         make(f"redis://:{password}@127.0.0.1")
     assert "abc" not in str(caught.value) and "def" not in str(caught.value)
+
+
+@asynccontextmanager
+async def async_store(url):
+    """Yield the `hit` of a RedisStore."""
+    store = RedisStore(RedisLink(url, timeout_ms=10_000))
+    try:
+        yield store.hit
+    finally:
+        await store.close()
+
+
+@asynccontextmanager
+async def sync_store(url):
+    """Yield the `hit` of a SyncRedisStore.  It runs in a thread, so that the test's loop goes on serving."""
+    store = SyncRedisStore.from_url(url, timeout_ms=10_000)
+    with store.client:
+        yield partial(asyncio.to_thread, store.hit)
+
+
+READONLY = b"-READONLY You can't write against a read only replica."
+READONLY_OF_REDIS_6 = b"-ERR Error running script (call to f_0a1b): @user_script:1: @user_script: 1: " + READONLY
+
+
+class Proxy:
+    """One address in front of several servers.  A new connection leads to `port`, and an open one stays where it is."""
+
+    def __init__(self, port, wording):
+        self.port = port
+        self._wording = wording  # replaces READONLY
+
+    async def serve(self, from_client, to_client):
+        from_server, to_server = await asyncio.open_connection("127.0.0.1", self.port)
+        await asyncio.gather(self._copy(from_client, to_server), self._copy(from_server, to_client))
+
+    async def _copy(self, reader, writer):
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(2**16):
+                writer.write(data.replace(READONLY, self._wording))
+
+
+@contextmanager
+def demoted(port):
+    """Make the server at `port` the replica of a master that never answers."""
+    with socket.create_server(("127.0.0.1", 0)) as master, redis.Redis("127.0.0.1", port) as admin:
+        admin.replicaof(*master.getsockname())
+        yield
+        admin.replicaof("NO", "ONE")
+
+
+@pytest.mark.parametrize("wording", [READONLY, READONLY_OF_REDIS_6], ids=["Redis 7", "Redis 6"])
+@pytest.mark.parametrize("store_at", [async_store, sync_store])
+async def test_a_failover_behind_one_address_costs_one_hit(store_at, wording, redis_port):
+    proxy = Proxy(redis_port, wording)
+    async with live_server() as successor, await asyncio.start_server(proxy.serve, "127.0.0.1", 0) as listener:
+        _, port = listener.sockets[0].getsockname()
+        async with store_at(f"redis://127.0.0.1:{port}") as hit:
+            await asyncio.gather(hit(FIVE), hit(FIVE), hit(FIVE))  # a pool now has several connections
+            proxy.port = successor.port
+            with demoted(redis_port):
+                with pytest.raises(StoreUnavailable) as caught:
+                    await hit(FIVE)
+                decisions = [await hit(FIVE) for _ in range(6)]
+    assert wording.decode().partition(" ")[2] in str(caught.value)
+    assert [decision.allowed for [decision] in decisions] == [True] * 5 + [False]
+
+
+def test_a_demoted_master_does_not_end_a_connection_that_the_application_uses(redis_port):
+    with redis.Redis("127.0.0.1", redis_port, socket_timeout=10) as client, client.pipeline() as transaction:
+        transaction.watch("order")  # it keeps its connection from now on
+        connection_id = transaction.client_id()
+        with demoted(redis_port), pytest.raises(StoreUnavailable, match="read only replica"):
+            SyncRedisStore(client).hit(FIVE)
+        assert transaction.client_id() == connection_id
