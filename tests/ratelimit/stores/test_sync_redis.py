@@ -216,3 +216,21 @@ def test_a_demoted_master_does_not_end_a_connection_that_the_application_uses(re
         with demoted(redis_port), pytest.raises(StoreUnavailable, match="read only replica"):
             SyncRedisStore(client).hit(FIVE)
         assert transaction.client_id() == connection_id
+
+
+@pytest.mark.parametrize("store_at", [async_store, sync_store])
+async def test_an_empty_password_is_no_password(store_at, redis_port):
+    """A compose file makes this URL from `redis://:${REDIS_PASSWORD:-}@redis`."""
+    async with store_at(f"redis://:@127.0.0.1:{redis_port}/0") as hit:
+        decisions = [await hit(FIVE) for _ in range(6)]
+    assert [decision.allowed for [decision] in decisions] == [True] * 5 + [False]
+
+
+@pytest.mark.parametrize("store_at", [async_store, sync_store])
+async def test_a_user_with_an_empty_password_is_authenticated(store_at, redis_port):
+    with redis.Redis("127.0.0.1", redis_port) as admin:
+        admin.execute_command("ACL", "SETUSER", "limiter", "on", "nopass", "~*", "+@all")
+        admin.execute_command("ACL", "SETUSER", "default", "resetkeys")
+    async with store_at(f"redis://limiter:@127.0.0.1:{redis_port}") as hit:
+        [decision] = await hit(FIVE)
+    assert decision.remaining == 4
