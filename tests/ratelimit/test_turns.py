@@ -144,9 +144,10 @@ async def test_small_hits_do_not_starve_a_large_one():
     assert await asyncio.gather(admitted_at(limiter, cost=5), admitted_at(limiter), admitted_at(limiter)) == [5, 6, 7]
 
 
-async def beside_an_outsider(algorithm, share, cost, outsider_stops_s=math.inf):
+async def beside_an_outsider(algorithm, share, cost, share_ends_s=math.inf, later_share=0):
     """Let a costly call wait ahead of three cheap callers, while another process takes `share` of ten hits a second.
 
+    After `share_ends_s`, that process takes only `later_share`, at an even pace.
     Return the seconds that the costly call took, or None if 30 did not suffice, and the cheap admissions until then.
     """
     limit = Limit(10, 1000, algorithm=algorithm)
@@ -164,9 +165,11 @@ async def beside_an_outsider(algorithm, share, cost, outsider_stops_s=math.inf):
     began = now()
 
     async def take_share():
-        while now() - began < outsider_stops_s:
+        while now() - began < share_ends_s:
             await outsider.acquire("k")
             await asyncio.sleep(0.1 / share if share < 1 else 0)
+        while later_share:
+            await asyncio.gather(outsider.hit("k"), asyncio.sleep(0.1 / later_share))
 
     async def call_cheaply():
         nonlocal cheap_admissions
@@ -207,8 +210,18 @@ async def test_a_costly_call_passes_beside_an_outsider_who_leaves_it_a_part_of_t
 @pytest.mark.parametrize("algorithm", ["token_bucket", "sliding_window_log"])
 @virtual
 async def test_a_starving_call_passes_once_the_outsider_has_stopped(algorithm, cost):
-    seconds, _ = await beside_an_outsider(algorithm, share=1, cost=cost, outsider_stops_s=10)
+    seconds, _ = await beside_an_outsider(algorithm, share=1, cost=cost, share_ends_s=10)
     assert seconds == pytest.approx(11.5, abs=1.5)
+
+
+@pytest.mark.parametrize(
+    ("algorithm", "cost", "later_share"),
+    [("token_bucket", 10, 0.7), ("token_bucket", 10, 0.5), ("sliding_window_log", 5, 0.5)],
+)
+@virtual
+async def test_a_starving_call_passes_once_the_outsider_has_eased_off(algorithm, cost, later_share):
+    seconds, _ = await beside_an_outsider(algorithm, share=1, cost=cost, share_ends_s=8, later_share=later_share)
+    assert seconds == pytest.approx(10.5, abs=2)
 
 
 @virtual
