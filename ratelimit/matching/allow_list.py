@@ -12,7 +12,10 @@ ADDRESSES_MOST = 8192
 
 @dataclass
 class AllowList:
-    """Requests that are never limited.  A match in any one of the lists is enough."""
+    """Requests that are never limited.  A listed network, user or API key is enough, and so is a match of `where`.
+
+    If `where` has both paths and methods, a request must match both.
+    """
 
     networks: tuple[Network, ...] = ()
     users: frozenset[str] = frozenset()
