@@ -98,6 +98,14 @@ def test_a_limit_is_sent_as_a_number_and_a_look_counts_toward_it(run):
     assert ":=" in run("declare-queue other --argument x-single-active-consumer=true", exit_code=1)
 
 
+def test_a_delivery_limit_for_a_classic_queue_is_refused_with_the_argument_that_helps(run):
+    declare = "declare-queue work --argument x-delivery-limit=2"
+    advice = "--argument x-queue-type=quorum"
+    assert run(declare, exit_code=1).endswith(f": add {advice}\n")
+    run(f"{declare} {advice}")
+    assert advice not in run("declare-queue other --argument x-max-length=few", exit_code=1)
+
+
 def test_a_declaration_that_stored_its_limit_as_a_text_can_be_repeated(run):
     declare = "declare-queue work --argument x-queue-type=quorum --argument x-delivery-limit"
     run("import -", given=json.dumps({"queues": [STORED_AS_TEXT]}))
