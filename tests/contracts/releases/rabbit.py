@@ -13,12 +13,12 @@ from lab.faults.planted import Change
 from lab.processes.rabbit import rabbit_answers
 from lab.processes.rabbit_cluster import DEADLINE_S, Cluster
 from minirabbit.cluster import log_format
+from minirabbit.cluster._state_machine import LEADER, TIME
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.folder import MemberFile
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.proposals import SENDER
-from minirabbit.cluster.replica import LEADER, TIME
 from raft.messages import EntryKind
 from raft.storage import Store
 from tests.contracts.releases.cases import Guard, History, Misread

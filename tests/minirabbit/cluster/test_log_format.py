@@ -6,13 +6,14 @@ tests/contracts/test_releases.py runs the real releases beside today's code.
 import pytest
 
 from lab.faults.frame import wait_until
+from minirabbit.cluster._state_machine import LEADER
 from minirabbit.cluster.changes import encode_change, first_changes, name_of
 from minirabbit.cluster.commands import pack
 from minirabbit.cluster.consensus import RAFT
 from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, may_batch
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import LEADER, ROTATE, join_settings
+from minirabbit.cluster.replica import ROTATE, join_settings
 from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, items_of
 from raft.frames import NEWER, UnknownEntry, encode
 from raft.messages import AppendEntries, Entry
