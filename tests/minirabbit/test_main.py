@@ -12,8 +12,10 @@ from lab.processes.rabbit import mini_rabbit, rabbit_answers
 from mini_infra.testing import Rabbit
 from minirabbit.main import build
 from minirabbit.settings.option_kinds import INFINITY
+from minirabbit.wire.methods import ConfirmSelect, ConnectionBlocked
 from serving.program import Process
 from tests.minirabbit.brokers import make_settings
+from tests.minirabbit.live_server import live_server
 
 
 def channel_to(port):
@@ -62,6 +64,15 @@ async def test_names_and_salts_come_from_the_random_source_of_the_system():
     """A client that has seen enough output of a Mersenne Twister can compute all that follows."""
     settings = make_settings(dir="")
     assert isinstance(build(Process(settings)).broker.random, SystemRandom)
+
+
+async def test_a_memory_watermark_of_0_blocks_the_first_publish():
+    settings = make_settings(dir="", vm_memory_high_watermark_relative=0.0)
+    async with live_server(alarms=build(Process(settings)).broker.alarms) as live:
+        publisher = await live.client()
+        await publisher.call(ConfirmSelect())
+        publisher.publish("nowhere")
+        assert await publisher.next() == ConnectionBlocked("low on memory")
 
 
 def run(tmp_path, *words):
