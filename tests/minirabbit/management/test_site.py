@@ -8,7 +8,15 @@ from contextlib import asynccontextmanager
 import pytest
 from aiohttp import ClientSession
 
-from minirabbit.wire.methods import BasicConsume, BasicConsumeOk, ChannelClose, ConnectionClose, QueueDeclare
+from minirabbit.resources.alarms import Alarms
+from minirabbit.wire.methods import (
+    BasicConsume,
+    BasicConsumeOk,
+    ChannelClose,
+    ConnectionBlocked,
+    ConnectionClose,
+    QueueDeclare,
+)
 from tests.minirabbit.brokers import publish
 from tests.minirabbit.live_server import live_server
 from tests.minirabbit.management import levels
@@ -141,6 +149,28 @@ async def test_connections_channels_and_consumers_are_shown_and_can_be_closed():
         assert (await ask("DELETE", f"/connections/{name}", **{"X-Reason": "enough"}))[0] == 204
         closed = await client.next()
         assert isinstance(closed, ConnectionClose) and closed.reply_text == "CONNECTION_FORCED - enough"
+
+
+async def test_during_an_alarm_a_connection_is_blocking_until_it_publishes_and_then_blocked():
+    free_bytes = 10
+    alarms = Alarms(memory_limit=2**40, paging_ratio=0.5, disk_limit=10)
+    async with site(alarms=alarms, disk_free=lambda: free_bytes) as (live, ask, _):
+
+        async def states():
+            live.server._check_resources()
+            _, connections = await ask("GET", "/connections")
+            return [connection["state"] for connection in connections]
+
+        publisher = await live.client()
+        await live.client()
+        assert await states() == ["running", "running"]
+        free_bytes = 9
+        assert await states() == ["blocking", "blocking"]
+        publisher.publish("nowhere")
+        assert await publisher.next() == ConnectionBlocked("low on disk")
+        assert await states() == ["blocked", "blocking"]
+        free_bytes = 10
+        assert await states() == ["running", "running"]
 
 
 async def test_a_deleted_queue_that_is_exclusive_stays_with_its_client():
