@@ -80,6 +80,11 @@ class Rates:
         sample = self._samples.get(thing)
         return sample.moved_ms if sample is not None else None
 
+    def is_moving(self, thing: object, counters: Counters) -> bool:
+        """Whether a thing has a rate, or its present `counters` differ from its latest sample.  A new thing is moving."""
+        sample = self._samples.get(thing)
+        return sample is None or any(sample.rates) or counters != sample.counters
+
 
 def compared(before: Look | None, counters: Counters, seconds: float, now_ms: int) -> Look:
     """Return a new sample, with the rates since the previous one."""
