@@ -6,6 +6,7 @@ from minirabbit.cluster import outbox
 from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES
 from minirabbit.cluster.outbox import RETURNS_MAX
 from minirabbit.connections.direct_replies import PSEUDO_QUEUE
+from minirabbit.management.metrics import publishers
 from minirabbit.queues.queue import Queue
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.wire import methods as m
@@ -47,6 +48,19 @@ def test_each_of_several_publishes_in_one_command_gets_its_own_confirm(cluster, 
         m.BasicAck(4, False),
     ]
     assert (client.drain("q"), cluster.b.broker.counts.received_confirm) == ([b"a", b"b", b"c"], 4)
+
+
+def test_the_node_of_a_publisher_counts_it_and_its_acks_but_not_its_nacks(cluster, kind):
+    cluster.c.client().declare("q", {**kind, "x-max-length-bytes": 4, "x-overflow": "reject-publish"})
+    client = cluster.b.client()
+    client.call(m.ConfirmSelect())
+
+    def figures():
+        return [(publishers(node.broker), node.broker.counts.confirmed) for node in cluster]
+
+    assert figures() == [(0, 0), (0, 0), (0, 0)]
+    client.fill("q", b"a", b"b", b"too large", b"too large", b"c")
+    assert figures() == [(0, 0), (1, 3), (0, 0)]
 
 
 def test_neighbours_that_differ_in_one_field_arrive_as_they_were_sent(cluster, client):
