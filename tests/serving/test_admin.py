@@ -1,4 +1,5 @@
 import socket
+from functools import partial
 from math import inf
 
 import aiohttp
@@ -93,6 +94,24 @@ async def test_health_is_200_or_503_with_the_reason(admin_client, monkeypatch):
 async def test_a_server_adds_routes(admin_client):
     async with admin_client.get("/hello") as response:
         assert await response.text() == "hello"
+
+
+async def test_an_added_route_for_get_serves_head_too(admin_client):
+    async with admin_client.head("/hello") as response:
+        assert (response.status, response.content_length) == (200, len("hello"))
+
+
+async def test_a_server_may_have_its_own_route_for_head():
+    async def answer(status, request):
+        return web.Response(status=status)
+
+    routes = [("GET", "/own", partial(answer, 200)), ("HEAD", "/own", partial(answer, 204))]
+    admin = Admin("mini", [], lambda: None, routes)
+    await admin.start("127.0.0.1", 0)
+    async with aiohttp.request("HEAD", f"http://127.0.0.1:{admin.address[1]}/own") as response:
+        status = response.status
+    await admin.stop()
+    assert status == 204
 
 
 async def test_a_taken_admin_port_is_told_as_any_other():
