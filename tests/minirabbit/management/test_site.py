@@ -1,5 +1,6 @@
 """The management API: beside the answers of a real RabbitMQ, and what no recording shows."""
 
+import asyncio
 import json
 import re
 from base64 import b64encode
@@ -8,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 from aiohttp import ClientSession
 
+from minirabbit.management.lists import PIECE_BYTES
 from minirabbit.resources.alarms import Alarms
 from minirabbit.wire.methods import (
     BasicConsume,
@@ -244,6 +246,45 @@ async def test_flower_finds_the_queues_of_the_default_virtual_host():
         await ask("PUT", "/queues/%2F/celery")
         assert [queue["name"] for queue in (await ask("GET", "/queues//"))[1]] == ["celery"]
         assert (await ask("GET", "/overview/"))[0] == 200
+
+
+async def test_head_gets_the_status_of_get():
+    """A list finds out that its virtual host is missing only when its first object is asked for."""
+    expected = {
+        ("/overview", "guest:guest"): 200,
+        ("/overview", "guest:wrong"): 401,
+        ("/health/checks/alarms", "guest:guest"): 200,
+        ("/health/checks/is-in-service", "guest:wrong"): 200,
+        ("/health/checks/missing", "guest:guest"): 404,
+        ("/aliveness-test/%2F", "guest:guest"): 200,
+        ("/auth", "guest:wrong"): 200,
+        ("/queues/%2F", "guest:guest"): 200,
+        ("/queues/missing", "guest:guest"): 404,
+        ("/exchanges/missing", "guest:guest"): 404,
+        ("/bindings/missing", "guest:guest"): 404,
+    }
+    async with site() as (_, ask, _):
+        for method in "GET", "HEAD":
+            statuses = {(path, login): (await ask(method, path, login=login))[0] for path, login in expected}
+            assert statuses == expected, method
+
+
+async def test_head_for_a_long_list_has_no_body():
+    """A client would take such a body for the next response on its connection."""
+    async with site() as (live, ask, _):
+        for name in "abc":
+            await ask("PUT", f"/queues/%2F/{name}", {"arguments": {"filler": "x" * (PIECE_BYTES // 2)}})
+        _, queues = await ask("GET", "/queues")
+        assert len(json.dumps(queues)) > PIECE_BYTES
+
+        reader, writer = await asyncio.open_connection(*live.server.sites[0].address)
+        fields = b"Host: localhost\r\nAuthorization: Basic %s\r\nConnection: close" % b64encode(b"guest:guest")
+        writer.write(b"HEAD /api/queues HTTP/1.1\r\n%s\r\n\r\n" % fields)
+        response = await reader.read()
+        writer.close()
+        head, _, body = response.partition(b"\r\n\r\n")
+        assert (head.splitlines()[0], body) == (b"HTTP/1.1 200 OK", b"")
+        assert b"Content-Length: 0" not in head
 
 
 async def test_names_with_any_character_find_their_queue():
