@@ -172,6 +172,12 @@ def test_a_pitfall_is_a_warning(check, listener, pool, said):
     assert code == 0 and said in warning
 
 
+def test_a_redirect_that_adds_a_slash_does_not_hide_the_route_for_its_result(check):
+    routes = route('path = "/app"', 'redirect = "/app/"') + route('path = "/app"')
+    code, lines = check(SMALL.format(routes, ""))
+    assert (code, [line for line in lines if line.startswith("warning")]) == (0, [])
+
+
 def test_what_only_resembles_a_pitfall_is_explained_without_a_warning(check):
     conditions = 'path = "/*/x/**"', 'path = "/a/**"\nmethod = "GET"', 'path = "/a/{id}"', 'path = ["/", "/v1/b:run"]'
     listener = 'response_headers.set.Price = "$5"\n' + "".join(map(route, conditions))
