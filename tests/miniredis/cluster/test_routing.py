@@ -1,5 +1,7 @@
 """Which node runs a request.  test_with_real_redis.py compares the plain cases with redis-server."""
 
+import asyncio
+
 import pytest
 
 from miniredis.cluster.messages import Message, Type
@@ -205,6 +207,16 @@ async def test_a_blocked_client_and_a_shard_subscriber_learn_that_their_slot_has
     await give_slot(5061, a, b)
     assert (await waiting, await listener.receive()) == (f"MOVED 5061 {b.ip}:6379", [b"sunsubscribe", b"bar", 0])
     assert (await said(listener, "RPUSH b 1"), await staying) == (1, [b"b", b"1"])
+
+
+@simulated
+async def test_the_idle_timeout_closes_a_shard_subscriber_once_its_slot_has_left(cluster):
+    a, b = await formed(cluster, 2, 0, "timeout 2")
+    leaving, staying = await a.client(), await a.client()
+    await said(leaving, "SSUBSCRIBE bar"), await said(staying, "SSUBSCRIBE b")
+    await open_slot(5061, a, b), await give_slot(5061, a, b)
+    await asyncio.sleep(5)
+    assert await a.info("connected_clients", "pubsubshard_channels") == ["2", "1"]  # one client asks for INFO
 
 
 @simulated
