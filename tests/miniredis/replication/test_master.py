@@ -123,6 +123,26 @@ async def test_a_frozen_replica_is_dropped_and_comes_back(cluster, line, reason,
 
 
 @simulated
+async def test_the_output_for_a_frozen_replica_counts_for_replicas_and_not_for_normal_clients(cluster):
+    async def megabytes():
+        """Return the memory of replicas and of normal clients, by INFO and then by MEMORY STATS."""
+        info = await master.info("mem_clients_slaves", "mem_clients_normal")
+        reply = await master("MEMORY STATS")
+        stats = dict(zip(reply[::2], reply[1::2], strict=True))
+        return [round(int(figure) / 1e6) for figure in (*info, stats[b"clients.slaves"], stats[b"clients.normal"])]
+
+    master, replica = await cluster.pair()
+    assert await megabytes() == [0, 0, 0, 0]
+    cluster.world.pause("b")
+    for _ in range(8):
+        await master(("SET", "k", "x" * 500_000))
+    assert await megabytes() == [4, 0, 4, 0]
+    cluster.world.resume("b")
+    await replica.catches_up_with(master)
+    assert await megabytes() == [0, 0, 0, 0]
+
+
+@simulated
 async def test_wait_counts_the_replicas_that_have_the_write(cluster):
     master, _ = await cluster.pair()
     await cluster.replica("c", master)
