@@ -101,6 +101,17 @@ def test_one_large_job_in_a_long_queue_counts_once_and_evicts_nothing():
     assert used_memory(redis) == pytest.approx(before, abs=1000)
 
 
+def test_without_a_limit_a_small_server_counts_one_long_queue_once_in_every_report():
+    redis = Redis()
+    for number in range(999):
+        redis("SET", number, "v")
+    before = used_memory(redis)
+    redis("RPUSH", "jobs", *[b"j" * 1000] * 1000)
+    assert [used_memory(redis) - before for _ in range(5)] == pytest.approx([1_000_000] * 5, rel=0.1)
+    redis("DEL", "jobs")
+    assert used_memory(redis) == before
+
+
 def test_small_first_fields_do_not_switch_the_limit_off():
     redis = Redis(maxmemory=1_000_000)
     redis.ask("HSET pages a 1 b 1 c 1 d 1 e 1")
