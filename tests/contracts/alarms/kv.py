@@ -1,0 +1,57 @@
+"""The alarms of kvstore.  It has no gauge for a disk that refuses writes; `/health` shows that."""
+
+from itertools import count
+
+from kvstore.cluster.view import View
+from kvstore.keys import partition_of
+from lab.faults.kv.simulated_cluster import BUCKET
+from lab.faults.planted import Change
+from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, heal, partitioning, starting
+from tests.contracts.servers.kv.subjects import QUICK, ThreeNodes
+
+OWNERS = 2
+
+
+class Scraped(ThreeNodes):
+    """Each key has two owners, so the third node can hold a hint."""
+
+    options = f"--n-val {OWNERS} {QUICK} --admin-bind 0.0.0.0 --admin-port {METRICS_PORT}"
+
+    def owners_of(self, key):
+        partition = partition_of(BUCKET + key)
+        return self.node().view.preference(partition, OWNERS).owners
+
+
+async def write_without_an_owner(subject):
+    """Kill n3, and write a key that it owns."""
+    keys = (b"%d" % number for number in count())
+    key = next(key for key in keys if "n3" in subject.owners_of(key))
+    subject.world.kill("n3")
+    await subject.until(lambda: all("n3" not in node.view.up for node in subject.nodes()))
+    await subject.all_succeed([(b"SET", key, b"x")])
+
+
+ALARMS = {
+    "a member is killed": Alarm(
+        Scraped,
+        write_without_an_owner,
+        starting("n3"),
+        [Gauge("kvstore_members_down"), Gauge("kvstore_hints", hosts=("n1", "n2"))],
+    ),
+    "a member is isolated": Alarm(
+        Scraped,
+        partitioning(["n1", "n2"], ["n3"]),
+        heal,
+        [Gauge("kvstore_members_down"), Gauge("kvstore_members_down", faulty=2, hosts=("n3",))],
+    ),
+}
+OTHER_GAUGES = """
+    kvstore_connections kvstore_keys kvstore_tombstones kvstore_disk_bytes kvstore_live_bytes kvstore_ring_version
+"""
+PLANTED_BUGS = {
+    "every member counts as up": (
+        "a member is isolated",
+        Change(View.up, "self.membership.is_up(name)", "True"),
+        "under the fault, kvstore_members_down of n1 is 0",
+    ),
+}
