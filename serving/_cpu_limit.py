@@ -4,6 +4,7 @@ A timer of the kernel sends a signal.  `re` looks for signals while it matches, 
 The timer counts CPU time, so a process that waits for a core loses none of its allowance.
 """
 
+import gc
 import signal
 import threading
 from collections.abc import Callable
@@ -24,6 +25,10 @@ def can_interrupt() -> bool:
 def within(seconds: float, compute: Callable[[], Result]) -> Result:
     """Return the result of `compute`, which must be safe to abandon at any moment.  Raises OutOfTime."""
     previous = signal.signal(signal.SIGVTALRM, _interrupt)
+
+    # The garbage collector must wait.  It runs finalizers, and Python would ignore an OutOfTime that is raised in one.
+    was_collecting = gc.isenabled()
+    gc.disable()
     try:
         try:
             signal.setitimer(signal.ITIMER_VIRTUAL, seconds)
@@ -33,6 +38,8 @@ def within(seconds: float, compute: Callable[[], Result]) -> Result:
             signal.signal(signal.SIGVTALRM, signal.SIG_IGN)  # this discards a late signal, which would end the process
     finally:  # the signal may have interrupted the two lines above
         signal.signal(signal.SIGVTALRM, previous)
+        if was_collecting:
+            gc.enable()
 
 
 def _interrupt(*_: object) -> None:
