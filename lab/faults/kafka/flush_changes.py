@@ -68,8 +68,12 @@ class FlushChanges:
                 self._cluster.met("operator", change)
                 for _ in range(ROUNDS):
                     await demand_progress(demands, f"a change of settings ({change})", timeout_s)
-            if self._ends_flushed:
-                await self._flush_all_topics(operator, timeout_s)
+
+            # A follower that syncs a slow disk after each small fetch may never catch up with busy producers.
+            with self._cluster.good_network_and_disks():
+                await wait_until("every replica to be in sync after the changes", self._cluster.all_in_sync, timeout_s)
+                if self._ends_flushed:
+                    await self._flush_all_topics(operator, timeout_s)
         finally:
             operator.close()
 

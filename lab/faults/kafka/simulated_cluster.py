@@ -183,7 +183,7 @@ class SimulatedCluster(Nodes):
     async def stop_in_order(self, promise: Callable[[bool], None] = lambda holds: None) -> None:
         """Run the drawn stops."""
         if self.shape.stops != "none":
-            with self._good_network_and_disks():
+            with self.good_network_and_disks():
                 await stop_in_order(self, self.shape.stops, self.world.random("stops"), self.shape.slowness, promise)
 
     async def lose_disk(self) -> None:
@@ -192,13 +192,13 @@ class SimulatedCluster(Nodes):
             return
         random = self.world.random("lost disk")
         node = random.choice([each for each in self.nodes() if (each,) != self.voters()])
-        with self._good_network_and_disks():
+        with self.good_network_and_disks():
             await wait_until("every replica to be in sync before the loss of a disk", self.all_in_sync, REFILL_S)
             await lose_disk(self, node, self.voters(), random, lag_s=2.5, election_s=random.choice((0.1, 2.5)))
             await wait_until(f"the refill of node {node}", self.all_in_sync, REFILL_S)
 
     @contextmanager
-    def _good_network_and_disks(self) -> Iterator[None]:
+    def good_network_and_disks(self) -> Iterator[None]:
         """Make the network and the disks quick during the block, so that followers can catch up under load."""
         network = self.world.network
         with ExitStack() as good:
