@@ -117,11 +117,9 @@ def values_of_brokers():
 
 MAY_STAY = {
     "*/quorum/recent/* */quorum/driver/*": "the metadata log holds the changes themselves",
-    "Fetchers.flush_counts": "it only says that some partition may need an fsync, so it may stay on",
 }
 MAY_STAY_OF_BROKERS = MAY_STAY | {
     "KafkaSettings.* ControllerSettings.*": "these are the values of the file, and the dynamic ones override them",
-    "Broker.flush_counts": "it is the value of the file, with which the fetchers begin",
     "Cleaner.run.backoff_ms Cleaner.run.await": "a pause that has begun ends as it was planned",
 }
 LIVE_SETTINGS = {
