@@ -34,7 +34,7 @@ SEGMENTS: dict[str, Settings] = {
 }
 """`segment.bytes` cannot be below 1 MiB, so a small segment ends because its index is full."""
 FIRST_FLUSH_INTERVALS = {"from each write": 1, "from never": 2**63 - 1}
-"""The log.flush.interval.messages in the brokers' files, if an operator changes it later (flush_changes.py)."""
+"""The log.flush.interval.messages in the brokers' files, if an operator changes it later (simulated_flushing.py)."""
 QUICK_RETENTION: Settings = {"log.retention.check.interval.ms": 500, "log.segment.delete.delay.ms": 100}
 
 

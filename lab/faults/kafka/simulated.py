@@ -9,7 +9,7 @@ four changes the brokers' data folders instead: folders/simulated.py.  Another o
 cleaner: transactions/.  In half of the seeds that leave the folders alone, partitions move: moves.py.
 Under producers, those seeds also have a group of the consumer protocol beside the classic one.  Every seed that leaves
 the folders alone draws graceful shutdowns (stops.py), wrong clocks, and a lost disk if min.insync.replicas is above 1.
-In a third of them, an operator changes how often the brokers sync: flush_changes.py.
+In a third of them, an operator changes how often the brokers sync: simulated_flushing.py.
 """
 
 from dataclasses import replace
@@ -21,8 +21,6 @@ from lab.faults.kafka import scenario, wire
 from lab.faults.kafka.admin import ACTIONS
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.compression import CODECS
-from lab.faults.kafka.flush_changes import ACTIONS as FLUSH_ACTIONS
-from lab.faults.kafka.flush_changes import FlushChanges
 from lab.faults.kafka.folders.scenario import INCIDENTS
 from lab.faults.kafka.folders.simulated import judge_folders
 from lab.faults.kafka.groups.clients import MemberSettings
@@ -32,6 +30,8 @@ from lab.faults.kafka.moves import OUTCOMES
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, NemesisSettings
 from lab.faults.kafka.outage import OUTAGES, WAYS
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
+from lab.faults.kafka.simulated_flushing import ACTIONS as FLUSH_ACTIONS
+from lab.faults.kafka.simulated_flushing import FlushChanges
 from lab.faults.kafka.stops import STOPS
 from lab.faults.kafka.transactions.simulated import judge_transactions
 from mini_former import keep_former_names

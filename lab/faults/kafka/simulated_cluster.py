@@ -53,7 +53,7 @@ class Shape:
     slowness           how many times longer than the short timeouts here its timeouts are
     rebuilds_indexes   whether the checks of invariants_of_logs.py run too
     clocks, stops      how clocks go wrong (../clocks.py), and which brokers shut down gracefully (stops.py)
-    changes_flushing   whether an operator changes how often the brokers sync (flush_changes.py)
+    changes_flushing   whether an operator changes how often the brokers sync (simulated_flushing.py)
     """
 
     nodes: tuple[int, ...] = NODES

@@ -49,7 +49,7 @@ from lab.faults.kafka.transactions.wire import Pair, Place, Request, fetch_commi
 from lab.faults.violations import Gravity, found_now
 
 if TYPE_CHECKING:
-    from lab.faults.kafka.flush_changes import FlushChanges
+    from lab.faults.kafka.simulated_flushing import FlushChanges
 
 WORKERS = 2
 TOPICS = (INPUT, OUTPUT[0], TABLE[0], kafka.OFFSETS_TOPIC, "__transaction_state")

@@ -11,11 +11,11 @@ from dataclasses import replace
 from random import Random
 
 from lab.faults.kafka.clients import Pace
-from lab.faults.kafka.flush_changes import FlushChanges
 from lab.faults.kafka.invariants import InvariantViolated
 from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.nemesis import NemesisSettings
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watch
+from lab.faults.kafka.simulated_flushing import FlushChanges
 from lab.faults.kafka.transactions.scenario import CALM_S, DELETE_RETENTION_MS, Run
 from minikafka.records.batch import read_records, walk
 from minikafka.transactions.state import PREPARED, record_of
