@@ -101,12 +101,13 @@ async def test_an_added_route_for_get_serves_head_too(admin_client):
         assert (response.status, response.content_length) == (200, len("hello"))
 
 
-async def test_a_server_may_have_its_own_route_for_head():
+@pytest.mark.parametrize("method", ["HEAD", "*"])
+async def test_a_server_may_have_its_own_route_for_head(method):
     async def answer(status, request):
         return web.Response(status=status)
 
-    routes = [("GET", "/own", partial(answer, 200)), ("HEAD", "/own", partial(answer, 204))]
-    admin = Admin("mini", [], lambda: None, routes)
+    routes = [("GET", "/own", partial(answer, 200)), (method, "/own", partial(answer, 204))]
+    admin = Admin("mini", [], lambda: None, iter(routes))
     await admin.start("127.0.0.1", 0)
     async with aiohttp.request("HEAD", f"http://127.0.0.1:{admin.address[1]}/own") as response:
         status = response.status
