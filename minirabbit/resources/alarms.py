@@ -13,6 +13,8 @@ from collections.abc import Iterator
 
 MEMORY = "memory"
 DISK = "disk"
+BACKLOG = "room for quorum queues"
+"""The resource that is low when the backlog, the messages of all quorum queues, has reached its limit."""
 
 
 class Alarms:
