@@ -668,3 +668,20 @@ def test_a_name_may_move_and_vanish():
         return found + [await reached(name) for name in ("a", "10.0.0.2")]
 
     assert World(1).run(scenario) == ["10.0.0.2", "ConnectionRefusedError", "gaierror", "10.0.0.2"]
+
+
+def test_a_process_that_is_killed_in_a_system_call_changes_no_file_on_its_way_out():
+    async def software(host):
+        host.disk.open("draft", "w").close()
+        host.disk.strike_before(1, lambda: host.world.kill("a"))
+        try:
+            host.disk.rename("draft", "final")
+        finally:
+            host.disk.unlink("draft")
+
+    async def scenario(world):
+        host = world.start("a", software)
+        await asyncio.sleep(1)
+        return host.disk.listdir(".")
+
+    assert World(1).run(scenario) == ["draft"]
