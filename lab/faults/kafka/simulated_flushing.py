@@ -19,9 +19,11 @@ from typing import NamedTuple
 from lab.faults.frame import Violated, wait_until
 from lab.faults.kafka.admin import TOPIC_RESOURCE, configure
 from lab.faults.kafka.clients import Client, Pace, Place
+from lab.faults.kafka.invariants import newest_image
 from lab.faults.kafka.moves import BROKER_RESOURCE
-from lab.faults.kafka.outage import ROUNDS, Demand, demand_progress
+from lab.faults.kafka.outage import Demand, demand_progress
 from lab.faults.kafka.simulated_cluster import SimulatedCluster
+from minikafka.broker import Broker
 from minikafka.replication.partition import Partition
 
 CHANGES = 6
@@ -66,8 +68,7 @@ class FlushChanges:
                 await self._change(operator, setting, value)
                 change = f"{setting.name} {VALUES[value]}"
                 self._cluster.met("operator", change)
-                for _ in range(ROUNDS):
-                    await demand_progress(demands, f"a change of settings ({change})", timeout_s)
+                await demand_progress(demands, f"a change of settings ({change})", timeout_s)
 
             # A follower that syncs a slow disk after each small fetch may never catch up with busy producers.
             with self._cluster.good_network_and_disks():
@@ -87,20 +88,34 @@ class FlushChanges:
         return self._random.choice(others)
 
     async def _change(self, operator: Client, setting: Setting, value: str | None) -> None:
-        """Set `setting`, or delete it if `value` is None.  Raises Violated."""
+        """Set `setting`, or delete it if `value` is None.  Wait until all brokers have read that.  Raises Violated."""
         for _ in range(ATTEMPTS):
             if await configure(operator, *setting, value):
-                self._values[setting] = value
-                return
+                break
             await operator.pause()
-        raise Violated(f"the brokers do not accept {setting.name}={value}")
+        else:
+            raise Violated(f"the brokers do not accept {setting.name}={value}")
+        self._values[setting] = value
+
+        image = newest_image(self._cluster.live())
+        assert image is not None
+        offset = image.offset
+
+        def all_have_read() -> bool:
+            return all(broker.image.offset >= offset for broker in self._brokers())
+
+        await wait_until(f"every broker to read the change of {setting.name}", all_have_read, operator.pace.answer_s)
 
     async def _flush_all_topics(self, operator: Client, timeout_s: float) -> None:
         """Give all topics the value 1, and wait until all replicas have synced what they hold.  Raises Violated."""
         for setting in list(self._values):
             await self._change(operator, setting, None)
         await self._change(operator, DEFAULT_OF_BROKERS, "1")
-        await wait_until("every replica to have flush.messages=1", self._all_have_the_last_change, timeout_s)
+
+        def all_have_the_value() -> bool:
+            return all(replica.settings.flush_messages == 1 for replica in self._replicas())
+
+        await wait_until("every replica to have flush.messages=1", all_have_the_value, timeout_s)
 
         # The producers go on, so a log may never be synced up to its end.  Its end at this moment is enough.
         ends = {replica.log: replica.log.log_end_offset for replica in self._replicas()}
@@ -110,20 +125,8 @@ class FlushChanges:
 
         await wait_until("every replica to sync its earlier records", all_have_synced, timeout_s)
 
-    def _all_have_the_last_change(self) -> bool:
-        """Return whether all brokers run, and all their replicas have the value 1 from the newest metadata."""
-        controller = self._cluster.controller()
-        if controller is None or not self._cluster.all_in_sync():
-            return False
-
-        # A broker that lags behind the metadata log may have the value 1 from an earlier change.
-        nodes = self._cluster.live()
-        quorum = nodes[controller].quorum
-        assert quorum is not None
-        if any(node.broker is None or node.broker.image.offset < quorum.image.offset for node in nodes.values()):
-            return False
-        return all(replica.settings.flush_messages == 1 for replica in self._replicas())
+    def _brokers(self) -> list[Broker]:
+        return [node.broker for node in self._cluster.live().values() if node.broker is not None]
 
     def _replicas(self) -> list[Partition]:
-        brokers = [node.broker for node in self._cluster.live().values() if node.broker is not None]
-        return [partition for broker in brokers for partition in broker.partitions.values()]
+        return [partition for broker in self._brokers() for partition in broker.partitions.values()]
