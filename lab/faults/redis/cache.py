@@ -54,12 +54,16 @@ class Cache:
 
     async def check(self, client: Client, must_stand: Callable[[float | None], bool], now: float | None) -> list[str]:
         """Read every key and return what is wrong.  If the time `now` is given, later checks allow no older values."""
+        # A writer that was connecting when the check began adds its cells meanwhile.  It writes nothing during the check.
+        known_counters = list(self.counters)
+        known_pairs = list(self.pairs)
+
         wrong = []
-        counters = await client.pipeline([(b"GET", cell.key) for cell in self.counters])
-        pairs = await client.pipeline([(b"MGET", left.key, right.key) for left, right in self.pairs])
-        for cell, value in zip(self.counters, cast(list[bytes | None], counters), strict=True):
+        counters = await client.pipeline([(b"GET", cell.key) for cell in known_counters])
+        pairs = await client.pipeline([(b"MGET", left.key, right.key) for left, right in known_pairs])
+        for cell, value in zip(known_counters, cast(list[bytes | None], counters), strict=True):
             wrong += self.judge(cell, value, must_stand, now)
-        for pair, values in zip(self.pairs, cast(list[list[bytes | None]], pairs), strict=True):
+        for pair, values in zip(known_pairs, cast(list[list[bytes | None]], pairs), strict=True):
             if None not in values and values[0] != values[1]:
                 wrong.append(f"{pair[0].key!r} is {values[0]!r} and its twin {values[1]!r}: a unit was cut in two")
             for cell, value in zip(pair, values, strict=True):

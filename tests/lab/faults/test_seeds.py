@@ -81,6 +81,11 @@ def test_the_operator_gives_no_slot_away_during_a_failover():
     assert run("redis-cluster", 34, twice=False).failure is None
 
 
+@pytest.mark.heavy
+def test_a_writer_that_connects_during_the_last_check_does_not_break_it():
+    assert run("redis", 132099, twice=False).failure is None
+
+
 def test_every_simulation_has_seeds_here():
     assert {words.split()[0] for words in SEEDS} == set(simulate.commands)
 
