@@ -86,6 +86,11 @@ def test_a_writer_that_connects_during_the_last_check_does_not_break_it():
     assert run("redis", 132099, twice=False).failure is None
 
 
+@pytest.mark.heavy
+def test_a_follower_may_keep_a_segment_that_is_larger_than_its_leaders():
+    assert run("kafka", 133154, twice=False).failure is None
+
+
 def test_every_simulation_has_seeds_here():
     assert {words.split()[0] for words in SEEDS} == set(simulate.commands)
 
