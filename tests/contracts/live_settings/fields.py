@@ -15,7 +15,7 @@ from serving.config import Option, Table
 PLAIN = int | float | str | bytes | frozenset | Enum | None
 SERVER_PACKAGES = set(NAMES) - {"lab", "simulation"}
 DECLARATIONS = Command | Option | Table
-"""These are large, and the same in each server."""
+"""The declarations are large, and the same in each server."""
 EMPTY_CELL = CellType()
 
 
