@@ -395,7 +395,11 @@ def change_without_a_majority(lab, name, code, end):
         f"elect {name}": None,  # these two find nothing to change
         "features upgrade": None,
     }
-    commands = {line: lab.start(f"kafka {line}") for line in effects}
+    commands = {line: lab.start(f"kafka {line}") for line in effects if effects[line]}
+
+    # The survivor may still be the active controller for a moment.  It would rightly answer that nothing is to be changed.
+    until(lambda: json.loads(lab("kafka status --json"))["controller"] is None, DEADLINE_S)
+    commands |= {line: lab.start(f"kafka {line}") for line in effects if not effects[line]}
     for command in commands.values():
         command.until_it_explains_its_wait()
     for command in commands.values():
