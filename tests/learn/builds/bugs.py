@@ -14,7 +14,7 @@ class Bug(NamedTuple):
     edits: dict[str, str]
     is_quick: bool = False  # it fails within seconds, so a usual run tries it, like those of stage 2
     eventually_s: float = EVENTUALLY_S  # less saves the wait for something that never comes
-    other_rule: str = ""  # words of a rule that some seeds find broken first
+    other_rules: tuple[str, ...] = ()  # words of the rules that some seeds find broken first
 
     def __str__(self):
         return f"{self.subject} {self.stage}: {self.name}"
@@ -99,7 +99,8 @@ BUGS = [
     Bug("redis", 7, "WAIT counts the connected replicas", "WAIT returns",
         {"acknowledged >= offset": "acknowledged >= 0"}),
     Bug("redis", 7, "a replica acknowledges its own offset", "counts a restarted replica",
-        {"json_line(masters_offset)": "json_line(self.offset)"}, other_rule="but WAIT returns 0"),
+        {"json_line(masters_offset)": "json_line(self.offset)"},
+        other_rules=("but WAIT returns 0", "When WAIT returns 1")),
     Bug("redis", 8, "a promoted replica keeps following", "master", {"self.following.cancel()": "pass"}),
     Bug("redis", 8, "a full resync is not logged", "full resync",
         {"self.log.append(change)": 'change[0] == "snapshot" or self.log.append(change)'}),
@@ -110,7 +111,7 @@ BUGS = [
         {'self.actors.setdefault(key, f"{self.name}.{secrets.token_hex(4)}")': "self.name",
          "clock_of(self.read(key)).get(actor, 0) + 1": "self.actors[key] = self.actors.get(key, 0) + 1"}),
     Bug("kv", 3, "a clock has the last counter, not the highest", "what its client had read",
-        {"max(clock.get(actor, 0), counter)": "counter"}, other_rule="covers what it had read"),
+        {"max(clock.get(actor, 0), counter)": "counter"}, other_rules=("covers what it had read",)),
     Bug("kv", 4, "a read returns the first answer", "finds the last write",
         {"merge(*copies.values())": "copies[self.name]"}),
     Bug("kv", 4, "one vote is enough", "quorums of 3", {"self.quorum(w,": "self.quorum(1,"}),

@@ -35,7 +35,7 @@ def test_a_planted_bug_fails_its_stage(bug, tmp_path, monkeypatch):
         if code != 0:
             break
     broken = " ".join(output.splitlines()[1:3])
-    assert code == 1 and any(rule in broken for rule in (bug.rule, bug.other_rule) if rule), output
+    assert code == 1 and any(rule in broken for rule in (bug.rule, *bug.other_rules)), output
 
 
 def test_a_kafka_leader_may_hear_late_of_its_successor(tmp_path):
