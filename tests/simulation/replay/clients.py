@@ -13,6 +13,7 @@ import aiohttp
 import aiosqlite
 import anyio
 import httpx
+import pytest
 import redis.asyncio
 import sqlalchemy
 import uvicorn
@@ -27,9 +28,18 @@ from mini_infra.testing import simulated
 once = simulated(strict=True)  # test_libraries.py chooses the seed
 MANY = range(6)
 
-# Holes in the heap give each process other addresses, even if the system does not randomize them.
-_dice = random.Random(os.environ["HEAP"])
-HEAP = _dice.sample([bytes(_dice.randrange(500)) for _ in range(20_000)], 10_000)
+
+@pytest.fixture(autouse=True)
+def holes_in_the_heap():
+    """Give the objects of a test other addresses in each process, even if the system does not randomize them.
+
+    Once the holes are full, addresses have a fixed stride, and a set has only a few possible orders.  So the holes are made
+    after all imports, and most of them have the size of a plain object, which is 64 bytes.
+    """
+    dice = random.Random(os.environ["HEAP"])
+    lengths = [*range(500)] * 40 + [24] * 60_000  # a bytes object has a header of 33 bytes
+    blocks = [bytes(length) for length in lengths]
+    return [block for block in blocks if dice.random() < 0.5]  # pytest keeps these, and the others leave holes
 
 
 async def under_faults(sim, worker, *args):

@@ -20,6 +20,7 @@ from mini_infra.testing.simulating.runs import Run
 CLIENTS = Path(__file__).with_name("clients.py")
 TESTS = re.findall(r"async def (test_\w+)", CLIENTS.read_text())
 SEED = 6  # its first fault comes early, also for a host that sends nothing
+PROCESSES = 5  # with fewer, a set of six objects would now and then have the same order in all of them
 
 
 def traces_in_a_new_process(folder, heap):
@@ -37,14 +38,14 @@ def traces_in_a_new_process(folder, heap):
     return {test: (*outcome.hashes, outcome.printed) for test, outcome in outcomes.items()}
 
 
-def unrepeatable_tests(folder, processes):
-    runs = [traces_in_a_new_process(folder, heap) for heap in range(processes)]
+def unrepeatable_tests(folder):
+    runs = [traces_in_a_new_process(folder, heap) for heap in range(PROCESSES)]
     return {test for test in TESTS if len({traces[test] for traces in runs}) > 1}
 
 
 @pytest.mark.smoke
 def test_a_seed_gives_the_same_trace_in_five_processes_with_each_library(tmp_path):
-    assert unrepeatable_tests(tmp_path, processes=5) == set()
+    assert unrepeatable_tests(tmp_path) == set()
 
 
 @pytest.mark.slow
@@ -52,4 +53,4 @@ def test_the_traces_differ_if_hashes_are_addresses(tmp_path, monkeypatch):
     """aiosqlite has no such set, and aiokafka differs only on a Python that moves None."""
     monkeypatch.setattr(link, "HASHES", tmp_path / "hashes.py")
     link.HASHES.write_text("def install(): pass")
-    assert unrepeatable_tests(tmp_path, processes=3) >= set(TESTS) - {"test_aiosqlite", "test_aiokafka"}
+    assert unrepeatable_tests(tmp_path) >= set(TESTS) - {"test_aiosqlite", "test_aiokafka"}
