@@ -28,6 +28,7 @@ class Connection(asyncio.Protocol):
         self._greeting: asyncio.Future[None] | None = None
         self._unanswered = 0  # commands of the greeting, and probes
         self._probes = 0
+        self._has_empty_password = False
         self.redirections: list[str] = []  # the MOVED errors that the probes have got
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -44,6 +45,7 @@ class Connection(asyncio.Protocol):
 
         self._unanswered = len(commands) + len(probes)
         self._probes = len(probes)
+        self._has_empty_password = ("AUTH", "") in commands
         self._greeting = asyncio.get_running_loop().create_future()
         self.transport.write(b"".join(map(pack, [*commands, *probes])))
         await self._greeting
@@ -71,13 +73,20 @@ class Connection(asyncio.Protocol):
         required = replies[: max(0, self._unanswered - self._probes)]
         self._unanswered -= len(replies)
         self.redirections += [str(reply) for reply in replies if str(reply).startswith("MOVED ")]
-        refused = next((reply for reply in required if isinstance(reply, ReplyError)), None)
+        refused = next((reply for reply in required if self._is_refusal(reply)), None)
         if self._greeting.done():
             return
         if refused is not None:
             self._greeting.set_exception(refused)
         elif not self._unanswered:
             self._greeting.set_result(None)
+
+    def _is_refusal(self, reply: object) -> bool:
+        """Return whether a reply fails the greeting.  A Redis without a password has an error for any AUTH."""
+        # A compose file makes `redis://:@host` from an unset variable, and starts Redis without a password.
+        if self._has_empty_password and "without any password configured" in str(reply):
+            return False
+        return isinstance(reply, ReplyError)
 
     def _end(self, reason: str) -> None:
         self.transport.abort()

@@ -19,7 +19,7 @@ from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
 from serving.listener import Bound, tls_context
 from tests.certificates import make_certificate
 from tests.miniredis.live_server import live_server
-from tests.waiting import until
+from tests.waiting import eventually, until
 
 FIVE = [Ask(Limit.parse("5 per hour"), "ann")]
 
@@ -224,6 +224,28 @@ async def test_an_empty_password_is_no_password(store_at, redis_port):
     async with store_at(f"redis://:@127.0.0.1:{redis_port}/0") as hit:
         decisions = [await hit(FIVE) for _ in range(6)]
     assert [decision.allowed for [decision] in decisions] == [True] * 5 + [False]
+
+
+async def test_an_empty_password_logs_in_if_it_is_the_password(redis_port):
+    """Only RedisStore sends it.  redis-py sends no empty password without a user."""
+    with redis.Redis("127.0.0.1", redis_port) as admin:
+        admin.execute_command("ACL", "SETUSER", "default", "resetpass", ">")
+    async with async_store(f"redis://:@127.0.0.1:{redis_port}/1") as hit:
+        [decision] = await hit(FIVE)
+    assert decision.remaining == 4
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "error"), [("", ">secret", "WRONGPASS"), ("secret", "nopass", "without any password")]
+)
+async def test_a_password_on_only_one_side_is_an_error(ours, theirs, error, redis_port):
+    with redis.Redis("127.0.0.1", redis_port) as admin:
+        admin.execute_command("ACL", "SETUSER", "default", "resetpass", theirs)
+    link = RedisLink(f"redis://:{ours}@127.0.0.1:{redis_port}")
+    await link.first_connection()
+    await eventually(lambda: error in link.last_error)
+    await link.close()
+    assert link.dials == 0
 
 
 @pytest.mark.parametrize("store_at", [async_store, sync_store])
