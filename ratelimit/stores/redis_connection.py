@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 NOT_YET = object()
 pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
 ReplyError = hiredis.ReplyError
+_NO_PASSWORD = ("without any password configured", "but no password is set")
+"""How a Redis without a password refuses AUTH: today's words, and those of older versions."""
 
 
 class Connection(asyncio.Protocol):
@@ -82,9 +84,9 @@ class Connection(asyncio.Protocol):
             self._greeting.set_result(None)
 
     def _is_refusal(self, reply: object) -> bool:
-        """Return whether a reply fails the greeting.  A Redis without a password has an error for any AUTH."""
+        """Return whether a reply fails the greeting.  An empty password is no mistake if Redis has none."""
         # A compose file makes `redis://:@host` from an unset variable, and starts Redis without a password.
-        if self._has_empty_password and "without any password configured" in str(reply):
+        if self._has_empty_password and any(words in str(reply) for words in _NO_PASSWORD):
             return False
         return isinstance(reply, ReplyError)
 

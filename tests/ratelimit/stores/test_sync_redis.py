@@ -169,9 +169,10 @@ READONLY_OF_REDIS_6 = b"-ERR Error running script (call to f_0a1b): @user_script
 class Proxy:
     """One address in front of several servers.  A new connection leads to `port`, and an open one stays where it is."""
 
-    def __init__(self, port, wording):
+    def __init__(self, port, wording, replaced=READONLY):
         self.port = port
-        self._wording = wording  # replaces READONLY
+        self._wording = wording
+        self._replaced = replaced
 
     async def serve(self, from_client, to_client):
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self.port)
@@ -180,7 +181,7 @@ class Proxy:
     async def _copy(self, reader, writer):
         with closing(writer), suppress(ConnectionError):
             while data := await reader.read(2**16):
-                writer.write(data.replace(READONLY, self._wording))
+                writer.write(data.replace(self._replaced, self._wording))
 
 
 @contextmanager
@@ -224,6 +225,15 @@ async def test_an_empty_password_is_no_password(store_at, redis_port):
     async with store_at(f"redis://:@127.0.0.1:{redis_port}/0") as hit:
         decisions = [await hit(FIVE) for _ in range(6)]
     assert [decision.allowed for [decision] in decisions] == [True] * 5 + [False]
+
+
+async def test_an_empty_password_works_with_the_error_of_an_old_redis(redis_port):
+    proxy = Proxy(redis_port, b"Client sent AUTH, but no password is set", replaced=b"without any password configured")
+    async with await asyncio.start_server(proxy.serve, "127.0.0.1", 0) as listener:
+        _, port = listener.sockets[0].getsockname()
+        async with async_store(f"redis://:@127.0.0.1:{port}") as hit:
+            [decision] = await hit(FIVE)
+    assert decision.remaining == 4
 
 
 async def test_an_empty_password_logs_in_if_it_is_the_password(redis_port):
