@@ -28,7 +28,7 @@ Next: compile.py.
 """
 
 import base64
-import binascii
+import re
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -95,13 +95,9 @@ def uuid_text(uuid: bytes) -> str:
 
 def uuid_bytes(text: str) -> bytes:
     """Return the sixteen bytes of a text from `uuid_text`.  Raises ValueError for any other text."""
-    try:
-        uuid = base64.b64decode(text + "==", altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
-        uuid = b""
-    if len(uuid) != 16 or "+" in text or "/" in text:
+    if not re.fullmatch(r"[A-Za-z0-9_-]{22}", text):
         raise ValueError(f"{text!r} is not a uuid")
-    return uuid
+    return base64.urlsafe_b64decode(text + "==")
 
 
 # ---------------------------------------------------------------------------------------------------- versions

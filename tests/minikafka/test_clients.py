@@ -163,6 +163,8 @@ READERS = {
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("writer", WRITERS)
 def test_every_client_reads_what_every_other_wrote_with_each_codec(kafka, writer, codec):
+    if codec == "lz4":
+        pytest.importorskip("lz4")  # kafka-python needs it, and it has no wheel for Python 3.15
     topic = f"{writer}-{codec}"
     in_cluster(kafka, lambda cluster: admin.create_topic(cluster, topic, partitions=1))
     WRITERS[writer](kafka, topic, codec)

@@ -98,8 +98,8 @@ def signature_of(thing) -> inspect.Signature | None:
 
 def has_pythons_signature(thing) -> bool:
     """Return whether Python decides the signature, which then differs between its versions."""
-    is_class_or_builtin = inspect.isclass(thing) or inspect.isbuiltin(thing)
-    return isinstance(thing, EnumType) or (is_class_or_builtin and thing.__module__ in sys.stdlib_module_names)
+    has_module = inspect.isclass(thing) or inspect.isbuiltin(thing) or inspect.isfunction(thing)
+    return isinstance(thing, EnumType) or (has_module and thing.__module__ in sys.stdlib_module_names)
 
 
 # Recording

@@ -7,6 +7,7 @@ from aiokafka.record.default_records import DefaultRecordBatch as AioBatch
 from aiokafka.record.default_records import DefaultRecordBatchBuilder as AioBuilder
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from kafka.codec import has_lz4
 from kafka.record.default_records import DefaultRecordBatch, DefaultRecordBatchBuilder
 
 from minikafka.records.batch import (
@@ -25,7 +26,8 @@ from minikafka.records.record import Record
 HEADERS = st.lists(st.tuples(st.text(max_size=5), st.none() | st.binary(max_size=5)), max_size=3).map(tuple)
 BYTES = st.none() | st.binary(max_size=200)
 RECORDS = st.lists(st.builds(Record, BYTES, BYTES, HEADERS, st.integers(0, 2**40)), min_size=1, max_size=8)
-CODECS = pytest.mark.parametrize("codec", range(5))
+NEEDS_LZ4 = pytest.mark.skipif(not has_lz4(), reason="kafka-python needs lz4, which has no wheel for Python 3.15")
+CODECS = pytest.mark.parametrize("codec", [0, 1, 2, pytest.param(3, marks=NEEDS_LZ4), 4])
 
 
 def read_back(records: list[Record]) -> list[Record]:
