@@ -161,7 +161,8 @@ class Answering:
         if self._over.is_set():
             return
         if message["type"] == "http.response.start":
-            self._start = message
+            headers = list(message.get("headers", ()))  # ASGI allows a generator, which can be read only once
+            self._start = {**message, "headers": headers}
             return
         if message["type"] != "http.response.body":
             return

@@ -24,7 +24,7 @@ the legacy fields are those of the drafts up to 07 (reset in seconds) and GitHub
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 
 from ..decision import Decision
@@ -177,10 +177,11 @@ class HeaderWriter:
         ]
 
 
-def added(own: Sequence[Field], fields: Sequence[Field]) -> list[Field]:
+def added(own: Iterable[Field], fields: Sequence[Field]) -> list[Field]:
     """Return the application's fields followed by ours.  If both have a field, the application's wins."""
+    own = list(own)  # ASGI allows any iterable, and Sanic gives a generator
     if not fields:
-        return list(own)
+        return own
     own_names = {name.lower() for name, _ in own}
     missing = [field for field in fields if field[0] not in own_names]
     return [*own, *missing]

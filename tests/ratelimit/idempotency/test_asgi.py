@@ -334,6 +334,18 @@ def streaming(pieces, media_type):
     return Starlette(routes=[Route("/orders", sell, methods=["POST"])]), executed
 
 
+@pytest.mark.parametrize("media_type", ["text/csv", "text/event-stream"])
+async def test_the_header_fields_of_a_stream_may_come_from_a_generator(media_type):
+    async def app(scope, receive, send):
+        fields = iter([(b"content-type", media_type.encode())])
+        await send({"type": "http.response.start", "status": 200, "headers": fields})
+        await send({"type": "http.response.body", "body": b"one", "more_body": True})
+        await send({"type": "http.response.body"})
+
+    async with client_of(guarded(app)) as client:
+        assert (await client.post("/orders", headers=KEY)).headers["content-type"] == media_type
+
+
 async def test_a_stream_that_ends_soon_is_kept():
     app, executed = streaming(["one,", "two"], "text/plain")
     async with client_of(guarded(app)) as client:

@@ -125,9 +125,10 @@ def test_the_fields_of_older_drafts_and_those_of_github():
     ]
 
 
-def test_the_application_s_own_fields_stand():
+@pytest.mark.parametrize("form", [list, iter])
+def test_the_application_s_own_fields_stand(form):
     own = [(b"Retry-After", b"7"), (b"content-type", b"text/plain")]
-    assert added(own, [(b"ratelimit", b"x"), (b"retry-after", b"1")]) == [*own, (b"ratelimit", b"x")]
+    assert added(form(own), [(b"ratelimit", b"x"), (b"retry-after", b"1")]) == [*own, (b"ratelimit", b"x")]
 
 
 @pytest.mark.parametrize("name", ["größer", "a\nb", "\x7f"])
