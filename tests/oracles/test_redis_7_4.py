@@ -9,6 +9,7 @@ import pytest
 
 from lab.processes.redis import mini_redis
 from miniredis.persistence.rdb import snapshot
+from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.test_rdb import loaded
 from tests.oracles.comparer import compare, judge
@@ -43,6 +44,13 @@ def test_the_new_rows_of_the_command_table_are_as_the_real_ones():
     request = [b"COMMAND", b"INFO", b"cluster", b"asking", *map(str.encode, sorted(COMMANDS_OF_7_4))]
     with redis_7_4() as real:
         assert by_name(parsed(ours()(*request))) == by_name(parsed(real.call(*request)))
+
+
+def test_every_directive_of_the_real_server_is_known():
+    with redis_7_4() as real:
+        names = parsed(real.call(b"CONFIG", b"GET", b"*"))[::2]
+    assert "maxmemory" in names
+    assert set(names) - set(OPTIONS.named) == set()
 
 
 def test_the_real_server_opens_our_snapshot_and_we_open_the_one_that_it_then_writes(tmp_path):
