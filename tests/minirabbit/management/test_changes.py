@@ -246,6 +246,43 @@ async def test_an_import_names_in_the_log_what_has_no_effect(caplog):
     assert "parameters[0] 'move': kept without effect" in caplog.text
 
 
+async def test_the_sender_of_an_import_may_do_everything_only_in_new_virtual_hosts_that_the_file_leaves_open():
+    reader = {"user": "guest", "vhost": "narrow", "configure": "", "write": "", "read": ".*"}
+    document = {"vhosts": [{"name": "old"}, {"name": "new"}, {"name": "narrow"}], "permissions": [reader]}
+    async with site() as (_, ask, _):
+        await ask("PUT", "/vhosts/old", {})
+        await ask("DELETE", "/permissions/old/guest")
+        await ask("POST", "/definitions", document)
+        _, permissions = await ask("GET", "/users/guest/permissions")
+    assert {each["vhost"]: each["write"] for each in permissions} == {"/": ".*", "new": ".*", "narrow": ""}
+
+
+async def test_an_entry_for_another_user_takes_nothing_from_the_sender_of_an_import():
+    document = {"vhosts": [{"name": "new"}], "permissions": [{"user": "ann", "vhost": "new", **ALL}]}
+    async with site() as (_, ask, _):
+        await add_user(ask, "ann", "")
+        await ask("POST", "/definitions", document)
+        _, permissions = await ask("GET", "/vhosts/new/permissions")
+    assert sorted(each["user"] for each in permissions) == ["ann", "guest"]
+
+
+@pytest.mark.parametrize(
+    ("more", "settings"),
+    [
+        ({"queues": [{"name": "jobs", "vhost": "missing"}]}, {}),
+        ({"permissions": [{"user": "nobody", "vhost": "new", **ALL}]}, {}),
+        ({}, {"vhost_max": 2}),  # this import fails midway
+    ],
+)
+async def test_a_refused_import_gives_its_sender_no_permissions(more, settings):
+    document = {"vhosts": [{"name": "new"}, {"name": "newer"}], **more}
+    async with site(**settings) as (_, ask, _):
+        status, _ = await ask("POST", "/definitions", document)
+        _, permissions = await ask("GET", "/users/guest/permissions")
+    assert status == 400
+    assert [each["vhost"] for each in permissions] == ["/"]
+
+
 async def test_a_hash_from_the_api_serves_as_a_password_hash():
     async with site() as (_, ask, _):
         _, answer = await ask("GET", "/auth/hash_password/secret")

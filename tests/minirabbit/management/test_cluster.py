@@ -93,6 +93,17 @@ def test_a_long_import_and_its_report_are_complete_and_the_metrics_count_each_qu
     assert nodes.ask(THREE, "DELETE", "/vhosts/many") == (204, None)
 
 
+def test_the_sender_of_an_import_gets_permissions_in_its_new_virtual_hosts_on_all_nodes(nodes):
+    reader = {"user": "guest", "vhost": "narrow", "configure": "", "write": "", "read": ".*"}
+    document = {"vhosts": [{"name": "open"}, {"name": "narrow"}], "permissions": [reader]}
+    assert nodes.ask(TWO, "POST", "/definitions", document)[0] == 204
+    expected = (200, [{"user": "guest", "vhost": "open", **ALL}])
+    until(lambda: all(nodes.ask(name, "GET", "/vhosts/open/permissions") == expected for name in NAMES))
+    assert nodes.get(THREE, "/vhosts/narrow/permissions") == [reader]
+    for vhost in "open", "narrow":
+        assert nodes.ask(TWO, "DELETE", f"/vhosts/{vhost}") == (204, None)
+
+
 @pytest.mark.parametrize("kind", ["classic", "quorum"])
 def test_any_node_shows_and_closes_the_clients_of_the_others(nodes, kind):
     declared = {"durable": True, "arguments": {"x-queue-type": kind, "x-single-active-consumer": True}}
