@@ -1,16 +1,20 @@
 # Lint, and the quick tier and the conventions on both systems with the oldest and the newest Python.  .ci/run has the rest, which needs Debian's packages.
+# Once a week, only `make test-newest-python` runs.  It can fail without a change of ours, so it blocks no pull request.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 5 * * 1"
 
 permissions:
   contents: read
 
 jobs:
   lint:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 20
     steps:
@@ -20,6 +24,7 @@ jobs:
           python-version: "3.11"
       - run: make lint
   test:
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -41,3 +46,14 @@ jobs:
       - name: The fixtures and the lab on a real Mac
         if: ${{ !cancelled() && runner.os == 'macOS' }}
         run: .venv/bin/pytest -q tests/macos tests/testing/test_fixtures.py tests/lab/up/test_second_time.py
+  newest:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: make test-newest-python
