@@ -14,7 +14,7 @@ PATIENCE_S = 10.0
 
 
 def limit_option(default: int) -> Callable[[Command], Command]:
-    """Return a decorator that adds `--limit`.  The default is chosen so that the output fits 24 lines."""
+    """Return a decorator that adds `--limit`.  The default keeps the output to about one screen."""
     kind = click.IntRange(1, 9999)
     return click.option("--limit", type=kind, default=default, show_default=True, help="The most rows of a table.")
 
