@@ -3,15 +3,19 @@
 The servers run in the simulator, and the figures come from the text of `/metrics`, as Prometheus gets it.  A figure must
 also stay at its value for a while, because an alert that waits for a lasting value misses a figure that flaps.
 
+After the repair, the nodes get only requests for `/metrics` and for their health checks.  The gauges must still return,
+and all checks must pass.  A balancer sends no client while its check fails, so a state that waits for one would never end.
+
 alarms/NAME.py has the cases of a server, with the classes of alarms/cases.py.
 """
 
 import asyncio
 import re
+from base64 import b64encode
 
 import pytest
 
-from tests.contracts.alarms.cases import METRICS_PORT
+from tests.contracts.alarms.cases import HEALTH, METRICS_PORT, Gauge, nothing
 from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.servers.lb.lifecycle import post
 from tests.contracts.subject import play
@@ -21,6 +25,8 @@ pytestmark = pytest.mark.heavy
 SCRAPE_EVERY_S = 0.5
 DEADLINE_S = 30.0
 """A figure has so many virtual seconds to reach its value."""
+LOGIN = {"authorization": "Basic " + b64encode(b"guest:guest").decode()}
+"""minirabbit's check of alarms needs this.  The other checks ignore it."""
 GAUGE_HEADING = re.compile(r"^# TYPE (?!process_)(\w+) gauge$", re.MULTILINE)
 """The metrics that begin with `process_` are those of prometheus-client, and differ between systems."""
 
@@ -38,25 +44,54 @@ def figures_in(text):
     return {name: float(value) for name, value in samples}
 
 
-async def wrong_figures(case, subject, is_faulty):
-    """Scrape the nodes once, and return a sentence for each gauge that does not have its expected value."""
-    await case.traffic(subject)
-    hosts = sorted({host for gauge in case.gauges for host in gauge.hosts})
-    figures = {host: figures_in(await scrape(host)) for host in hosts}
+def health_checks_of(subject):
+    """Return the port of each health check, by its path."""
+    return getattr(subject, "health_checks", {HEALTH: METRICS_PORT})
+
+
+def passing(subject, paths):
+    """Return the figures which say that these health checks pass on all nodes.  The nodes are n1, n2 and so on."""
+    nodes = [host for host in subject.hosts if re.fullmatch(r"n\d", host)]
+    return [Gauge(path, healthy=200, hosts=(node,)) for node in nodes for path in paths]
+
+
+async def read_figures(subject, gauges):
+    """Ask the nodes once, and return the figures of these gauges by host and name."""
+    checks = health_checks_of(subject)
+    wanted = sorted({(host, gauge.name) for gauge in gauges for host in gauge.hosts})
+    scraped = sorted({host for host, name in wanted if name not in checks})
+    metrics = {host: figures_in(await scrape(host)) for host in scraped}
+    figures = {}
+    for host, name in wanted:
+        if name in checks:
+            figures[host, name], _, _ = await post(checks[name], name, b"", LOGIN, host=host, method="GET")
+        else:
+            figures[host, name] = metrics[host][name]
+    return figures
+
+
+async def wrong_figures(subject, gauges, is_faulty):
+    """Return a sentence for each gauge that does not have its expected value now."""
+    figures = await read_figures(subject, gauges)
     wrong = []
-    for gauge in case.gauges:
-        found = sum(figures[host][gauge.name] for host in gauge.hosts)
+    for gauge in gauges:
+        found = sum(figures[host, gauge.name] for host in gauge.hosts)
         expected = gauge.faulty if is_faulty else gauge.healthy
         if found != expected:
             wrong.append(f"{gauge.name} of {' + '.join(gauge.hosts)} is {found:g}, and not {expected}")
     return wrong
 
 
-async def watch(case, subject, is_faulty):
+async def watch(case, subject, gauges, traffic=nothing, is_faulty=False):
     """Wait until all gauges have their expected values, and see that they keep them.  Return what is wrong."""
+
+    async def look():
+        await traffic(subject)
+        return await wrong_figures(subject, gauges, is_faulty)
+
     now = asyncio.get_running_loop().time
     deadline = now() + DEADLINE_S
-    while wrong := await wrong_figures(case, subject, is_faulty):
+    while wrong := await look():
         if now() > deadline:
             return wrong
         await asyncio.sleep(SCRAPE_EVERY_S)
@@ -64,24 +99,43 @@ async def watch(case, subject, is_faulty):
     end = now() + case.steady_s
     while now() < end:
         await asyncio.sleep(SCRAPE_EVERY_S)
-        if wrong := await wrong_figures(case, subject, is_faulty):
+        if wrong := await look():
             return [f"{sentence} any more" for sentence in wrong]
     return []
+
+
+async def watch_exception(case, subject, gauges):
+    """See that a state does need traffic, that clients get in meanwhile, and that they end it.  Return what is wrong."""
+    exception = case.exception
+    if not await watch(case, subject, gauges):
+        return ["all figures return without traffic, so the case needs no exception"]
+
+    checks = [path for path in health_checks_of(subject) if path not in exception.failing]
+    still_failing = [Gauge(path, healthy=503) for path in exception.failing]
+    if wrong := await wrong_figures(subject, [*passing(subject, checks), *still_failing], is_faulty=False):
+        return wrong
+
+    await exception.traffic(subject)
+    return await watch(case, subject, gauges)
 
 
 def violations_of(case):
     """Play a case, and return what is wrong in the first of its three phases that fails."""
 
     async def scenario(subject):
+        with_checks = [*case.gauges, *passing(subject, health_checks_of(subject))]
         await subject.start()
         await case.prepare(subject)
-        if wrong := await watch(case, subject, is_faulty=False):
+        if wrong := await watch(case, subject, with_checks, case.traffic):
             return [f"before the fault, {sentence}" for sentence in wrong]
+
         await case.fault(subject)
-        if wrong := await watch(case, subject, is_faulty=True):
+        if wrong := await watch(case, subject, case.gauges, case.traffic, is_faulty=True):
             return [f"under the fault, {sentence}" for sentence in wrong]
+
         await case.repair(subject)
-        wrong = await watch(case, subject, is_faulty=False)
+        watch_return = watch_exception if case.exception else watch
+        wrong = await watch_return(case, subject, with_checks)
         return [f"after the repair, {sentence}" for sentence in wrong]
 
     return play(case.subject, scenario)

@@ -24,6 +24,7 @@ import pytest
 
 from lab.faults.planted import Change
 from lb.pool import Pool
+from miniredis.settings import listening
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
 
@@ -118,6 +119,14 @@ def test_the_contract_names_the_stale_field_if_lb_keeps_its_old_breaker():
     message = r"(?s)CircuitBreaker\.failures is 5 after the change, and should be 7.*may_stay.*live_settings/lb\.py"
     with keeps_breaker.applied(), pytest.raises(pytest.fail.Exception, match=message):
         check("lb", CASES["lb: a reload changes tables"])
+
+
+@pytest.mark.heavy
+def test_the_contract_finds_the_stale_field_if_miniredis_ignores_a_new_keepalive():
+    keeps_keepalive = Change(listening.follow, "listener.use_keepalive(changed.tcp_keepalive)", "None")
+    with keeps_keepalive.applied():
+        reports, _ = judge(CASES["redis: CONFIG SET"], SEEDS[0])
+    assert "Listener.keepalive_seconds" in reports
 
 
 @pytest.mark.heavy

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 METRICS_PORT = 9404
 """Each node of a subject serves `/metrics` here."""
+HEALTH = "/health"
 
 
 async def nothing(subject):
@@ -19,7 +20,7 @@ async def nothing(subject):
 class Gauge:
     """One figure, and the values that it must have.
 
-    name     as `/metrics` writes it, with its labels
+    name     as `/metrics` writes it, with its labels; or the path of a health check, whose figure is its status
     hosts    the nodes that are asked; their figures are added up
     """
 
@@ -29,14 +30,34 @@ class Gauge:
     hosts: tuple[str, ...] = ("n1",)
 
 
+def fails(check=HEALTH, host="n1"):
+    """Return the figure of a health check that must fail under the fault."""
+    return Gauge(check, healthy=200, faulty=503, hosts=(host,))
+
+
+@dataclass(frozen=True)
+class NeedsTraffic:
+    """Declares that a state outlasts the repair until clients come.
+
+    reason    why that is acceptable
+    traffic   a client's work, which ends the state; it raises if the server does not serve the client
+    failing   the health checks that keep clients away meanwhile; the manual must warn of each.  All others must pass
+    """
+
+    reason: str
+    traffic: object
+    failing: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True)
 class Alarm:
     """A fault, and the gauges that must show it.  The functions are coroutines that get the started subject.
 
-    subject    a subclass of Subject
+    subject    a subclass of Subject.  If its health checks are not `/health`, its `health_checks` gives the port of each path
     prepare    runs before the first scrape
-    traffic    runs before each scrape, for a server that notices the fault only when it serves a request
+    traffic    runs before each scrape until the repair, for a server that notices the fault only when it serves a request
     steady_s   for so long the gauges must keep the values that they have reached
+    exception  set if the gauges do not return without clients
     """
 
     subject: type
@@ -46,6 +67,7 @@ class Alarm:
     prepare: object = nothing
     traffic: object = nothing
     steady_s: float = 3.0
+    exception: NeedsTraffic | None = None
 
 
 def killing(host):

@@ -12,6 +12,7 @@ from tests.contracts.alarms.cases import (
     METRICS_PORT,
     Alarm,
     Gauge,
+    fails,
     fill_disk,
     free_disk,
     heal,
@@ -113,7 +114,7 @@ ALARMS = {
     ),
     # The fence lasts only for FENCED_FOR_S.
     "the disk of a leader is full": Alarm(
-        Scraped, write_to_a_full_leader, free_disk, [Gauge("minikafka_fenced")], prepare=write_item, steady_s=1.0
+        Scraped, write_to_a_full_leader, free_disk, [Gauge("minikafka_fenced"), fails()], write_item, steady_s=1.0
     ),
     # The lag is sampled twice a second, and decays by itself.
     "the event loop stalls": Alarm(

@@ -6,20 +6,35 @@ from kvstore.cluster.view import View
 from kvstore.keys import partition_of
 from lab.faults.kv.simulated_cluster import BUCKET
 from lab.faults.planted import Change
-from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, heal, partitioning, starting
-from tests.contracts.servers.kv.subjects import QUICK, ThreeNodes
+from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, NeedsTraffic, HEALTH, fails, fill_disk, free_disk, heal, partitioning, starting
+from tests.contracts.servers.kv.subjects import QUICK, OneNode, ThreeNodes
 
 OWNERS = 2
+ADMIN = f"--admin-bind 0.0.0.0 --admin-port {METRICS_PORT}"
 
 
 class Scraped(ThreeNodes):
     """Each key has two owners, so the third node can hold a hint."""
 
-    options = f"--n-val {OWNERS} {QUICK} --admin-bind 0.0.0.0 --admin-port {METRICS_PORT}"
+    options = f"--n-val {OWNERS} {QUICK} {ADMIN}"
 
     def owners_of(self, key):
         partition = partition_of(BUCKET + key)
         return self.node().view.preference(partition, OWNERS).owners
+
+
+class Alone(OneNode):
+    options = f"--n-val 1 {ADMIN}"
+
+
+async def write_item(subject):
+    await subject.put([0])
+
+
+async def write_to_a_full_disk(subject):
+    """Write keys until one reaches n1.  In a cluster, a fallback takes it."""
+    await fill_disk(subject)
+    await subject.pipeline((b"SET", b"%d" % number, subject.item(number)) for number in range(10))
 
 
 async def write_without_an_owner(subject):
@@ -43,6 +58,15 @@ ALARMS = {
         partitioning(["n1", "n2"], ["n3"]),
         heal,
         [Gauge("kvstore_members_down"), Gauge("kvstore_members_down", faulty=2, hosts=("n3",))],
+    ),
+    "the disk of a member is full": Alarm(Scraped, write_to_a_full_disk, free_disk, [fails()], prepare=write_item),
+    "the disk of the only node is full": Alarm(
+        Alone,
+        write_to_a_full_disk,
+        free_disk,
+        [fails()],
+        prepare=write_item,
+        exception=NeedsTraffic("only a good append clears the error, which the merge reads too", write_item, (HEALTH,)),
     ),
 }
 OTHER_GAUGES = """

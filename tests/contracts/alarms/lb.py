@@ -5,7 +5,7 @@ import asyncio
 from lab.faults.planted import Change
 from lb.admin import metrics
 from lb.admin.site import AdminSite
-from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, killing, starting
+from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, NeedsTraffic, killing, starting
 from tests.contracts.servers.lb.lifecycle import Shop, post
 
 BACKENDS = 'backends = ["b1:8000", "b2:8000"]'
@@ -42,6 +42,13 @@ class Breaking(Checking):
     pool = f"{BACKENDS}\nejection.failures = 0\nbreaker.failures = 2"
 
 
+class BreakingAlone(Checking):
+    """No other backend serves while the circuit is open."""
+
+    hosts = ("n1", "b1")
+    pool = 'backends = ["b1:8000"]\nejection.failures = 0\nbreaker.failures = 2'
+
+
 class Queueing(Checking):
     """The only backend takes one request at a time."""
 
@@ -54,6 +61,15 @@ async def send_request(subject):
     assert status == 200
 
 
+async def send_any_request(subject):
+    await post(80, "/", b"", method="GET")
+
+
+async def send_ten_requests(subject):
+    for _ in range(10):
+        await send_request(subject)
+
+
 async def send_three_to_a_paused_backend(subject):
     subject.world.pause("b1")
     subject.requests = asyncio.gather(*(send_request(subject) for _ in range(3)))
@@ -64,10 +80,16 @@ async def resume_backend(subject):
     await subject.requests
 
 
+HALF_OPEN = NeedsTraffic("the probes of a half-open circuit are the requests of clients", send_ten_requests)
 ALARMS = {
     "a backend fails its health checks": Alarm(Checking, killing("b1"), starting("b1"), B1_IS_DOWN),
     "a backend is ejected": Alarm(Ejecting, killing("b1"), starting("b1"), B1_IS_DOWN, traffic=send_request),
-    "the circuit of a backend opens": Alarm(Breaking, killing("b1"), starting("b1"), B1_IS_DOWN, traffic=send_request),
+    "the circuit of a backend opens": Alarm(
+        Breaking, killing("b1"), starting("b1"), B1_IS_DOWN, traffic=send_request, exception=HALF_OPEN
+    ),
+    "the circuit of the only backend opens": Alarm(
+        BreakingAlone, killing("b1"), starting("b1"), B1_IS_DOWN[:1], traffic=send_any_request, exception=HALF_OPEN
+    ),
     "no backend has room": Alarm(
         Queueing, send_three_to_a_paused_backend, resume_backend, [Gauge('lb_pool_queued{pool="web"}', faulty=2)]
     ),

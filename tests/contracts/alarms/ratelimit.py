@@ -7,8 +7,9 @@ from ratelimit.config.reload import RulesFile
 from ratelimit.server import Server, store_of
 from ratelimit.service.metrics import admin_of
 from ratelimit.service.options import OPTIONS
+from ratelimit.stores.failing import GuardedStore
 from serving.background import Background
-from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, heal, killing, partitioning, starting
+from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, fails, heal, killing, partitioning, starting
 from tests.contracts.servers.lb.lifecycle import post, redis_on
 from tests.contracts.servers.ratelimit.fairness import PORT
 from tests.contracts.subject import Subject
@@ -16,6 +17,7 @@ from tests.contracts.subject import Subject
 RULES = '[[rules]]\nname = "all"\nlimit = "1000/minute"\n'
 NOT_CLOSED = Gauge('ratelimit_store_breaker{state="closed"}', healthy=1, faulty=0)
 OPEN = Gauge('ratelimit_store_breaker{state="open"}')
+NO_STORE = [NOT_CLOSED, OPEN, fails()]
 
 
 class WithRedis(Subject):
@@ -58,12 +60,17 @@ async def undo_the_mistake(subject):
 
 
 ALARMS = {
-    "the store is killed": Alarm(WithRedis, killing("store"), starting("store"), [NOT_CLOSED, OPEN], traffic=check),
-    "the store is silent": Alarm(WithRedis, partitioning(["n1"], ["store"]), heal, [NOT_CLOSED, OPEN], traffic=check),
+    "the store is killed": Alarm(WithRedis, killing("store"), starting("store"), NO_STORE, traffic=check),
+    "the store is silent": Alarm(WithRedis, partitioning(["n1"], ["store"]), heal, NO_STORE, traffic=check),
     "the rules file has a mistake": Alarm(InMemory, save_a_mistake, undo_the_mistake, [Gauge("ratelimit_rules_bad")]),
 }
 OTHER_GAUGES = "ratelimit_rules ratelimit_keys"
 PLANTED_BUGS = {
+    "only a hit probes the store": (
+        "the store is killed",
+        Change(GuardedStore.probe, "ticket = self._begin()", "ticket = None"),
+        "after the repair, /health of n1 is 503",
+    ),
     "a mistake is never forgotten": (
         "the rules file has a mistake",
         Change(RulesFile.reload, "self.trouble = None", "pass"),

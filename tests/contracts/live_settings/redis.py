@@ -3,6 +3,7 @@
 from itertools import chain
 
 from lab.faults.redis.wire import ReplyError, as_bytes
+from miniredis.settings.listening import follow
 from miniredis.settings.options import OPTIONS
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -39,6 +40,8 @@ def run(seed, start, changes):
     async def story(cluster):
         lines = [f"{name} {value or EMPTY}" for name, value in start.items()]
         master, replica = await cluster.pair(*lines)
+        for node in (master, replica):
+            follow(node.server.listener, node.server.settings)  # main.py does this for a real process
         writer = await master.client()
         reader = await replica.client()
         subscriber = await master.client()
