@@ -38,5 +38,7 @@ def test_a_replica_takes_over_the_slots_of_a_killed_master_which_returns_as_a_re
     expect(page.get_by_text("declared failed")).to_be_visible()
     expect(page.locator(f"[data-owner='{killed}'] rect")).to_have_count(0)
     expect(page.locator(".node.leads")).to_have_count(3)
+    expect(page.locator(".events")).to_contain_text("in epoch")
+    expect(page.locator("a[href$='#leader-epoch']")).to_have_count(0)  # that is Kafka's
     restore(page)
     expect(node(page, killed, "replica")).to_be_visible()

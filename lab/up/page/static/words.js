@@ -11,7 +11,7 @@ export const WORDS = {
   "high-watermark": /(?:high )?watermark/,
   "hint": /hints?/,
   "in-sync-replicas": /in[ -]sync|ISR/,
-  "leader-epoch": /(?:leader )?epoch/,
+  "leader-epoch": /leader epoch/, // sentinels, Redis Cluster and brokers have other epochs
   "lost": /(?<=^|(?:is|are|order) )lost/,
   "quorum": /quorum(?! queue)/,
   "redelivered": /redelivered/,
