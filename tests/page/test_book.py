@@ -47,6 +47,15 @@ def test_the_search_leads_to_a_section_and_the_query_stays_text(page):
     expect(page.locator(":target")).to_contain_text(heading)
 
 
+def test_a_slow_search_says_that_it_works_until_the_query_is_gone(page):
+    page.route("**/search?q=quorum", lambda route: None)  # it is never answered
+    page.keyboard.press("/")
+    page.keyboard.insert_text("quorum")
+    expect(page.locator("#results")).to_have_text("Searching …")
+    page.get_by_role("textbox").clear()
+    expect(page.locator("#results")).to_be_empty()
+
+
 def test_a_diagram_is_drawn_and_follows_the_theme_of_the_page_before(page):
     press(page, "Switch between light and dark")
     page.goto("examples/chat/README.md")

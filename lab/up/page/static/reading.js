@@ -17,6 +17,7 @@ function result({ link, page, heading, excerpt }) {
 
 async function search() {
   const query = field.value;
+  if (query && !results.hasChildNodes()) render(results, h("p", {}, "Searching …")); // the first search reads all pages
   const shown = await fetch(import.meta.resolve(`./search?${new URLSearchParams({ q: query })}`))
     .then((response) => response.json())
     .then((found) => (found.length ? found.map(result) : h("p", {}, `Nothing was found for “${query}”.`)))
