@@ -49,21 +49,9 @@ class Operation:
     """
 
     __slots__ = (
-        "_last_failure",
-        "_slow_at",
-        "agreed",
-        "coordinator",
-        "deadline",
-        "is_over",
-        "key",
-        "peers",
-        "primary_needed",
-        "quorum",
-        "reply",
-        "tally",
-        "version",
-        "votes_needed",
-    )
+        "_last_failure", "_slow_at", "agreed", "coordinator", "deadline", "is_over", "key", "peers", "primary_needed",
+        "quorum", "reply", "tally", "version", "votes_needed",
+    )  # fmt: skip
 
     counts_of: Callable[[Quorum], tuple[int, int]]
     """Returns R and PR, or W and PW."""
@@ -212,24 +200,17 @@ class Operation:
         """Answer the client if that is possible, and end if nothing is left to wait for."""
         if self.is_over:
             return
-        tally = self.tally
-
-        client_waits = self.reply is not None
-        only_slow_nodes_left = tally.waiting <= tally.given_up  # a subset: each node that is still silent was given up
 
         # Counting votes is costly, so it waits until the quorum may be met.
-        if client_waits and (len(self.agreed) >= self.votes_needed or only_slow_nodes_left):
+        if self.reply is not None and (len(self.agreed) >= self.votes_needed or not self.tally.expects_more):
             self.judge()
             if self.is_over:  # `judge` may send requests, and their replies may come at once
                 return
-            # `judge` may have answered the client or asked further nodes, which changes both conditions.
-            client_waits = self.reply is not None
-            only_slow_nodes_left = tally.waiting <= tally.given_up
 
         # A slow node is awaited only while the client needs its vote.
-        all_have_answered = not tally.waiting
-        is_finished = all_have_answered if client_waits else only_slow_nodes_left
-        if is_finished:
+        client_waits = self.reply is not None
+        goes_on = bool(self.tally.waiting) if client_waits else self.tally.expects_more
+        if not goes_on:
             self._end()
             self.conclude()
             self._fail_if_unanswered()
