@@ -24,6 +24,7 @@ import shutil
 import subprocess
 import sys
 import time
+from contextlib import contextmanager
 
 import pytest
 
@@ -43,8 +44,8 @@ TOURS = {
 }
 REFERENCES = [ROOT / f"docs/{tour.parent.name}.md" for tour in TOURS.values()]
 ACTIVATE = "source .venv/bin/activate"
-FURTHER_PORTS = (8081, 9429)
-"""The ports that tours open beside those of the lab: a listener at layer 4, and a second limiter."""
+FURTHER_PORTS = (8081, 9429, 8004, 8430, 6506)
+"""The ports that pages open beside those of the lab: a listener at layer 4, and the nodes that are added by hand."""
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
 LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
 ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
@@ -149,7 +150,7 @@ class Learner(Reader):
     def type(self, command, comment, shown):
         if command.startswith("mini up "):
             return self.start(command, shown)
-        assert not re.search(r"redis-cli(?!.* -p )", command), "without a port, it could reach the reader's own Redis"
+        assert not re.search(r"redis-cli(?!.* (-p|--cluster) )", command), "without a port, it could reach the reader's own Redis"
         deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
         while True:
             try:
@@ -274,7 +275,7 @@ def test_the_front_page_links_the_file_of_each_mechanism_and_the_tour_that_shows
     package = TOURS[server].parent.name
     front_page = (ROOT / "README.md").read_text()
     (row,) = (line for line in front_page.splitlines() if f"]({package}/README.md)" in line)
-    assert f"`mini up {server}`" in row and f"`mini chaos {server}`" in row
+    assert row.endswith(f"| `{server}` |")
 
     # A mechanism may lie outside the server's package, as the hash ring of kvstore does.
     _, mechanisms, *_ = row.split(" | ")
@@ -287,7 +288,7 @@ def test_the_front_page_links_the_file_of_each_mechanism_and_the_tour_that_shows
 @pytest.mark.parametrize("server", TOURS)
 def test_the_front_page_gives_both_sizes_of_a_server(server):
     package = TOURS[server].parent
-    sizes = rf"\]\({package.name}/README.md\).* \| ([\d,]+), or<br>([\d,]+) in \[one file\]\(([\w/.]+)\)"
+    sizes = rf"\]\({package.name}/README.md\).* \| ([\d,]+) \| \[([\d,]+)\]\(([\w/.]+)\)"
     whole, short, one_file = re.search(sizes, (ROOT / "README.md").read_text()).groups()
     for claimed, files in ((whole, [*package.rglob("*.py"), *package.rglob("*.lua")]), (short, [ROOT / one_file])):
         lines = sum(file.read_text().count("\n") for file in files)
@@ -314,20 +315,40 @@ def test_each_block_of_commands_is_run_or_says_why_not(page):
     assert unmarked == []
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("server", TOURS)
-def test_a_tour_goes_as_shown(server, tmp_path):
-    tourist = Tourist(tmp_path)
-    files_before = set(os.listdir(tmp_path))
+@contextmanager
+def touring(folder):
+    """Yield a Tourist in `folder`, and see that the page leaves nothing but its data."""
+    tourist = Tourist(folder)
+    files_before = set(os.listdir(folder))
     try:
-        for step in steps_of_tour(server):
-            tourist.type(*step)
+        yield tourist
         assert tourist.jobs == [], "a tour stops what it has started"
     finally:
         tourist.stop_jobs()
-        if control.is_held(tmp_path / "data"):
+        if control.is_held(folder / "data"):
             tourist.shell("mini down")
-    assert set(os.listdir(tmp_path)) - files_before == {"data"}, "git ignores that folder"
+    assert set(os.listdir(folder)) - files_before == {"data"}, "git ignores that folder"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", TOURS)
+def test_a_tour_goes_as_shown(server, tmp_path):
+    with touring(tmp_path) as tourist:
+        for step in steps_of_tour(server):
+            tourist.type(*step)
+
+
+@pytest.mark.slow
+def test_the_manual_adds_nodes_to_a_lab_by_hand(tmp_path):
+    (session,) = sessions_of(ROOT / "docs/running.md", "run: own lab")
+    starting, *steps = steps_of(session)
+    with touring(tmp_path) as tourist:
+        tourist.put_mini_on_the_path(True)
+        tourist.type(*starting)
+        tourist.environment["TMPDIR"] = str(tmp_path / "data")
+        tourist.environment["MINI_REDIS_CLUSTER_PORT"] = str(free_port())  # or the bus would take the port plus 10,000
+        for step in steps:
+            tourist.type(*step)
 
 
 @pytest.mark.slow

@@ -21,8 +21,8 @@ SAMPLE = [row for row in WITH_A_BUG if row.mechanism in ("topic routing", "cache
 
 @pytest.mark.parametrize("server", ROWS)
 def test_the_table_has_the_mechanisms_of_the_front_page(server):
-    (line,) = (line for line in (ROOT / "README.md").read_text().splitlines() if f"`mini up {server}`<br>" in line)
-    linked = re.findall(r"(?:\| |, )\[([^]]+)\]\([\w/]+\.(?:py|lua)\)", line)
+    (line,) = (line for line in (ROOT / "README.md").read_text().splitlines() if line.endswith(f"| `{server}` |"))
+    linked = re.findall(r"(?:^|, )\[([^]]+)\]\([\w/]+\.(?:py|lua)\)", line.split(" | ")[1])
     assert [row.mechanism for row in ROWS[server]] == linked
 
 
