@@ -150,7 +150,8 @@ class Learner(Reader):
     def type(self, command, comment, shown):
         if command.startswith("mini up "):
             return self.start(command, shown)
-        assert not re.search(r"redis-cli(?!.* (-p|--cluster) )", command), "without a port, it could reach the reader's own Redis"
+        lacks_port = re.search(r"redis-cli(?!.* (-p|--cluster) )", command)
+        assert not lacks_port, "without a port, it could reach the reader's own Redis"
         deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
         while True:
             try:

@@ -101,11 +101,11 @@ async def heal(subject):
     subject.world.network.heal()
 
 
-async def fill_disk(subject):
-    """Leave no room on the disk of n1."""
-    disk = subject.world.host("n1").disk
+async def fill_disk(subject, host="n1"):
+    """Leave no room on the disk of a node."""
+    disk = subject.world.host(host).disk
     disk.options.capacity = disk.used()
 
 
-async def free_disk(subject):
-    subject.world.host("n1").disk.options.capacity = None
+async def free_disk(subject, host="n1"):
+    subject.world.host(host).disk.options.capacity = None

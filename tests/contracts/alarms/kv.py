@@ -6,7 +6,19 @@ from kvstore.cluster.view import View
 from kvstore.keys import partition_of
 from lab.faults.kv.simulated_cluster import BUCKET
 from lab.faults.planted import Change
-from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, NeedsTraffic, HEALTH, fails, fill_disk, free_disk, heal, partitioning, starting
+from tests.contracts.alarms.cases import (
+    HEALTH,
+    METRICS_PORT,
+    Alarm,
+    Gauge,
+    NeedsTraffic,
+    fails,
+    fill_disk,
+    free_disk,
+    heal,
+    partitioning,
+    starting,
+)
 from tests.contracts.servers.kv.subjects import QUICK, OneNode, ThreeNodes
 
 OWNERS = 2
@@ -37,6 +49,21 @@ async def write_to_a_full_disk(subject):
     await subject.pipeline((b"SET", b"%d" % number, subject.item(number)) for number in range(10))
 
 
+async def write_to_full_disks(subject):
+    for name in subject.hosts:
+        await fill_disk(subject, name)
+    await write_to_a_full_disk(subject)
+
+
+async def free_disks(subject):
+    for name in subject.hosts:
+        await free_disk(subject, name)
+
+
+async def write_items(subject):
+    await subject.put(range(10))
+
+
 async def write_without_an_owner(subject):
     """Kill n3, and write a key that it owns."""
     keys = (b"%d" % number for number in count())
@@ -46,6 +73,7 @@ async def write_without_an_owner(subject):
     await subject.all_succeed([(b"SET", key, b"x")])
 
 
+NEEDS_A_WRITE = NeedsTraffic("only a good append clears the error, which the merge reads too", write_items, (HEALTH,))
 ALARMS = {
     "a member is killed": Alarm(
         Scraped,
@@ -61,12 +89,10 @@ ALARMS = {
     ),
     "the disk of a member is full": Alarm(Scraped, write_to_a_full_disk, free_disk, [fails()], prepare=write_item),
     "the disk of the only node is full": Alarm(
-        Alone,
-        write_to_a_full_disk,
-        free_disk,
-        [fails()],
-        prepare=write_item,
-        exception=NeedsTraffic("only a good append clears the error, which the merge reads too", write_item, (HEALTH,)),
+        Alone, write_to_a_full_disk, free_disk, [fails()], prepare=write_item, exception=NEEDS_A_WRITE
+    ),
+    "the disks of all members are full": Alarm(
+        Scraped, write_to_full_disks, free_disks, [fails()], prepare=write_item, exception=NEEDS_A_WRITE
     ),
 }
 OTHER_GAUGES = """

@@ -47,7 +47,9 @@ ALARMS = {
     "snapshots fail": Alarm(
         Saving, write_to_a_full_disk, free_disk, [Gauge("miniredis_changes_since_save"), fails()], prepare=write_item
     ),
-    "the append-only file cannot grow": Alarm(Appending, write_to_a_full_disk, free_disk, [fails()], prepare=write_item),
+    "the append-only file cannot grow": Alarm(
+        Appending, write_to_a_full_disk, free_disk, [fails()], prepare=write_item
+    ),
 }
 OTHER_GAUGES = """
     miniredis_connections miniredis_db_keys miniredis_db_keys_expiring miniredis_memory_used_bytes
