@@ -6,6 +6,7 @@ from lab.processes.rabbit import RABBITMQ_4
 from minirabbit.settings.options import OPTIONS
 
 SCHEMAS = "lib/rabbitmq/plugins/*/priv/schema/*.schema"
+"""This leaves out cuttlefish's schema for Erlang's VM.  RabbitMQ itself refuses its `nodename` and `distributed_cookie`."""
 MAPPING = re.compile(r'^\s*\{\s*mapping\s*,\s*"([^"]+)"', re.MULTILINE)
 """The beginning of a setting's declaration.  In its name, `$word` stands for any word."""
 
