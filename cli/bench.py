@@ -16,7 +16,7 @@ SECONDS = click.FloatRange(min=0.1)
 NO_AIMS = "bench.no_aims"  # a key of the data that click shares among nested commands
 ONLY = "Only these, separated by commas: "
 SCALED = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")  # each has a file in lab/bench/scaling
-ROUGH = "Measure each row once for a second.  It takes three minutes, and the figures are rough."
+ROUGH = "Measure each row once for a second.  The figures are rough."
 json_option = click.option(
     "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
 )
@@ -77,7 +77,7 @@ def bench(no_aims: bool = False) -> None:
 
 @bench.command()
 @click.option(
-    "--quick", is_flag=True, help="Send a fifth of the requests.  It takes two minutes, and the figures are rough."
+    "--quick", is_flag=True, help="Send a fifth of the requests.  The figures are rough.  It takes 4 to 10 minutes."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
 @click.option("--only-jobs", is_flag=True, help="Measure only scripts, a large set, and commands that compute.")
@@ -135,7 +135,7 @@ def redis_cluster(rounds: int, requests: int) -> None:
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help=ROUGH)
+@click.option("--quick", is_flag=True, help=f"{ROUGH}  It takes 6 to 15 minutes.")
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
 @click.option("--rows", default="", help=ONLY + "librdkafka,compacted,full,10,1,small,consume,latency,move,3-full ...")
@@ -164,7 +164,7 @@ def kafka_transactions(rounds: int, seconds: float) -> None:
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help=ROUGH)
+@click.option("--quick", is_flag=True, help=f"{ROUGH}  It takes 3 to 8 minutes.")
 @click.option("--rounds", type=COUNT, help="How often each broker is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
 @click.option("--rows", default="", help=ONLY + "pika,pika-quorum,transient,kept-100,drain,fanout,latency,restart ...")
@@ -203,7 +203,7 @@ def measure_brokers(
 
 
 @bench.command()
-@click.option("--quick", is_flag=True, help="Run one short round.  It takes two minutes, and the figures are rough.")
+@click.option("--quick", is_flag=True, help="Run one short round.  The figures are rough.  It takes 3 to 8 minutes.")
 @click.option("--rounds", type=COUNT, help="How often each is measured (3).")
 @click.option("--sections", "--rows", default="", help=ONLY + "one key,many keys,redis-server,attack,idempotency ...")
 @click.option("--settings", is_flag=True, help="Measure only what it costs each library to count in Redis.")
