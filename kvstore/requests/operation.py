@@ -208,9 +208,9 @@ class Operation:
                 return
 
         # A slow node is awaited only while the client needs its vote.
-        client_waits = self.reply is not None
-        goes_on = bool(self.tally.waiting) if client_waits else self.tally.expects_more
-        if not goes_on:
+        client_waits = self.reply is not None  # `judge` may just have answered
+        is_finished = not self.tally.waiting if client_waits else not self.tally.expects_more
+        if is_finished:
             self._end()
             self.conclude()
             self._fail_if_unanswered()
