@@ -403,7 +403,11 @@ def change_without_a_majority(lab, name, code, end):
     for command in commands.values():
         command.until_it_explains_its_wait()
     for command in commands.values():
-        assert (end(command).code, command.stdout) == (code, ""), command
+        assert end(command).code == code, command
+
+        # While the survivor is the controller, `rebalance` can make its plan, which it prints before it sends a change.
+        is_only_the_plan = command.stdout.endswith("Partitions to move: 1.  Replicas to copy: 0.\n")
+        assert command.stdout == "" or is_only_the_plan, command
 
     # A command may have tried only dead brokers so far.  But the survivor is the only one that coordinates the group.
     assert commands[f"groups delete {name}"].says_unknown, commands
