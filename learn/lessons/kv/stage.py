@@ -22,4 +22,4 @@ def perform(
         await cluster.formed(nodes)
         return [part async for part in play(cluster)]
 
-    return World(1, network=NetworkOptions(split=0.0)).run(scenario) or []
+    return World(2, network=NetworkOptions(split=0.0)).run(scenario) or []
