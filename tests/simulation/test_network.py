@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from simulation.network import NetworkOptions
+from simulation.network import LINUX_RETRANSMIT_S, NetworkOptions
 from simulation.world import World
 
 CALM = NetworkOptions(latency_min_s=0.001, latency_mean_s=0.0001, split=0.0)
@@ -606,6 +606,91 @@ def test_a_reset_breaks_both_ends_and_loses_what_was_under_way():
 
     both = ["made", "ConnectionResetError"]
     assert run_pair(scenario) == (both, both, b"")
+
+
+def test_a_dead_connection_carries_nothing_in_either_direction_even_after_a_healing():
+    async def scenario(world, client, server):
+        client.transport.write(b"under way")
+        world.network.silence("server")
+        server.transport.write(b"later")
+        await asyncio.sleep(1)
+        world.network.heal()
+        await asyncio.sleep(1)
+        return client.told, client.data, server.told, server.data
+
+    assert run_pair(scenario) == (["made"], b"", ["made"], b"")
+
+
+def test_a_sender_gives_up_a_dead_connection_as_late_as_linux_and_its_peer_never_learns():
+    async def scenario(world, client, server):
+        world.network.silence("client")
+        sent_s = world.loop.time()
+        client.transport.write(b"lost")
+        await client.gone
+        waited_s = world.loop.time() - sent_s
+        world.network.heal()
+        await asyncio.sleep(1)
+        return round(waited_s), client.told, server.told
+
+    assert run_pair(scenario) == (round(LINUX_RETRANSMIT_S), ["made", "TimeoutError"], ["made"])
+
+
+def test_silence_spares_new_connections_local_ones_and_those_of_other_hosts():
+    async def scenario(world):
+        accepted = []
+        world.start("server", listening(accepted))
+        local = await connected(world, "client", "client")
+        of_others = await connected(world, "other")
+        world.network.silence("client")
+        new = await connected(world)
+        for end in (local, of_others, new):
+            end.transport.write(b"hello")
+        await asyncio.sleep(1)
+        return [end.data for end in accepted_locally + accepted]
+
+    accepted_locally = []
+    world = World(1, network=CALM)
+    world.start("client", listening(accepted_locally))
+    assert world.run(scenario) == [b"hello"] * 3
+
+
+@pytest.mark.parametrize(("last_sender", "arrived"), [(None, b""), ("client", b"hello"), ("server", b"hello")])
+def test_a_connection_is_idle_only_if_neither_end_has_sent_anything(last_sender, arrived):
+    async def scenario(world, client, server):
+        await asyncio.sleep(10)
+        if last_sender:
+            ends = {"client": client, "server": server}
+            ends[last_sender].transport.write(b"ping")
+        await asyncio.sleep(1)
+        world.network.silence("server", idle_s=5)
+        client.transport.write(b"hello")
+        await asyncio.sleep(1)
+        return server.data.removeprefix(b"ping")
+
+    assert run_pair(scenario) == arrived
+
+
+def test_after_a_swap_of_addresses_a_stale_name_leads_to_the_other_host_except_on_its_own():
+    async def reached(host, name):
+        end = await connected(world, host, name)
+        accepting_host, _ = end.transport.remote
+        return accepting_host
+
+    async def scenario(world):
+        world.network.move("a", "10.0.0.1")
+        world.network.move("b", "10.0.0.2")
+        world.network.swap_addresses("a", "b")
+        assert await reached("client", "10.0.0.1") == "b"
+        assert await reached("client", "a") == "b"
+        assert await reached("client", "b") == "a"
+        assert await reached("a", "a") == "a"
+        world.network.stale_names.clear()
+        assert await reached("client", "a") == "a"
+
+    world = World(1, network=CALM)
+    world.start("a", listening([]))
+    world.start("b", listening([]))
+    world.run(scenario)
 
 
 def test_packet_loss_shows_as_delay():
