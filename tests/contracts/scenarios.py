@@ -34,8 +34,9 @@ async def within(seconds, what):
 class Traffic:
     """A client that writes new items, and goes on after an error."""
 
-    def __init__(self, subject):
-        self.subject, self._numbers = subject, count()
+    def __init__(self, subject, first_number=0):
+        self.subject = subject
+        self._numbers = count(first_number)
 
     async def is_taken(self):
         if not any(map(self.subject.is_ready, self.subject.hosts)):

@@ -36,6 +36,7 @@ class Watched(Subject):
     hosts = ("s1", "s2", "n1", "n2")
     down_after_ms, failover_timeout_ms = 5000, 4000
     announces_names = "yes"
+    master_name = NAME
 
     def __init__(self, world):
         super().__init__(world)
@@ -83,7 +84,8 @@ class Watched(Subject):
             return "" if is_temporary(error) else None
 
     def groups(self):
-        return [self.servers[name].sentinel.groups[NAME] for name in filter(self.is_ready, self.cluster.sentinels)]
+        sentinels = filter(self.is_ready, self.cluster.sentinels)
+        return [self.servers[name].sentinel.groups[self.master_name] for name in sentinels]
 
     def is_whole(self):
         """Return whether the sentinels agree, each reaches every other node once, and all replicas follow."""
@@ -104,7 +106,7 @@ class Watched(Subject):
         awake = (
             name for name in self.cluster.sentinels if self.runs(name) and not self.world.host(name).process.paused
         )
-        host, _ = await self.ask(sentinel or next(awake, "s1"), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME)
+        host, _ = await self.ask(sentinel or next(awake, "s1"), "SENTINEL", "GET-MASTER-ADDR-BY-NAME", self.master_name)
         return {ip: name for name, ip in self.world.network.addresses.items()}.get(host.decode(), host.decode())
 
     async def write(self, items):

@@ -114,10 +114,13 @@ class OneNode(Subject):
 
     # The client
 
+    def bootstrap_hosts(self):
+        return self.hosts
+
     @asynccontextmanager
     async def client(self):
         """Yield a new client that knows the topic, if it exists.  An error of the cluster becomes Refused."""
-        addresses = [(name, PORT) for name in self.hosts]
+        addresses = [(name, PORT) for name in self.bootstrap_hosts()]
         try:
             async with Cluster(
                 addresses, Random(0), timeouts=Timeouts(total=self.retry_timeout_s), auto_create=False
