@@ -6,6 +6,7 @@ A snippet is run when the line above it is one of these comments, which no reade
     <!-- prints -->      what the python block before it must print, exactly
     <!-- run: up -->     a console block that test_tours.py types beside a running `mini up`
     <!-- run: own lab -->  a console block of a tour or a chapter, which test_tours.py or learn/test_hands.py types
+    <!-- run: on each host -->  a script that hosts/test_examples.py runs; also `once on each host` and `once on one host`
     <!-- from: PATH -->  lines of that file, which a test runs; indentation may differ, and a line `...` skips some
     <!-- not run: WHY -->  shell commands or Python that no test runs
     <!-- step: NAME -->  shell commands that tests/contracts/test_backups.py runs
@@ -200,7 +201,9 @@ def test_every_mark_is_known():
     marks = {mark for mark in marks if not re.match("(not run|from|file|edit|quote|bug|exercise): ", str(mark))}
     steps = {"step: back up", "step: restore", "step: copy"}
     beside_real_servers = {"run: beside kafka", "run: beside rabbit"}
-    assert marks <= {None, "run", "prints", "run: up", "run: own lab", "run: guide", *beside_real_servers, *steps}
+    on_hosts = {"run: on each host", "run: once on each host", "run: once on one host"}
+    on_this_machine = {"run", "prints", "run: up", "run: own lab", "run: guide"}
+    assert marks <= {None, *on_this_machine, *beside_real_servers, *on_hosts, *steps}
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if name_of(page).startswith(("README", "docs/"))], ids=name_of)
