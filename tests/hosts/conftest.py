@@ -7,6 +7,8 @@ import pytest
 
 from tests.hosts.network import Network, refusal_reason
 
+pytest.register_assert_rewrite("tests.hosts.clusters")  # so that its assertions show their values
+
 
 @pytest.fixture
 def network(tmp_path):

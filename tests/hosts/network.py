@@ -152,23 +152,24 @@ class Host:
 
     def start(self, script):
         """Run a script in the background."""
+        words = [*self._enter(), "bash", "-ec", script]
         with self.log.open("a") as log:
-            words = self._words(script)
             process = subprocess.Popen(words, env=ENVIRONMENT, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self._started.append(process)
 
     def run(self, script, stdin=""):
         """Run a script, and return its output.  Raises CalledProcessError, with a note of what it has printed."""
-        ended = subprocess.run(
-            self._words(script), env=ENVIRONMENT, input=stdin, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S
-        )
+        # The timeout works inside the host.  From here it would kill only `nsenter`, and not the script.
+        words = [*self._enter(), "timeout", str(COMMAND_TIMEOUT_S), "bash", "-ec", script]
+        ended = subprocess.run(words, env=ENVIRONMENT, input=stdin, capture_output=True, text=True)
         if ended.returncode:
             error = subprocess.CalledProcessError(ended.returncode, script)
             error.add_note(ended.stdout + ended.stderr)
             raise error
         return ended.stdout
 
-    def _words(self, script):
+    def _enter(self):
+        """Return the words that run a command on this host, in its folder."""
         pid_namespace = f"/proc/{self._namespaces.pid}/ns/pid_for_children"  # `unshare` itself stays outside of it
         enter = self._namespaces.enter("--mount", "--uts", f"--pid={pid_namespace}")
-        return [*enter, "env", f"--chdir={self.folder}", "bash", "-ec", script]
+        return [*enter, "env", f"--chdir={self.folder}"]

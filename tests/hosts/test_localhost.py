@@ -1,4 +1,4 @@
-"""Servers on a host whose /etc/hosts gives `localhost` both 127.0.0.1 and ::1, as Debian's does."""
+"""minikafka on a host whose /etc/hosts gives `localhost` both 127.0.0.1 and ::1, as Debian's does."""
 
 import pytest
 
