@@ -36,6 +36,8 @@ SENTENCES = {
     r"slow (\S+)>(\S+) (\S+)": "What {} sends to {} is delayed by {} s.",
     r"reset (\S+) all": "All connections of {} are reset.",
     r"reset (\S+) (\S+)": "The connections between {} and {} are reset.",
+    r"silence (\S+) 0(?:\.0)?": "A firewall forgets all connections of {}. Nothing sent on them arrives, and neither end is told.",
+    r"silence (\S+) (\S+)": "A firewall forgets the connections of {} that were idle for {} s. Neither end is told.",
     r"heal all": "The network is healed.",
     r"heal (.*)": "These links work again: {}.",
     # What a scenario says.

@@ -10,6 +10,7 @@ cleaner: transactions/.  In half of the seeds that leave the folders alone, part
 Under producers, those seeds also have a group of the consumer protocol beside the classic one.  Every seed that leaves
 the folders alone draws graceful shutdowns (stops.py), wrong clocks, and a lost disk if min.insync.replicas is above 1.
 In a third of them, an operator changes how often the brokers sync: simulated_flushing.py.
+Only with `--transactions`, connections also die without a reset: all those of a broker, or its idle ones.
 """
 
 from dataclasses import replace
@@ -33,6 +34,7 @@ from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from lab.faults.kafka.simulated_flushing import ACTIONS as FLUSH_ACTIONS
 from lab.faults.kafka.simulated_flushing import FlushChanges
 from lab.faults.kafka.stops import STOPS
+from lab.faults.kafka.transactions.scenario import DEAD_CONNECTIONS
 from lab.faults.kafka.transactions.simulated import judge_transactions
 from mini_former import keep_former_names
 from minikafka.log import segment
@@ -50,7 +52,7 @@ WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
 some seeds lower the limit to reach the code for large ones."""
 POSSIBLE = {
-    "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap"),
+    "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap", *DEAD_CONNECTIONS),
     "operator": (*ACTIONS, *INCIDENTS, *MOVES, *OUTCOMES, *FLUSH_ACTIONS),
 }
 NOT_WITH_TRANSACTIONS = (*INCIDENTS, "outage by cut_off")
@@ -162,17 +164,17 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
 async def judge_kafka(world: World, transactions: bool = False, moves: bool = False) -> object:
     """Run the scenario and the shape that the seed of `world` draws.
 
-    transactions   run the transactional workers, whatever the seed draws
+    transactions   run the transactional workers, whatever the seed draws, and let connections die
     moves          move partitions under producers and groups, or with `transactions` under those workers
     """
     layout = draw_layout(world, moves)
     chance = world.random("course").random()
     world.note(f"layout {layout}")
-    left_out: tuple[str, ...] = ()
+    left_out: tuple[str, ...] = DEAD_CONNECTIONS
     if transactions:
         left_out = NOT_WITH_TRANSACTIONS
     elif moves:
-        left_out = (*INCIDENTS, "crash_in_swap")
+        left_out = (*INCIDENTS, "crash_in_swap", *DEAD_CONNECTIONS)
     for kind, names in POSSIBLE.items():
         world.met[kind] = {name: False for name in names if name not in left_out}
     with patch.object(segment, "WALKED_BELOW", WALKED_BELOW[world.draw("indexes rebuilt", tuple(WALKED_BELOW))]):
@@ -182,7 +184,10 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
         layout = replace(layout, loses_disk=layout.min_isr > 1 and world.draw("lost disk", (False, True, True, True)))
         flush_changes = world.draw("changes of flushing", ("none",) * 4 + tuple(FIRST_FLUSH_INTERVALS))
         layout = replace(layout, flush_changes=flush_changes)
-        if transactions or (chance >= 1 - WITH_TRANSACTIONS and not moves):
+        if transactions:
+            fault = world.random("dead connections").choice(DEAD_CONNECTIONS)
+            return await judge_transactions(world, layout=layout, more_faults=(fault,))
+        if chance >= 1 - WITH_TRANSACTIONS and not moves:
             return await judge_transactions(world, layout=layout)
         return await judge_layout(world, layout)
 

@@ -55,6 +55,8 @@ WORKERS = 2
 TOPICS = (INPUT, OUTPUT[0], TABLE[0], kafka.OFFSETS_TOPIC, "__transaction_state")
 CALM_S = 60.0
 LOOK_S = 0.2
+DEAD_CONNECTIONS = ("dead_connections", "dead_idle_connections")
+"""The faults in which connections die, and neither end gets a reset.  Only a simulated network can cause them."""
 DELETE_RETENTION_MS = (
     9 * 3_600_000
 )  # a wrong clock or a night must not let the tombstones expire before they are checked
@@ -63,17 +65,20 @@ ClientType = TypeVar("ClientType", bound=Transactor)
 
 
 class Cluster(kafka.Cluster, Protocol):
-    """Brokers whose wall clocks can be read and moved, and which can be crashed inside the cleaner."""
+    """Brokers whose wall clocks can be moved, whose connections can die, and which can be crashed inside the cleaner."""
 
     def wall_ms(self) -> int: ...
     def jump_clocks(self, ahead_ms: int) -> None: ...
     def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
         """Call `strike` just before the broker changes a file of a segment swap for the `steps`-th time from now."""
 
+    def silence(self, node: int, only_idle: bool) -> None:
+        """Let the open connections of a broker carry nothing any more.  New connections work."""
+
 
 @dataclass
 class SwapNemesis(Nemesis):
-    """A nemesis with one more fault."""
+    """A nemesis with the faults that only this scenario has."""
 
     cluster: Cluster
 
@@ -89,6 +94,19 @@ class SwapNemesis(Nemesis):
         self.cluster.strike(node, 0)
         self._start(node)
         self.fragile = False
+
+    async def dead_connections(self) -> None:
+        """Let all connections of a broker die, as when a firewall loses its state.
+
+        This fault is never healed.  Whoever has opened a connection must notice that it is dead, and replace it.
+        """
+        self.cluster.silence(self._victim(), only_idle=False)
+        await self._lasting()
+
+    async def dead_idle_connections(self) -> None:
+        """Let the idle connections of a broker die.  Its heartbeats go on, so the cluster looks healthy."""
+        self.cluster.silence(self._victim(), only_idle=True)
+        await self._lasting()
 
 
 @asynccontextmanager

@@ -22,6 +22,8 @@ from minikafka.transactions.state import PREPARED, record_of
 from simulation.world import World
 
 WATCH_S = 0.1
+IDLE_S = 0.5
+"""A connection is idle after this long, times the slowness of the cluster.  Heartbeats come more often."""
 OUTAGE_WAYS = ("kill", "stop", "pause")
 """No broker is isolated in an outage, because these readers would stay with a leader that does not know its successor."""
 
@@ -39,6 +41,10 @@ class CleanedCluster(SimulatedCluster):
     def strike_swap(self, node: int, steps: int, strike: Callable[[], None]) -> None:
         host = self.host(node)
         host.disk.strike_before(steps, strike, host.random.choice((".swap", ".deleted")))
+
+    def silence(self, node: int, only_idle: bool) -> None:
+        idle_s = IDLE_S * self.shape.slowness if only_idle else 0.0
+        self.world.network.silence(self.host_name(node), idle_s)
 
 
 async def watch_decisions(cluster: SimulatedCluster) -> None:
@@ -76,10 +82,13 @@ def cleaned_shape(random: Random, flushed: bool, layout: Layout | None) -> Shape
     return shape
 
 
-async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout: Layout | None = None) -> Counter[str]:
+async def judge_transactions(
+    world: World, faults: tuple[str, ...] = (), layout: Layout | None = None, more_faults: tuple[str, ...] = ()
+) -> Counter[str]:
     """Run one seed, with `faults` or with those that it draws.  Raises Violated, InvariantViolated.
 
     Without a `layout`, there are three brokers with min.insync.replicas=2, no outage and no operator.
+    `more_faults` are added to those that the seed draws.
     """
     # Draw the settings of the brokers, the faults and the pace of the clients.
     random = world.random("transactions")
@@ -87,7 +96,7 @@ async def judge_transactions(world: World, faults: tuple[str, ...] = (), layout:
     shape = cleaned_shape(random, fitted.flushed, layout)
     drawn = random.sample(fitted.faults(), random.randint(2, 5))
     nemesis = NemesisSettings(
-        faults=faults or ("crash_in_swap", *drawn),
+        faults=faults or ("crash_in_swap", *drawn, *more_faults),
         strikes=random.randint(3, 7),
         between_s=(0.4, 1.8),
         lasts_s=random.choice(((0.05, 0.5), (0.1, 1.5), (1.0, 3.0))),
