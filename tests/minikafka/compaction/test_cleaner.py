@@ -10,6 +10,7 @@ from lab.processes.kafka import mini_kafka_cluster
 from minikafka.compaction.cleaner import Cleaner
 from minikafka.compaction.swap import cleaned_files
 from minikafka.controller.features import TRANSACTION_VERSION
+from minikafka.network.controller_channel import DEAD_S
 from minikafka.records.record import Record
 from minikafka.replication.partition import Partition
 from minikafka.wire.messages.groups import FindCoordinatorRequest
@@ -105,6 +106,29 @@ def test_a_tombstone_of_an_idle_topic_expires_after_a_restart(checkpoint):
         await eventually(lambda: shown(log) == {3: "empty"})
 
     in_world(story, log_cleaner_delete_retention_ms=10_000, **EAGER)
+
+
+def test_followers_with_a_short_session_compact_again_after_their_idle_connections_have_died():
+    async def story(nodes):
+        await (await nodes.connect()).create("t", replicas=3, cleanup_policy="compact", min_cleanable_dirty_ratio="0")
+        await asyncio.sleep(1)
+        brokers = [node.broker for node in nodes.node.values()]
+        logs = [broker.partition_named("t", 0).log for broker in brokers]
+        leader = brokers[0].registration_named("t", 0).leader
+
+        async def delete_the_key():
+            client = await nodes.connect(leader)
+            await client.ask(produce("t", TOMBSTONE), 9)
+            await eventually(lambda: all("a=" in shown(log).values() for log in logs))
+            await eventually(lambda: all([*shown(log).values()] == ["empty"] for log in logs), 2 * DEAD_S)
+
+        await delete_the_key()  # for this, each follower connects to the active controller
+        await asyncio.sleep(2)
+        for id in nodes.ids:
+            nodes.world.network.silence(f"n{id}", idle_s=1.0)
+        await delete_the_key()
+
+    in_world(story, nodes=3, broker_session_timeout_ms=1000, log_cleaner_delete_retention_ms=1000, **EAGER)
 
 
 async def away_for_longer_than_the_horizon(nodes):
