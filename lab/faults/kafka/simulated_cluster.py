@@ -20,7 +20,7 @@ from unittest.mock import patch
 
 from lab.faults.clocks import WrongClocks
 from lab.faults.frame import wait_until
-from lab.faults.kafka.invariants import Invariants, newest_image
+from lab.faults.kafka.invariants import Invariants, InvariantViolated, newest_image
 from lab.faults.kafka.invariants_of_logs import Indexes
 from lab.faults.kafka.stops import stop_in_order
 from lab.faults.lost_disk import lose_disk
@@ -115,6 +115,7 @@ class SimulatedCluster(Nodes):
         if world.seed % 4 == 3:  # one seed in four runs only the plain path
             shape.settings["mini.fast.paths"] = "false"
         self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
+        self.failed_nodes: list[int] = []  # those that have ended their own process because of an error
 
     def nodes(self) -> list[int]:
         return list(self.shape.nodes)
@@ -172,6 +173,8 @@ class SimulatedCluster(Nodes):
         exit_code = await ending
         if exit_code == 0:
             await node.stop()
+        else:
+            self.failed_nodes.append(number)
         sys.exit(exit_code)
 
     def strike(self, node: int, steps: int) -> None:
@@ -275,10 +278,15 @@ def name_of(node: int) -> str:
 
 
 async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
-    """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated."""
+    """Check the invariants every `every_s` seconds, forever.  Raises InvariantViolated.
+
+    No fault may make a node end its own process.  The nemesis would start it again, and so hide that from the clients.
+    """
     invariants = Invariants()
     indexes = Indexes()
     while True:
+        if cluster.failed_nodes:
+            raise InvariantViolated(f"node {cluster.failed_nodes[0]} has ended by itself, because of an error")
         invariants.look(cluster.live())
         if cluster.shape.rebuilds_indexes:
             indexes.look(cluster.live())
