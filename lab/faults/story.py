@@ -17,6 +17,7 @@ from simulation import runner
 from simulation.process import OUTSIDE, running_host
 from simulation.world import Scenario, World
 
+_UNHEARD = "What is sent on them is lost, and neither end is told."
 SENTENCES = {
     # Packets and the records of a scenario are not told.
     r"(connected |\S+:\d+>|end after |(plan|shape|layout|setup|report) |Report\().*": "",
@@ -36,8 +37,8 @@ SENTENCES = {
     r"slow (\S+)>(\S+) (\S+)": "What {} sends to {} is delayed by {} s.",
     r"reset (\S+) all": "All connections of {} are reset.",
     r"reset (\S+) (\S+)": "The connections between {} and {} are reset.",
-    r"silence (\S+) 0(?:\.0)?": "A firewall forgets all connections of {}. Nothing sent on them arrives, and neither end is told.",
-    r"silence (\S+) (\S+)": "A firewall forgets the connections of {} that were idle for {} s. Neither end is told.",
+    r"silence (\S+) 0(?:\.0)?": f"A firewall forgets all connections of {{}}. {_UNHEARD} New connections work.",
+    r"silence (\S+) (\S+)": f"A firewall forgets the connections of {{}} that were idle for {{}} s. {_UNHEARD}",
     r"heal all": "The network is healed.",
     r"heal (.*)": "These links work again: {}.",
     # What a scenario says.

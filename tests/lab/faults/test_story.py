@@ -30,6 +30,8 @@ async def scenario(world):
     world.network.cut("b", "a")
     world.pause("a")
     world.resume("a")
+    world.network.silence("a")
+    world.network.silence("a", idle_s=2.5)
     world.note("the operator: SAVE")
 
 
@@ -46,6 +48,10 @@ def test_faults_and_events_are_told_in_order_of_time(capsys):
         "   2.000 s  Nothing from b reaches a.",
         "   2.000 s  a is frozen.",
         "   2.000 s  a goes on.",
+        "   2.000 s  A firewall forgets all connections of a. What is sent on them is",
+        "            lost, and neither end is told. New connections work.",
+        "   2.000 s  A firewall forgets the connections of a that were idle for 2.5 s.",
+        "            What is sent on them is lost, and neither end is told.",
         "   2.000 s  The operator acts: SAVE.",
     ]
 
