@@ -44,7 +44,7 @@ def under(*faults: str) -> Scenario[object]:
 BUGS = [
     Bug("partition-given-while-owned", "A member gets a partition of its target although another member still owns it.",
         Change(reconciled, "filter(is_free, target - kept)", "target"),
-        verdict=TWO_OWNERS, needs=under("kill"), seed=2),
+        verdict=TWO_OWNERS, needs=under("kill"), seed=3),
     Bug("revocation-not-awaited", "Any heartbeat counts as the report that the revoked partitions are given up.",
         Change(reconciled, "if may_still_read(current.revoking):", "if False:"),
         verdict=TWO_OWNERS, needs=under("kill"), seed=6),
