@@ -224,14 +224,15 @@ async def a_master_returns_as_a_new_node(subject):
 
 
 async def a_master_returns_as_a_new_node_at_once(subject):
-    """Its replica copies whoever is at that address, and the data is lost.  docs/durability.md says so."""
-    await started_with_items(subject)
+    """The empty node is there before the failover.  The replica sees its new id, keeps the data, and takes over."""
+    traffic = await started_with_items(subject)
     await subject.agreed()
     await subject.stop(A)
     replace_disk(subject.world, A)
     await subject.start(A)
     await asyncio.sleep(3)
-    assert await subject.admin.ask(REPLICA, "DBSIZE") == 0
+    assert await subject.admin.ask(REPLICA, "DBSIZE") > 0
+    await traffic.check()
 
 
 async def a_master_moves(subject):
