@@ -59,13 +59,17 @@ class Backend(socketserver.BaseRequestHandler):
                 pass
 
 
+class BackendServer(socketserver.ThreadingTCPServer):
+    request_queue_size = 128  # with the default of 5, connects would hang on a busy machine, and be counted as leftovers
+
+
 class Balancer(FromFile):
     def _defaults(self):
         return {"admin-port": self._port("admin")}
 
 
 def balancer(folder, stack):
-    backend = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Backend))
+    backend = stack.enter_context(BackendServer(("127.0.0.1", 0), Backend))
     threading.Thread(target=backend.serve_forever, args=(0.05,)).start()
     stack.callback(backend.shutdown)
     server = Balancer("")
