@@ -60,7 +60,8 @@ class Backend(socketserver.BaseRequestHandler):
 
 
 class BackendServer(socketserver.ThreadingTCPServer):
-    request_queue_size = 128  # with the default of 5, connects would hang on a busy machine, and be counted as leftovers
+    # With the default of 5, connects could hang on a busy machine, and be counted as leftovers.
+    request_queue_size = 128
 
 
 class Balancer(FromFile):
