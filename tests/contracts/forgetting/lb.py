@@ -3,6 +3,7 @@
 import socket
 import socketserver
 import threading
+import time
 from contextlib import suppress
 from dataclasses import replace
 
@@ -10,6 +11,7 @@ import psutil
 from h2.events import DataReceived, PingAckReceived, StreamEnded, StreamReset
 
 from lab.faults.planted import Change
+from lb.admin.access_log import BATCH_SECONDS
 from serving.open_connections import OpenConnections
 from tests.certificates import self_signed
 from tests.contracts import web
@@ -59,18 +61,13 @@ class Backend(socketserver.BaseRequestHandler):
                 pass
 
 
-class BackendServer(socketserver.ThreadingTCPServer):
-    # With the default of 5, connects could hang on a busy machine, and be counted as leftovers.
-    request_queue_size = 128
-
-
 class Balancer(FromFile):
     def _defaults(self):
         return {"admin-port": self._port("admin")}
 
 
 def balancer(folder, stack):
-    backend = stack.enter_context(BackendServer(("127.0.0.1", 0), Backend))
+    backend = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Backend))
     threading.Thread(target=backend.serve_forever, args=(0.05,)).start()
     stack.callback(backend.shutdown)
     server = Balancer("")
@@ -102,7 +99,10 @@ def half_a_download(client):
 
 
 def cancelled_streams(client):
-    """The connection stays.  Every second reset arrives in the same read as its request."""
+    """The connection stays.  Every second reset arrives in the same read as its request.
+
+    Closed streams are swept out in batches (`SWEEP_IDS`), so only every third or fourth round leaves nothing.
+    """
     with client.connected() as connection:
         h2 = Http2(connection)
         for number in client.things(kept_blocks=CLOSED_STREAM):
@@ -131,9 +131,13 @@ def unanswered_datagrams(client):
             sender.sendto(b"question", (client.server.host, client.port))
 
 
-def wait_for_udp_sessions(server):
-    """Wait until the idle timeout has closed the socket of each session."""
+def wait_for_timers(server):
+    """Wait until the idle timeout has closed the socket of each UDP session, and the access log's batch is due.
+
+    A fast machine needs less time for a round than a batch waits, so the log's entries would count as leftovers.
+    """
     until(lambda: not any(each.raddr for each in psutil.Process(server.pid).net_connections("udp")))
+    time.sleep(BATCH_SECONDS)
 
 
 def cached_responses(client):
@@ -174,7 +178,7 @@ PORTS = {
     "admin": admin_port(),
 }
 OTHERS = {"cached responses": cached_responses, "pools": pools}
-SETUPS = {"lb": Setup(balancer, PORTS, OTHERS, before_count=wait_for_udp_sessions)}
+SETUPS = {"lb": Setup(balancer, PORTS, OTHERS, before_count=wait_for_timers)}
 
 PLANTED_BUGS = [
     (
