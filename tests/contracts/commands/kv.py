@@ -98,9 +98,11 @@ def a_refusal_stays_a_refusal(lab):
     key, (coordinator, _, third) = new_key(lab)
     write(lab, coordinator, key, "kept")
     lab.do("kill", " ".join(set(NODES) - {coordinator, third}))
-    until(lambda: len(stats(lab, coordinator)["up"]) == 2)
-    # Gossip reaches the routes only at the next tick.  A read that fails tells them at once that the owner is down.
-    assert ask(lab, coordinator, f"/buckets/b/keys/{key}?pr=3").status_code == 503
+    # Both owners must know of the deaths, because one that refuses a write passes it to the other.
+    for owner in (coordinator, third):
+        until(lambda owner=owner: len(stats(lab, owner)["up"]) == 2)
+        # Gossip reaches the routes only at the next tick.  A read that fails tells them at once who is down.
+        assert ask(lab, owner, f"/buckets/b/keys/{key}?pr=3").status_code == 503
     # The delete fails in the read that comes before it.
     for line in (f"put b {key} other --pw 3", f"del b {key} --r 3", f"remove {third}"):
         change = lab.run(f"kv {line} --node {coordinator}")
