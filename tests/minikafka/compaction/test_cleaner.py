@@ -23,6 +23,7 @@ from tests.minikafka.test_clients import TIMEOUT_S, kcat
 from tests.waiting import eventually
 
 EAGER = {"log_cleaner_backoff_ms": 100, "log_roll_ms": 500}
+HALF_A_RESPONSE = (100).to_bytes(4) + bytes(50)
 
 
 async def three_values(nodes):
@@ -108,7 +109,8 @@ def test_a_tombstone_of_an_idle_topic_expires_after_a_restart(checkpoint):
     in_world(story, log_cleaner_delete_retention_ms=10_000, **EAGER)
 
 
-def test_followers_with_a_short_session_compact_again_after_their_idle_connections_have_died():
+@pytest.mark.parametrize("last_bytes", [b"", HALF_A_RESPONSE], ids=["idle", "in the middle of a response"])
+def test_followers_with_a_short_session_compact_again_after_their_connections_have_died(last_bytes):
     async def story(nodes):
         await (await nodes.connect()).create("t", replicas=3, cleanup_policy="compact", min_cleanable_dirty_ratio="0")
         await asyncio.sleep(1)
@@ -126,6 +128,10 @@ def test_followers_with_a_short_session_compact_again_after_their_idle_connectio
         await asyncio.sleep(2)
         for id in nodes.ids:
             nodes.world.network.silence(f"n{id}", idle_s=1.0)
+        for broker in brokers:
+            for link in broker.admin._links.values():
+                link.get_buffer(-1)[: len(last_bytes)] = last_bytes
+                link.buffer_updated(len(last_bytes))
         await delete_the_key()
 
     in_world(story, nodes=3, broker_session_timeout_ms=1000, log_cleaner_delete_retention_ms=1000, **EAGER)
