@@ -40,7 +40,6 @@ class Health:
     def __init__(self) -> None:
         self.up = True
         self.is_new = False  # it has joined a running pool, and has not passed yet
-        self.is_reachable = False  # the last probe got a connection, even if it then failed
         self.results: list[bool] = []  # of the latest probes
 
     def record(self, passed: bool, check: Check) -> bool:

@@ -9,7 +9,7 @@ transport, so the user needs no code for TLS.  wire/tls.py says why asyncio's ow
 
 import asyncio
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import cast
 
 from serving.resolver import create_connection
@@ -25,8 +25,18 @@ LEFT_TO_THE_SOCKET = (
 """The methods of a transport that TLS does not change."""
 
 
-async def dial(user: asyncio.Protocol, address: Address, preface: bytes, tls: BackendTls | None) -> asyncio.Transport:
-    """Connect `user` to `address`, and return its transport.  `preface` is sent first, outside TLS.  Raises OSError."""
+async def dial(
+    user: asyncio.Protocol,
+    address: Address,
+    preface: bytes,
+    tls: BackendTls | None,
+    on_accepted: Callable[[], None] = lambda: None,
+) -> asyncio.Transport:
+    """Connect `user` to `address`, and return its transport.  Raises OSError.
+
+    preface       is sent first, outside TLS
+    on_accepted   is called when the backend's kernel has accepted the connection, before any TLS handshake
+    """
     loop = asyncio.get_running_loop()
     layer = None
     if tls is not None:
@@ -38,6 +48,7 @@ async def dial(user: asyncio.Protocol, address: Address, preface: bytes, tls: Ba
         transport, _ = await loop.create_unix_connection(lambda: layer or user, address.host)
     else:
         transport, _ = await create_connection(lambda: layer or user, *address)
+    on_accepted()
 
     if preface and not transport.is_closing():
         transport.write(preface)

@@ -130,8 +130,7 @@ OPTIONAL_TABLES = {
 """With these keys, the cache, the breakers and so on exist from the start.  So a reload must update them."""
 MAY_STAY = {"FastBackendConnection._next_check_at": "a timer that fires before the new deadline is set again"}
 MAY_STAY_OF_NEW_TABLES = MAY_STAY | {"OpenConnections.accepted": "it counts the connections since the start"}
-MAY_STAY_OF_CHANGED_TABLES = MAY_STAY | {"Health.is_reachable": "it is the result of a probe from before the reload"}
 LIVE_SETTINGS = {
     "a reload adds tables": Case(run, partial(values, {}), MAY_STAY_OF_NEW_TABLES),
-    "a reload changes tables": Case(run, partial(values, OPTIONAL_TABLES), MAY_STAY_OF_CHANGED_TABLES),
+    "a reload changes tables": Case(run, partial(values, OPTIONAL_TABLES), MAY_STAY),
 }
