@@ -291,15 +291,15 @@ def free_ports(preferred: int, count: int, host: str = "127.0.0.1") -> int:
         else:
             first = random.SystemRandom().choice(BELOW_EPHEMERAL_PORTS)  # processes with the same seed must differ
             unchecked = range(first, first + count)
-        if all(free_port(port, host) == port and (preferred or _claim(port, host)) for port in unchecked):
+        if all(free_port(port, host) == port and (preferred or claim_port(port, host)) for port in unchecked):
             return first
         preferred = first + 1 if preferred else 0
     raise ChildError(f"{host} has no {count} neighbouring ports free")
 
 
-def _claim(port: int, host: str) -> bool:
+def claim_port(port: int, host: str = "127.0.0.1") -> bool:
     """Hold a port back, and return True.  Return False if any process has held it back or keeps it for a dead server."""
-    with suppress(OSError), socket.socket() as probe:
+    with suppress(OSError, OverflowError), socket.socket() as probe:
         probe.bind((host, port))  # with SO_REUSEADDR set first, this would succeed on such a port too
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         _hold_back(probe)

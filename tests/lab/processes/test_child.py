@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from lab.processes.child import Child, ChildError, _claim, free_port, free_ports, kept_for_a_server
+from lab.processes.child import Child, ChildError, claim_port, free_port, free_ports, kept_for_a_server
 from tests.systems import only_linux, runs
 from tests.waiting import until
 
@@ -138,12 +138,12 @@ def test_a_cluster_gets_ports_although_closed_clients_hold_every_second_ephemera
     """Real connections would leave the machine in that state for a minute, so the test imitates it."""
 
     def claim(port, host):
-        return (port < 32_768 or port % 2 == 1) and _claim(port, host)
+        return (port < 32_768 or port % 2 == 1) and claim_port(port, host)
 
-    monkeypatch.setattr("lab.processes.child._claim", claim)
+    monkeypatch.setattr("lab.processes.child.claim_port", claim)
     first = free_ports(0, 6)
     for port in range(first, first + 6):
-        assert not _claim(port, "127.0.0.1")
+        assert not claim_port(port, "127.0.0.1")
         socket.create_server(("127.0.0.1", port)).close()
 
 

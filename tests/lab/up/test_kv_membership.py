@@ -8,13 +8,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab.processes.child import Child, ChildError
+from lab.processes.child import Child, ChildError, kept_for_a_server
 from lab.processes.kv import http
 from lab.up import _kv_membership
 from lab.up.log_files import new_logger
 from lab.up.members import Lab, Member
 from lab.up.servers import kv_server
 from tests.lab.up.test_supervisor import lab
+from tests.systems import only_linux
 from tests.waiting import eventually, until
 
 # At this log level, a node that leaves writes nothing about that.
@@ -46,13 +47,25 @@ async def terminate(supervisor, name):
 @pytest.mark.slow
 async def test_the_next_lab_starts_the_added_nodes_that_were_killed_and_not_the_one_that_has_left(tmp_path):
     async with lab(tmp_path, CLUSTER) as (supervisor, _):
-        await supervisor.act("start", "kv-3 kv-4 kv-5")
+        answer = await supervisor.act("start", "kv-3 kv-4 kv-5")
+        assert answer["ok"], answer["text"]
         await leave(supervisor, "kv-3")
         os.kill(supervisor.members["kv-4"].child.pid, signal.SIGKILL)
         await terminate(supervisor, "kv-5")
         assert [row["name"] for row in supervisor.lab.rows() if row["left"]] == ["kv-3"]
     async with lab(tmp_path, CLUSTER) as (supervisor, _):
         assert list(supervisor.members) == ["kv-1", "kv-2", "kv-4", "kv-5"]
+
+
+@only_linux
+@pytest.mark.slow
+async def test_beside_ports_that_the_kernel_has_chosen_an_added_node_takes_none_that_is_kept_for_another(tmp_path):
+    async with lab(tmp_path, CLUSTER) as (supervisor, _):
+        kept = {port + 2 for port in supervisor.members["kv-1"].ports().values()}
+        with kept_for_a_server(kept):
+            answer = await supervisor.act("start", "kv-3")
+        assert answer["ok"], answer["text"]
+        assert kept.isdisjoint(supervisor.members["kv-3"].ports().values())
 
 
 @pytest.mark.slow
