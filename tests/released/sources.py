@@ -25,6 +25,7 @@ COMMITS = {
     "0.12.0": "f4eb2e5b",
     "0.13.0": "b0e01016",
     "0.14.0": "0813e071",
+    "0.15.0": "7e595de8",
 }
 """All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
 
