@@ -209,9 +209,8 @@ class SimulatedCluster(Nodes):
                 patch.object(network, "options", replace(network.options, latency_mean_s=0.001, loss=0.0))
             )
             for node in self.nodes():
-                good.enter_context(
-                    patch.object(self.host(node).disk, "options", DiskOptions((0.0005, 0.002), stall=0.0))
-                )
+                quick = DiskOptions((0.0005, 0.002), stall=0.0, zeros=self.world.zeros)
+                good.enter_context(patch.object(self.host(node).disk, "options", quick))
             yield
 
     def wrong_clocks(self) -> AbstractContextManager[None]:
