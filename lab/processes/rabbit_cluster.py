@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import unquote, urlsplit
 
-from lab.processes._whole_files import write_whole
+from lab.processes._whole_files import has_text, write_whole
 from lab.processes.child import Child, free_ports, kept_for_a_server
 from lab.processes.kv import http
 from lab.processes.links import Dial, Links
@@ -58,7 +58,7 @@ def _secret_file(folder: Path) -> Path:
     file = folder / "secret.conf"
     file.touch(0o600)
     file.chmod(0o600)  # a copy may have lost its mode
-    if not file.stat().st_size:
+    if not has_text(file):
         write_whole(file, f"cluster_secret = {COOKIE}\n")
     return file
 

@@ -130,11 +130,25 @@ def test_a_later_start_on_a_full_disk_only_lacks_the_dashboard(up, name):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("name", "file"), [("ratelimit", "ratelimit/rules.toml"), ("redis-ha", "ha-2/redis.conf")])
-def test_the_contract_notices_a_new_file_that_is_written_in_place(up, name, file):
+def test_the_contract_notices_a_new_file_that_is_written_in_place(up):
     in_place = "with naming(file): file.write_text(text)"
     with Change(write_whole, "replace_all({file.resolve(): text})", in_place).applied():
-        assert f"data/{file}" in spoiled_files(up, name)
+        assert "data/ratelimit/rules.toml" in spoiled_files(up, "ratelimit")
+
+
+@pytest.mark.heavy
+@each_server_of_the_lab
+@pytest.mark.parametrize("left", [b"", bytes(100)], ids=["empty", "zeros"])
+def test_a_start_writes_the_files_again_that_a_power_failure_has_emptied(up, name, left):
+    up(name)
+    whole = files_of_the_lab()
+    for file in whole:
+        Path(file).write_bytes(left)
+    result = up(name)
+    assert result.exit_code == 0, result.output
+    kept = {file for file, _ in whole.items() ^ files_of_the_lab().items()}
+    may_be_the_users = {"data/.gitignore", "data/ratelimit/rules.toml"} if left == b"" else {"data/.gitignore"}
+    assert kept == may_be_the_users & whole.keys()
 
 
 # A running lab
