@@ -34,11 +34,15 @@ class Folder:
 
 @dataclass(frozen=True)
 class Procedure:
-    """A case of POWER.  Both functions get the subject, which has been started.  The power fails only during `run`."""
+    """A case of POWER.  Both functions get the subject, which has been started.  The power fails only during `run`.
+
+    zeros   whether the lost bytes of a file may also be zeros
+    """
 
     subject: type
     prepare: object
     run: object
+    zeros: bool = True
 
 
 @dataclass(frozen=True)

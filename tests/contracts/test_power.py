@@ -23,12 +23,13 @@ MOVING = {"rename", "unlink", "truncate", "replace_file", "replace_file_soon", "
 """The calls that move or delete data."""
 
 
-def images_of(disk, random):
+def images_of(disk, random, zeros):
     """Return the worst that a power failure may leave of the changes that are not durable yet, and a random mixture."""
     return [
         disk.image(lambda change: False),
         disk.image(lambda change: True),
         disk.image(lambda change: isinstance(change, NameChange | int), torn=True),  # names, but no bytes
+        disk.image(lambda change: isinstance(change, NameChange | int), zeros=zeros),  # names and sizes, as on ext4
         disk.image(lambda change: not isinstance(change, NameChange)),  # bytes, but no names
         disk.image(
             lambda change: isinstance(change, int) or (isinstance(change, NameChange) and not change.new)
@@ -46,7 +47,7 @@ def record(case):
 
         def look(step):
             promised = frozenset(subject.owed), frozenset(subject.allowed)
-            for images in zip(*(images_of(disk, random) for disk in disks), strict=True):
+            for images in zip(*(images_of(disk, random, case.zeros) for disk in disks), strict=True):
                 # An image that occurs at several steps must keep the guarantees of each.
                 key = tuple(tuple(image.items()) for image in images)
                 crashes.setdefault(key, (step, subject.world.loop.now, set()))[2].add(promised)

@@ -326,7 +326,8 @@ POWER = {
     "rewrites that fail": Procedure(WithLog, two_items, failing_rewrite),
     "appendonly on": Procedure(WithLogOnceItExists, two_saved_items, switch_on),
     "appendonly off and on": Procedure(WithLog, two_items, switch_off_and_on),
-    "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write),
+    # That file becomes the base, and only an increment may end in zeros.
+    "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write, zeros=False),
     "torn tail": Procedure(WithLog, kill_during_a_write, start_and_write),
     "full resync into the log": Procedure(WithLog, master_with_other_items, full_resync),
     "full resync into the snapshot": Procedure(WithSnapshots, master_with_other_items, full_resync),
