@@ -277,6 +277,8 @@ class SegmentedLog:
         """Remove all segments, and start an empty log at `offset`."""
         while self.segments:
             self.drop(self.segments.pop())
+        if offset < self.log_end_offset:
+            self.fsync_folder()  # otherwise a power failure could bring back a segment that overlaps the new one
         self.log_end_offset = offset
         self.start_segment(offset, now_ms=0)
         self._after_truncation()

@@ -54,6 +54,21 @@ class DeletingTopics(OneNode):
             await admin.delete_topic(client, TOPIC)
 
 
+class DeletingCompactedTopics(DeletingTopics, Rolling):
+    """No item is compacted in the new topic, so an offset of the cleaner can only be the old topic's."""
+
+    topic_settings = f"{Rolling.topic_settings} cleanup.policy=compact"
+
+    async def create(self, client):
+        await super().create(client)
+        self.topic_settings = Rolling.topic_settings
+
+    async def read(self):
+        items = await super().read()
+        assert self.item(2) not in items or not self.replica().log.first_dirty_offset
+        return items
+
+
 class Salvaging(Rolling):
     settings = "mini.accept.damaged.logs=*"
 
@@ -76,6 +91,15 @@ class TwoNodes(Rolling):
         await self.until(lambda: all(self.replica(name).all_in_sync for name in self.hosts))
         assert self.stored("n1").endswith(self.stored("n2")) or self.stored("n2").endswith(self.stored("n1"))
         return await super().read()
+
+
+class FollowingFromOne(TwoNodes):
+    """The second node must have all that the first one has written after its election."""
+
+    async def read(self):
+        items = await super().read()
+        assert self.replica("n2").log.log_start_offset <= 1
+        return items
 
 
 async def one_segment(subject):
@@ -134,6 +158,19 @@ async def delete_and_create_the_topic(subject):
     await subject.until(lambda: not any(name.endswith("-delete") for name in subject.disk.listdir("data")))
 
 
+async def checkpoint_a_compaction(subject):
+    await subject.put([0])
+    await subject.put([1])
+    await subject.until(lambda: subject.servers["n1"].folders.folders[0].cleaned)
+    await subject.servers["n1"].folders.checkpoint_cleaner()
+
+
+async def create_the_topic_again_and_roll(subject):
+    await subject.remove([0, 1])
+    for number in (2, 3, 4):
+        await subject.put([number])
+
+
 async def take_metadata_snapshots(subject):
     quorum = subject.servers["n1"].quorum
     journal = quorum.host.store.journal
@@ -167,6 +204,18 @@ async def diverge(subject):
 async def truncate(subject):
     subject.world.network.heal()
     await subject.until(lambda: subject.replica("n2").log.log_end_offset == 1)
+
+
+async def diverge_below_the_start(subject):
+    """Leave the second node with a start offset above the end of the first one's log, as an unclean election can."""
+    await diverge(subject)
+    log = subject.replica("n2").log
+    log.high_watermark = 3
+    log.advance_log_start(3)
+    subject.owed.discard(subject.item(0))
+    await subject.servers["n2"].folders.checkpoint_recovery_points()
+    for number in (1, 2, 3):
+        await subject.put([number])
 
 
 async def fall_behind_the_start(subject):
@@ -238,9 +287,13 @@ POWER = {
     "compaction": Procedure(Compacting, an_item_and_its_tombstone, compact),
     "truncation": Procedure(TwoNodes, diverge, truncate),
     "a follower starts over": Procedure(TwoNodes, fall_behind_the_start, start_over),
+    "a follower starts over below its start": Procedure(FollowingFromOne, diverge_below_the_start, start_over),
     "a damaged log is copied again": Procedure(TwoNodes, stop_and_corrupt_a_follower, copy_again),
     "a full disk": Procedure(Reserving, fill_the_disk, make_room),
     "a topic is deleted and created": Procedure(DeletingTopics, checkpoint_a_later_start, delete_and_create_the_topic),
+    "a compacted topic is deleted and created": Procedure(
+        DeletingCompactedTopics, checkpoint_a_compaction, create_the_topic_again_and_roll
+    ),
     "metadata snapshots": Procedure(OneNode, nothing, take_metadata_snapshots),
     "checkpoints and the stop": Procedure(OneNode, one_segment, stop),
     "a start after a torn append": Procedure(Rolling, kill_during_an_append, start),
