@@ -3,7 +3,7 @@
     one leader     at most one broker ever leads a partition in a leader epoch
     one registrar  the controllers name only one leader for a leader epoch, and epochs only rise
     in sync        every replica in the controller's ISR has every record that was ever committed, which means below the
-                   highest high watermark that any leader of the partition has had
+                   highest high watermark that any leader of the partition has had, unless its topic allows unclean elections
     watermark      a leader's high watermark never falls within its epoch, and never passes the end of its log
     progress       a leader that is alone in sync, and has no follower to wait for, has committed its whole log
 
@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from lab.faults.violations import Gravity, found_now
-from minikafka.controller.image import MetadataImage
+from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.node import Node
 from minikafka.replication.partition import Partition
 
@@ -100,6 +100,9 @@ class Invariants:
                 if node.broker is not None and key in node.broker.partitions
             ):
                 continue  # a controller told a broker of a newer ISR, and died before another had applied it
+            topic_settings = image.configs.get((ResourceType.TOPIC, topic.name), {})
+            if topic_settings.get("unclean.leader.election.enable") == "true":
+                continue
             # Every member of the ISR must hold all committed records.
             for member in registration.isr:
                 node, registered = brokers.get(member), image.brokers.get(member)

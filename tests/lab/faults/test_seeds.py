@@ -87,7 +87,9 @@ def test_a_writer_that_connects_during_the_last_check_does_not_break_it():
 
 
 @pytest.mark.heavy
-def test_a_follower_may_keep_a_segment_that_is_larger_than_its_leaders():
+def test_a_follower_may_keep_a_segment_that_is_larger_than_its_leaders(monkeypatch):
+    incidents = ("without_folder", "made_again", "compacted", "outgrown", "damaged")  # the seed draws from these
+    monkeypatch.setattr("lab.faults.kafka.folders.scenario.INCIDENTS", incidents)
     assert run("kafka", 133154, twice=False).failure is None
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from lab.faults.kafka.folders import scenario
 from lab.faults.kafka.folders.scenario import Files
+from lab.faults.kafka.invariants import newest_image
 from lab.faults.kafka.layout import Layout
 from lab.faults.kafka.simulated_cluster import Shape, SimulatedCluster, watched
 from minikafka.log.folder_names import is_deleted
@@ -54,6 +55,10 @@ class HandledCluster(SimulatedCluster):
     def disk(self, node: int) -> SimulatedDisk:
         return self.host(node).disk
 
+    def is_fenced(self, node: int) -> bool:
+        image = newest_image(self.live())
+        return image is not None and image.brokers[node].fenced
+
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
         """Return for each broker with a replica the concatenated segments of partition 0."""
         found = {}
@@ -74,6 +79,13 @@ class HandledCluster(SimulatedCluster):
             self.disk(node).rename(folder, folder + AWAY)
         else:
             self.left_out[node] = folder
+
+    def replace_disks(self, node: int) -> str:
+        disk = self.disk(node)
+        for folder in FOLDERS:
+            disk.rename(folder, f"{folder}-lost-{disk.random.getrandbits(32)}")
+        self.left_out[node] = FOLDERS[1]
+        return FOLDERS[1]
 
     def put_back(self, node: int, folder: str) -> None:
         """Put a folder back.  Files that the broker has created in its empty place are hidden, as by a mount."""
@@ -139,6 +151,10 @@ async def folders_run(
 
 async def judge_folders(world: World, layout: Layout | None = None) -> object:
     """Run the incidents that the seed of `world` draws."""
-    has_peers = layout is None or layout.replicas > 1  # a damaged log is repaired from another replica
-    incidents = tuple(each for each in scenario.INCIDENTS if each != "damaged" or has_peers)
+    left_out = set()
+    if layout is not None and layout.replicas == 1:  # no other replica could repair or refill a log
+        left_out |= {"damaged", "new_disk"}
+    if layout is not None and layout.controllers < 3:  # these need elections while any one node is down
+        left_out |= {"new_disk", "unclean_election"}
+    incidents = tuple(each for each in scenario.INCIDENTS if each not in left_out)
     return await folders_run(world, world.random("folders"), incidents, layout=layout)
