@@ -105,6 +105,18 @@ def test_a_follower_joins_when_it_has_what_is_committed_of_this_epoch():
     assert partition.isr_member_epochs() == [(1, 11), (2, 12), (3, 13)]
 
 
+def test_a_proposal_keeps_the_broker_epoch_of_a_follower_that_has_restarted_since():
+    """KIP-903: the controller then refuses a retry, and does not take in a follower that has lost its records."""
+    partition = leader()
+    partition.update(registration(isr=(1, 2), partition_epoch=1), now_ms=0)
+    append(partition, "a", "b")
+    fetched(partition, 2, 2)
+    fetched(partition, 3, 2)
+    partition.brokers.epochs[3] = 23
+    fetched(partition, 3, 0, epoch=23)
+    assert partition.isr_member_epochs() == [(1, 11), (2, 12), (3, 13)]
+
+
 def test_below_the_minimum_a_removed_follower_stays_out_until_it_fetches():
     """Kafka `Partition.updateFollowerFetchState`."""
     partition = leader()
