@@ -82,6 +82,8 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
         clean = existing.epoch == request.previous_broker_epoch
         records += forget_damage(state, broker.id)
         records += leave(state, broker.id) if clean else forget_unclean(state, broker.id)
+    elif request.previous_broker_epoch < 0:  # it may have crashed and been unregistered, which leaves it in its ELRs
+        records += forget_unclean(state, broker.id)
     records.append(registration_record(broker))
     return Decision(records, lambda offset: BrokerRegistrationResponse(broker_epoch=offset))
 

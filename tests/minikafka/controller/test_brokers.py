@@ -433,6 +433,19 @@ def test_the_next_deadline_is_the_first_session_to_end():
     assert cluster.controller.next_deadline_ms() == start + 2_500
 
 
+@pytest.mark.parametrize(("stopped_cleanly", "leader"), [(True, 1), (False, -1)])
+def test_an_unregistered_broker_that_returns_is_eligible_only_after_a_clean_stop(stopped_cleanly, leader):
+    """KIP-966: after a crash it may lack acknowledged records, so the partition waits for broker 0."""
+    cluster = Cluster(2)
+    cluster.create("t", [0, 1], min_insync_replicas="2")
+    previous_epoch = cluster.image.brokers[1].epoch if stopped_cleanly else -1
+    cluster.ask(UnregisterBrokerRequest(broker_id=1))
+    cluster.silence(0)
+    cluster.register(1, previous_epoch=previous_epoch)
+    cluster.heartbeat(1)
+    assert cluster.partition("t").leader == leader
+
+
 def test_an_unregistered_broker_is_gone():
     cluster = Cluster(2)
     cluster.create("t", [0, 1])
