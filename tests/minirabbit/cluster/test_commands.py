@@ -2,7 +2,7 @@
 
 import pytest
 
-from minirabbit.cluster.commands import BATCH_BYTES, NodeDown, QueueGone, batches, pack, unpack
+from minirabbit.cluster.commands import BATCH_BYTES, DiskFull, NodeDown, QueueGone, batches, pack, unpack
 from minirabbit.errors import AccessRefused, InternalError, NotImplemented_, PreconditionFailed
 
 
@@ -35,6 +35,10 @@ def test_an_error_crosses_a_link_with_its_kind_and_its_text(number, kind):
     data = pack(kind("q\udcff"))
     assert data == b"\xd5%cq\xff" % number
     assert (type(unpack(data)), unpack(data).explanation) == (kind, "q\udcff")
+
+
+def test_a_full_disk_crosses_a_link_as_an_error_that_earlier_releases_know():
+    assert pack([True, DiskFull()]) == pack([True, NodeDown()])
 
 
 def test_any_other_error_arrives_as_an_internal_one():
