@@ -3,6 +3,7 @@
 from asyncio import sleep
 from contextlib import suppress
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
@@ -11,6 +12,7 @@ from kvstore.cluster.buckets import UNTYPED, Quorum
 from kvstore.errors import NoQuorum
 from kvstore.keys import prefix_of
 from kvstore.network.peers import result_of
+from kvstore.repair.withheld import check_withheld
 from kvstore.replica import Change
 from kvstore.storage.bitcask import Bitcask
 from lab.faults.kv.simulated_cluster import BUCKET
@@ -162,6 +164,22 @@ async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
     rig.options = ["--accept-data-loss", "true"]
     await rig.do("start", "n3", then=5)
     assert (await rig.call("n3", "KV.GET", "15", "R", 1))[1] == [b"v"]
+
+
+@simulated("--n-val 1", nodes=3)
+async def test_a_node_does_not_leave_before_it_has_handed_over_its_withheld_copies(rig):
+    async def slow_check(peers, replica):
+        await sleep(10)  # as for many copies over a slow link
+        await check_withheld(peers, replica)
+
+    await rig.fill(30)
+    await rig.stop("n3")
+    rig.put_files("n3", changed(-1, lambda data: data[:-1])(rig.files("n3"), None))
+    with patch.object(node, "check_withheld", slow_check):
+        await rig.do("start", "n3")
+        await rig.do("leave", "n3")
+        await rig.until(lambda: not rig.running("n3"))
+    assert rig.copies() == 29  # all but the corrupt record
 
 
 # A full disk
