@@ -10,10 +10,13 @@ from lab.faults.frame import DISK_FAULTS, Violated, wait_until
 from lab.faults.lost_disk import lose_disk
 from lab.faults.rabbit.host import PORT
 from lab.faults.rabbit_cluster import scenario
+from lab.faults.rabbit_cluster.queues import SCRAPS
 from lab.faults.simulated import STRIKE_WITHIN_S, Nodes, break_disk, mend_disk
 from simulation.world import World
 
 FAULTS = (*scenario.FAULTS, "one_link", "slow_link", "slow_disk", "reset", "blackout", "empty", *DISK_FAULTS)
+CRASHES = ("kill", "power_loss")
+CRASH_CHANCE = 0.5  # that a node crashes before its failing disk is repaired
 STRIKES = ((0, ""), (8, ""), (3, "snapshot"))
 """A crash of the storm comes at once, or within so many disk changes to paths that contain the text."""
 STOPS = ("one node", "each in turn", "all at once", "one after the other")
@@ -120,6 +123,12 @@ class Storm:
             tasks.append(asyncio.create_task(self._fault(random.choice(faults), random.uniform(0, 2 * seconds))))
         await asyncio.gather(*tasks)
 
+    async def fill_disk(self, seconds: float) -> None:
+        """Fill the disk of the node that gets the dead letters of another node's classic queue."""
+        await self.run.until_stable()
+        await self._fail("disk_full", SCRAPS.home, seconds, soon=False)
+        self.met.append("disk_full")
+
     async def _fault(self, fault: str, seconds: float) -> None:
         cluster = self.cluster
         random = self.random
@@ -153,7 +162,7 @@ class Storm:
         elif fault == "empty":
             await self._empty(victim, seconds)
         else:
-            await self._fail(fault, victim, seconds, soon=fault in ("kill", "power_loss"))
+            await self._fail(fault, victim, seconds, soon=fault in CRASHES)
         self.met.append(fault)
 
     async def _fail(self, fault: str, node: int, seconds: float, soon: bool) -> None:
@@ -162,9 +171,18 @@ class Storm:
             self._struck.add(node)
             await (self.cluster.crash_soon(fault, node, self.random) if soon else self.cluster.strike(fault, [node]))
             await asyncio.sleep(seconds)
+            if fault in DISK_FAULTS and self.random.random() < CRASH_CHANCE:
+                await self._crash_on_failing_disk(fault, node, seconds)
             await self.cluster.mend(fault, [node])
             await asyncio.sleep(0.01)  # a new process installs its signal handlers
             self._struck.remove(node)
+
+    async def _crash_on_failing_disk(self, fault: str, node: int, seconds: float) -> None:
+        """Crash a node that holds something which its disk has refused.  It must start even if that disk is still full."""
+        await self.cluster.crash_soon(self.random.choice(CRASHES), node, self.random)
+        if fault == "disk_full":
+            self.cluster.start(node)
+            await asyncio.sleep(seconds / 2)
 
     async def _empty(self, node: int, seconds: float) -> None:
         """Start a node with an empty disk, and wait until it has caught up."""

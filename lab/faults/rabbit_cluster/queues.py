@@ -9,6 +9,7 @@
     claims          claims                  expired, rejected -> gate       at least once; `gate` is soon full
     pledges         pledges                 expired, rejected -> vault(3)   at least once, into a classic queue
     chores          chores(2)               rejected -> remains             from a classic queue into a quorum queue
+    errands         errands(2)              rejected -> scraps(3)           between the classic queues of two nodes
     strict          strict                                                  x-max-length, the newest is refused
     solo            solo                                                    a single active consumer
     gifts           gifts                                                   consumers with no-ack
@@ -27,6 +28,8 @@ from lab.faults.rabbit.queues import DEAD_LETTER_QUEUES, GRAVES, NEWS, Queue, Ro
 from lab.faults.rabbit.wire import Client
 
 PULSE = "pulse"
+ERRANDS = "errands"
+SCRAPS = Queue("scraps", ordered=False, home=3)
 QUORUM: dict[str, object] = {"x-queue-type": "quorum"}
 
 
@@ -51,6 +54,8 @@ QUEUES = {
         Queue("vault", ordered=False, late=True, home=3),
         redirected(Queue("chores", home=2), "remains"),
         Queue("remains", "nobody", ordered=False, arguments=QUORUM),
+        redirected(Queue(ERRANDS, home=2), SCRAPS.name),
+        SCRAPS,
         Queue("solo", "single", arguments={**QUORUM, "x-single-active-consumer": True}),
         Queue(PULSE, "nobody", arguments=QUORUM),
         Queue("archive", "nobody", ordered=False, home=3),
@@ -60,7 +65,7 @@ DIRECT = ("fresh", "delay", "short", "trials", "claims", "pledges", "chores", "s
 ROUTES = {
     NEWS: single.ROUTES[NEWS],
     "nowhere": single.ROUTES["nowhere"],
-    **{name: Route("", name, (name,)) for name in (*DIRECT, PULSE)},
+    **{name: Route("", name, (name,)) for name in (*DIRECT, ERRANDS, PULSE)},
 }
 BOUND = dict.fromkeys(ROUTES[NEWS].queues, NEWS) | dict.fromkeys(DEAD_LETTER_QUEUES, GRAVES)
 """For each queue that is bound to a fanout, the name of that exchange."""
