@@ -51,9 +51,21 @@ class Watcher:
             ring = node.view.ring
             write(key, change, quorum, wants_copy, on_result)
 
+        self._check_ring(node)
         self._nodes.append(node)
         node.store.put = watched_put  # type: ignore[method-assign]
         node.coordinator.put = watched_write  # type: ignore[method-assign]
+
+    def _check_ring(self, node: Node) -> None:
+        """Check that a node starts with the ring that it had last, unless its disk is new.
+
+        With an older ring, it could drop a tombstone without asking a member that still has the value.
+        """
+        name = node.view.name
+        earlier_runs = [each for each in self._nodes if each.view.name == name]
+        version = node.view.ring.version
+        if earlier_runs and 0 < version < earlier_runs[-1].view.ring.version:
+            self.violations.append(f"{name} has forgotten a change of the ring in a restart")
 
     def _newest_version(self) -> int:
         return max(node.view.ring.version for node in self._nodes)

@@ -1,4 +1,7 @@
-"""The faults of the store's scenario.  Several overlap in one round, each on nodes of its own, and each undoes itself.
+"""The faults of the store's scenario.  Several overlap in one round, and each undoes itself.
+
+Each fault has nodes of its own, unless faults are *combined*.  Then a full disk may meet a node that has another fault, and
+a crash may follow at once after a full disk or an operator's command.
 
 Two copies cannot survive two losses.  So a round destroys data on one node at most, and the next round begins only when the
 trees are equal again.  If a write may have only one copy, no round destroys data.
@@ -34,6 +37,8 @@ FAULTS = {
 }
 """Each fault is a method of Nemesis.  The number says how many nodes it needs for itself; a blackout takes fewer too."""
 OF_OPERATORS = ("join", "leave", "remove", "set_properties", "change_n_val")
+CRASH_CHANCE = 0.5
+"""How often a crash follows at once, if faults are combined."""
 RESTARTS = ("one", "each in turn", "all")
 MEMBERS_MIN = 2
 """The faults of BETWEEN_MEMBERS need so many members."""
@@ -74,6 +79,7 @@ class Nemesis:
         syncs_always: bool,
         note: Callable[[str], None],
         n: int = 3,
+        combines: bool = False,
     ) -> None:
         self.n = n
         self.happened = set[str]()
@@ -83,17 +89,18 @@ class Nemesis:
         self._members = members
         self._random = random
         self._note = note
+        self._combines = combines
         self._destructive = {"wipe", "remove"} if syncs_always else {"wipe", "remove", "power_loss"}
         self._new_names = (f"n{number}" for number in count(len(members) + 1))
         self._now = asyncio.get_running_loop().time
         self._unfit_to_leave: list[str] = []
+        self._struck = set[str]()  # the nodes whose process has a fault in this round
         self.timeline = Timeline()
         self.log: list[str] = []
 
     async def round(self, faults: Sequence[str], seconds: tuple[float, float]) -> None:
         """Let `faults` overlap.  Each begins within the shorter of `seconds`, and lasts between the two."""
         random = self._random
-        self._unfit_to_leave = []
         spared = random.sample(self._members, len(self._members))
         chosen = dict[str, list[str]]()
         staying = len(spared) - 1 if "leave" in faults else len(spared)
@@ -104,8 +111,11 @@ class Nemesis:
             needed = min(FAULTS[fault], len(self._members)) if fault == "blackout" else FAULTS[fault]
             if needed <= len(spared) and not is_too_much and not lacks_members and fault not in self._refused:
                 chosen[fault], spared = spared[:needed], spared[needed:]
-                if fault in ("wipe", "remove", "disk_full"):  # these make a node forget that it was asked to leave
-                    self._unfit_to_leave += chosen[fault]
+        replaced = chosen.get("wipe", []) + chosen.get("remove", [])
+        if self._combines and "disk_full" in chosen:
+            chosen["disk_full"] = [random.choice([name for name in self._members if name not in replaced])]
+        self._unfit_to_leave = replaced + chosen.get("disk_full", [])  # they may forget that they were asked to leave
+        self._struck = {name for fault, victims in chosen.items() if fault != "disk_full" for name in victims}
 
         async def inject(fault: str, victims: list[str]) -> None:
             await asyncio.sleep(random.uniform(0, seconds[0]))
@@ -130,6 +140,15 @@ class Nemesis:
         await asyncio.sleep(seconds)
         await self._stage.act(undo, name)
 
+    async def _maybe_crash_one_of(self, names: Sequence[str], seconds: float) -> None:
+        """If faults are combined, perhaps crash one of these nodes now."""
+        running = [name for name in names if name not in self._struck]
+        if self._combines and running and self._random.random() < CRASH_CHANCE:
+            name = self._random.choice(running)
+            self._struck.add(name)
+            self.record("crash", name, f"for {seconds:.1f} s")
+            await self.crash(seconds, name)
+
     # Processes and disks
 
     async def crash(self, seconds: float, name: str) -> None:
@@ -142,7 +161,10 @@ class Nemesis:
         await self._for_a_while("pause", "resume", seconds, name)
 
     async def disk_full(self, seconds: float, name: str) -> None:
-        await self._for_a_while("fill_disk", "free_disk", seconds, name)
+        await self._stage.act("fill_disk", name)
+        await asyncio.sleep(seconds)
+        await self._maybe_crash_one_of([name], seconds / 4)
+        await self._stage.act("free_disk", name)
 
     async def power_loss(self, seconds: float, name: str) -> None:
         if "power_loss" in self._destructive:
@@ -198,18 +220,21 @@ class Nemesis:
         self._members.append(name := next(self._new_names))
         self._unfit_to_leave.append(name)
         await self._stage.act("start", name)
+        await self._maybe_crash_one_of(self._members, seconds / 4)
         await asyncio.sleep(seconds / 2)
 
     async def leave(self, seconds: float) -> None:
         name = self._random.choice([name for name in self._members if name not in self._unfit_to_leave])
         self._members.remove(name)
         await self._stage.act("leave", name)
+        await self._maybe_crash_one_of([name, *self._members], seconds / 4)
         await asyncio.sleep(seconds / 2)
 
     async def remove(self, seconds: float, name: str) -> None:
         self._members.remove(name)
         self.timeline.destroyed.append(self._now())
         await self._for_a_while("kill", "remove", seconds / 2, name)
+        await self._maybe_crash_one_of(self._members, seconds / 4)
         await asyncio.sleep(seconds / 2)
 
     async def restart(self, which: str) -> None:
@@ -223,6 +248,7 @@ class Nemesis:
     async def set_properties(self, seconds: float) -> None:
         await self._stage.act("set_properties", "")
         self.properties += 1
+        await self._maybe_crash_one_of(self._members, seconds / 4)
 
     async def change_n_val(self, n: int) -> None:
         """Change the bucket's N.  Reads may miss keys until the cluster has converged, so no client may be at work."""

@@ -145,6 +145,9 @@ BUGS = [
                "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"
                "else: self.peers.call(name, PUT,"),
         verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
+    Bug("full-disk-forgets-ring", "A node with a full disk keeps a new ring only in memory, so a restart forgets it.",
+        Change(View.save, "self.with_reserve(write)", "write()"),
+        verdict="forgotten a change of the ring", needs=under("disk_full", "join", rounds=1, combined=True), seed=1),
     Bug("death-not-refuted", "A member that hears of its own death does not refute it with a higher incarnation.",
         Change(Membership.hear, "heard.incarnation + 1", "heard.incarnation"),
         verdict="not settled .*'up'", needs=under("crash", rounds=1), seed=1),

@@ -49,6 +49,7 @@ class Plan:
     tuned      False leaves all options of the nodes at their defaults; the other fields must then name those
     restart    which nodes are shut down gracefully and started in a last round (RESTARTS), or "none"
     clocks     how the simulated clocks go wrong during the rounds (lab/faults/clocks.py)
+    combined   whether two faults may meet the same node, and a crash may follow an operator's command (nemesis.py)
     """
 
     faults: tuple[str, ...]
@@ -71,6 +72,7 @@ class Plan:
     tuned: bool = True
     restart: str = "none"
     clocks: str = "right"
+    combined: bool = False
 
     def names(self) -> list[str]:
         """Return the names of the first members."""
@@ -161,7 +163,10 @@ class Run:
         self._note = note
         self._members = list(names) or plan.names()
         self._now = asyncio.get_running_loop().time
-        self._nemesis = Nemesis(stage, self._members, Random(random.random()), plan.sync == "always", note, plan.n_val)
+        syncs_always = plan.sync == "always"
+        self._nemesis = Nemesis(
+            stage, self._members, Random(random.random()), syncs_always, note, plan.n_val, plan.combined
+        )
         self._workload = Workload(
             stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s, plan.usual
         )

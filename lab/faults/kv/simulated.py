@@ -58,6 +58,7 @@ def draw_shape(world: World) -> Plan:
         outage=world.draw("outage", list(OUTAGES)),
         restart=world.draw("orderly stop", ("none", *RESTARTS)),
         clocks=draw_clocks(world),
+        combined=world.draw("combined faults", (False, True, True)),
     )
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
         return replace(plan, tuned=False, sync="everysec", patience_s=6.0)
