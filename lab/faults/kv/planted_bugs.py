@@ -70,7 +70,7 @@ BUGS = [
         verdict="lost Write", needs=under("blackout", sync="always"), seed=4),
     Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
         Change(Tally.votes, "return votes, primary", "return votes, votes"),
-        verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=8),
+        verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=13),
     Bug("empty-fallback-counts", "A fallback node that has never seen the key counts for a read's quorum.",
         Change(Read._final_votes, " if copy}", "}"),
         verdict="lost Write", needs=under("kill_two", "crash"), seed=2),
@@ -79,7 +79,7 @@ BUGS = [
         verdict="lost Write", needs=under("wipe"), seed=2),
     Bug("write-forwarded-twice", "A write is forwarded to a second node although the first may have executed it.",
         Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
-        verdict="two siblings", needs=under("pause"), seed=58),
+        verdict="two siblings", needs=under("pause"), seed=111),
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
         Change(Tally.give_up, "if is_new_owner or not self.fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
@@ -92,7 +92,7 @@ BUGS = [
     # Versions
     Bug("dot-reused-after-wipe", "A node that has lost its disk gives out the same version numbers again.",
         Change(Replica.make_version, "next(self._new_actors)", "self._on_loss.__self__.view.name.encode()[-1]"),
-        verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=12),
+        verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=22),
     Bug("dot-reused-after-handoff", "A node that has handed a key off gives out the same version numbers again.",
         Change(Replica._changed, "self._actors.pop(key, None)", "pass"),
         verdict="the same dot", needs=under("all_alone", quorums=(WEAK,), seconds=(4.0, 5.0)), seed=10),
@@ -134,7 +134,7 @@ BUGS = [
         verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=4),
     Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
         Change(merge.move_live_records, "store.put(partition, key, kind, value)", "store.forget(partition, key)"),
-        verdict="lost Write", needs=under("clock_jump"), seed=5),
+        verdict="lost Write", needs=under("clock_jump"), seed=6),
 
     # Membership
     Bug("new-owner-serves-early", "A new owner serves reads before it has received its keys.",
@@ -150,6 +150,6 @@ BUGS = [
         verdict="forgotten a change of the ring", needs=under("disk_full", "join", rounds=1, combined=True), seed=1),
     Bug("death-not-refuted", "A member that hears of its own death does not refute it with a higher incarnation.",
         Change(Membership.hear, "heard.incarnation + 1", "heard.incarnation"),
-        verdict="not settled .*'up'", needs=under("crash", rounds=1), seed=1),
+        verdict="not settled .*'up'", needs=under("crash", rounds=1), seed=2),
 ]
 # fmt: on
