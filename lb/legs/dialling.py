@@ -9,9 +9,10 @@ transport, so the user needs no code for TLS.  wire/tls.py says why asyncio's ow
 
 import asyncio
 import ssl
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import cast
 
+from mini_former import keep_former_names
 from serving.resolver import create_connection
 
 from ..config.pools import BackendTls
@@ -25,18 +26,8 @@ LEFT_TO_THE_SOCKET = (
 """The methods of a transport that TLS does not change."""
 
 
-async def dial(
-    user: asyncio.Protocol,
-    address: Address,
-    preface: bytes,
-    tls: BackendTls | None,
-    on_accepted: Callable[[], None] = lambda: None,
-) -> asyncio.Transport:
-    """Connect `user` to `address`, and return its transport.  Raises OSError.
-
-    preface       is sent first, outside TLS
-    on_accepted   is called when the backend's kernel has accepted the connection, before any TLS handshake
-    """
+async def dial(user: asyncio.Protocol, address: Address, preface: bytes, tls: BackendTls | None) -> asyncio.Transport:
+    """Connect `user` to `address`, and return its transport.  `preface` is sent first, outside TLS.  Raises OSError."""
     loop = asyncio.get_running_loop()
     layer = None
     if tls is not None:
@@ -48,7 +39,6 @@ async def dial(
         transport, _ = await loop.create_unix_connection(lambda: layer or user, address.host)
     else:
         transport, _ = await create_connection(lambda: layer or user, *address)
-    on_accepted()
 
     if preface and not transport.is_closing():
         transport.write(preface)
@@ -155,3 +145,6 @@ class TlsLayer(asyncio.Protocol):
         if not self._eof_written and not self._socket.is_closing():
             self._eof_written = True
             self._socket.write(self._tls.close_notify())
+
+
+keep_former_names(globals())

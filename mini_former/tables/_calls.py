@@ -1,6 +1,6 @@
-"""The calls of release 0.1.0 that no longer fit their function or class.  _calls.py, one folder up, serves them.
+"""The calls of earlier releases that no longer fit their function or class.  _calls.py, one folder up, serves them.
 
-Each row has a test that only such a call passes, and the name of its adapter in mini_infra/former/_calls.py.
+Each row of CALLS has a test that only such a call passes, and the name of its adapter in mini_infra/former/_calls.py.
 """
 
 from collections.abc import Callable
@@ -47,3 +47,9 @@ CALLS: dict[str, dict[str, tuple[IsFormer, str]]] = {  # in the call of a class,
     "miniredis.scripting.scripts": {"Script": (lambda _, keywords: "flags" in keywords, "script")},
     "serving.program": {"Process": (_has(3, _is(int | None)), "process")},
 }
+
+UNUSED_PARAMETERS: dict[str, dict[str, str]] = {
+    "lb.health.probes": {"probe": "on_unreachable"},
+    "lb.legs.dialling": {"dial": "on_accepted"},
+}
+"""The optional last parameters that coroutine functions have lost.  An adapter has the name of its function."""

@@ -19,6 +19,7 @@ MOVED: dict[str, str] = {
 SPLIT: dict[str, tuple[str, ...]] = {}
 
 NAMES: dict[str, dict[str, str]] = {
+    "lb.backend": {"mini_infra.former.lb_names": "NO_ROUTE means_unreachable"},
     "lb.cache.step": {"lb.cache.step": "PATIENCE_SECONDS=COLLAPSE_TIMEOUT_SECONDS"},
     "lb.cache.variants": {"lb.cache.caches": "key_of"},
     "lb.config.pitfalls": {"ratelimit.config.pitfalls": "PATH_HABITS"},

@@ -1,9 +1,10 @@
-"""Adapters for calls of release 0.1.0.  Each gets the present function, and then the arguments of the former call.
+"""Adapters for calls of earlier releases.  Each gets the present function, and then the arguments of the former call.
 
 mini_former/tables/_calls.py says how such a call is recognised.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -40,6 +41,46 @@ server = _naming("beside", after=9)
 
 def script(present: Present, /, *arguments: Any, flags: frozenset[bytes] | None, **keywords: Any) -> None:
     present(*arguments, declared=flags, **keywords)
+
+
+# Functions of lb
+
+
+async def dial(present: Present, user: Any, address: Any, preface: bytes, tls: Any, on_accepted: Present) -> Any:
+    """The former function called `on_accepted` between the connect and the TLS handshake."""
+    from lb.legs.dialling import TlsLayer
+    from lb.wire.tls import Tls
+
+    layer = None
+    if tls is not None:
+        server_name = tls.server_name or address.host_name
+        layer = TlsLayer(user, Tls(tls.context, server_name.rstrip(".")))
+    transport = await present(layer or user, address, preface, None)
+    on_accepted()
+    if layer is None:
+        return transport
+    await layer.shake_hands()
+    return layer
+
+
+async def probe(
+    present: Present,
+    backend: Any,
+    check: Any,
+    send_proxy: str | None,
+    tls: Any = None,
+    http2: bool = False,
+    on_unreachable: Present = lambda: None,
+) -> Any:
+    """The former function called `on_unreachable` if not even the backend's kernel had answered."""
+    from .lb_names import UNREACHABLE_REASONS
+
+    failure = await present(backend, check, send_proxy, tls, http2)
+    if failure in UNREACHABLE_REASONS:  # a busy process times out too, but its kernel accepts a plain connect
+        only_connect = replace(check, path=None, grpc=False)
+        if await present(backend, only_connect, send_proxy) in UNREACHABLE_REASONS:
+            on_unreachable()
+    return failure
 
 
 # Functions of minikafka
