@@ -9,6 +9,9 @@ In one more variant, another program fills a half-empty disk at once.  Writes mu
 Then it fills the disk again, and keeps the space.
 
 A server may add a Scenario of its own, such as a cluster that goes on without its one full node.
+
+The system may also refuse an allocation in the middle of a write.  A store has then exited, or serves what it would serve
+after a restart.
 """
 
 import asyncio
@@ -17,9 +20,22 @@ from contextlib import suppress
 
 import pytest
 
+from durable.appender import Appender
+from kvstore.storage import record
+from minikafka.log.segment import Segment
+from minirabbit.store import batch_builder
+from miniredis.database import Database
+from miniredis.persistence.aof import Log
+from miniredis.replication.replica import Replica
+from simulation.process import running_host
 from tests.contracts.cases import Scenario
 from tests.contracts.each_server import each_case
-from tests.contracts.scenarios import failed_scenarios
+from tests.contracts.scenarios import failed_scenarios, started_with_items
+from tests.contracts.servers import redis
+from tests.contracts.servers.kafka import subject as kafka
+from tests.contracts.servers.kv import subjects as kv
+from tests.contracts.servers.rabbit import cluster as rabbit_cluster
+from tests.contracts.servers.rabbit.subjects import Rabbit
 from tests.contracts.subject import Refused, play
 
 BATCH = 10
@@ -165,3 +181,56 @@ def test_an_fsync_that_fails_with_enospc_is_not_taken_for_a_full_disk(case):
 @each_case("MEMORY_LIMIT")
 def test_a_server_recovers_from_its_memory_limit(case):
     assert list(violations(case)) == []
+
+
+ALLOCATIONS = {
+    "redis: a command": (redis.WithLog, Database, "changed"),
+    "redis: queueing for the log": (redis.WithLog, Log, "append"),
+    "redis: writing the log": (redis.WithLog, Log, "flush"),
+    "redis: a replica's command": (redis.AsReplica, Database, "changed"),
+    "redis: a replica's link": (redis.AsReplica, Replica, "_apply"),
+    "kafka: a batch": (kafka.OneNode, Segment, "append"),
+    "kafka: a batch in a cluster": (kafka.ThreeNodes, Segment, "append"),
+    "rabbit: a batch": (Rabbit, batch_builder, "encode_batch"),
+    "rabbit: the log of a cluster": (rabbit_cluster.ThreeNodes, Appender, "append"),
+    "kv: a record": (kv.OneNode, record, "encode"),
+    "kv: a record in a cluster": (kv.ThreeNodes, record, "encode"),
+}
+"""A subject, and a function that each of its writes calls on the host n1: its class or module, and its name."""
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("kind", "owner", "name"), ALLOCATIONS.values(), ids=ALLOCATIONS)
+def test_after_a_failed_allocation_a_store_has_exited_or_serves_what_a_restart_would(kind, owner, name, monkeypatch):
+    function = getattr(owner, name)
+    failures_left = 0
+
+    def allocate(*arguments, **keywords):
+        nonlocal failures_left
+        if failures_left and running_host() == "n1":
+            failures_left -= 1
+            raise MemoryError
+        return function(*arguments, **keywords)
+
+    async def scenario(subject):
+        nonlocal failures_left
+        traffic = await started_with_items(subject)
+        failures_left = 1
+        await traffic.is_taken()
+        await asyncio.sleep(BLOCKED_S)
+        assert not failures_left, "the write has not called the function"
+        subject.log.clear()  # the error may be in the log, and may have ended a connection
+        subject.world.loop.errors.clear()
+
+        served = None
+        if subject.runs("n1"):
+            await traffic.check()
+            served = sorted(await subject.read())
+            subject.world.kill("n1")
+        await subject.start("n1")
+        if served is not None:
+            assert sorted(await subject.read()) == served
+        await traffic.check()
+
+    monkeypatch.setattr(owner, name, allocate)
+    play(kind, scenario)

@@ -4,6 +4,7 @@ CONFIG REWRITE and ACL SAVE have no case in POWER, because they do not write to 
 """
 
 import asyncio
+import sys
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -57,6 +58,7 @@ class WithLog(Subject):
         server = Server(settings, clock=host.clock, random=host.random, disk=host.disk, snapshotter=snapshotter)
         server.use_host(EndedByClients(server))
         server.request_stop = request_stop
+        server.engine.on_lost_change = partial(sys.exit, 1)
         return server
 
     def options_of(self, name):
