@@ -96,7 +96,8 @@ class Change:
         return path, head.count("\n") + 1, text, head + self.wrong.replace("\n", "\n" + indent) + tail
 
     def _function(self) -> Any:
-        return getattr(self.where, "fget", self.where)
+        function: Any = getattr(self.where, "fget", self.where)
+        return inspect.unwrap(function)  # mini_former wraps some functions
 
 
 @cache
