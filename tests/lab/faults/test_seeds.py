@@ -5,10 +5,12 @@ import subprocess
 import sys
 from functools import cache, partial
 from importlib import import_module
+from unittest.mock import patch
 
 import pytest
 
 from cli.simulate import simulate
+from simulation.disk import SimulatedDisk
 from simulation.runner import run_seed
 from tests.effort import THOROUGH
 
@@ -44,7 +46,13 @@ def run(words, seed, twice):
     judge = getattr(simulated, "judge_miniredis" if name == "redis" else f"judge_{name.replace('-', '_')}")
     parsed = simulate.commands[name].make_context(name, list(options)).params
     chosen = {option: value for option, value in parsed.items() if f"--{option}" in options}
-    return run_seed(partial(judge, **chosen), seed, until=simulated.UNTIL_S, twice=twice)
+    with patch.object(SimulatedDisk, "power_loss", power_loss_with_zeros):
+        return run_seed(partial(judge, **chosen), seed, until=simulated.UNTIL_S, twice=twice)
+
+
+def power_loss_with_zeros(disk, power_loss=SimulatedDisk.power_loss):
+    assert disk.options.zeros, "each of our scenarios must let a power failure leave zeros, as ext4 does"
+    power_loss(disk)
 
 
 def cases():
