@@ -34,7 +34,7 @@ from minikafka.log.open_files import OpenFiles
 from minikafka.log.retention import SegmentFacts
 from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file_name
 from minikafka.log.settings import FOREVER, LogSettings
-from minikafka.records.batch import PREFIX, PREFIX_SIZE, Batch, Buffer
+from minikafka.records.batch import Batch, Buffer
 
 PLACES_MAX = 4096  # how many positions of the newest batches are cached
 SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
@@ -463,10 +463,7 @@ def _slice(segment: Segment, position: int, available: int, max_bytes: int, at_l
     """Return at most `max_bytes` from `position`.  A larger first batch is returned whole, or not at all."""
     if available <= max_bytes:
         return Slice(segment.bytes_at(position, available))
-    size = max(max_bytes, PREFIX_SIZE)
-    data = segment.bytes_at(position, size)
-    _, length = PREFIX.unpack_from(data)
-    first_size = PREFIX_SIZE + length
+    first_size = segment.batch_size(position)  # a look into the view would map its pages long before they are sent
     if first_size <= max_bytes:
-        return Slice(data)
+        return Slice(segment.bytes_at(position, max_bytes))
     return Slice(segment.bytes_at(position, first_size)) if at_least_one else NOTHING
