@@ -191,6 +191,8 @@ ALLOCATIONS = {
     "redis: a replica's link": (redis.AsReplica, Replica, "_apply"),
     "kafka: a batch": (kafka.OneNode, Segment, "append"),
     "kafka: a batch in a cluster": (kafka.ThreeNodes, Segment, "append"),
+    "kafka: the index of a batch": (kafka.OneNode, Segment, "note"),
+    "kafka: the index in a cluster": (kafka.ThreeNodes, Segment, "note"),
     "rabbit: a batch": (Rabbit, batch_builder, "encode_batch"),
     "rabbit: the log of a cluster": (rabbit_cluster.ThreeNodes, Appender, "append"),
     "kv: a record": (kv.OneNode, record, "encode"),
