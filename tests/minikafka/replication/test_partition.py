@@ -117,6 +117,19 @@ def test_a_proposal_keeps_the_broker_epoch_of_a_follower_that_has_restarted_sinc
     assert partition.isr_member_epochs() == [(1, 11), (2, 12), (3, 13)]
 
 
+@pytest.mark.parametrize("has_restarted", [True, False])
+def test_a_refused_follower_is_proposed_again_at_once_only_if_it_has_a_new_broker_epoch(has_restarted):
+    """An idle follower does not repeat its offset.  But the same proposal would only be refused again."""
+    partition = leader()
+    partition.update(registration(isr=(1, 2), partition_epoch=1), now_ms=0)
+    fetched(partition, 3, 0)
+    if has_restarted:
+        partition.brokers.epochs[3] = 23
+        fetched(partition, 3, 0, epoch=23)
+    partition.isr_refused(partition.proposal, now_ms=0)
+    assert (partition.proposal is not None) == has_restarted
+
+
 def test_below_the_minimum_a_removed_follower_stays_out_until_it_fetches():
     """Kafka `Partition.updateFollowerFetchState`."""
     partition = leader()
