@@ -47,8 +47,18 @@ def registration_request(node: Node) -> BrokerRegistrationRequest:
         ],
         rack=node.settings.broker_rack or None,
         log_dirs=node.folders.online_ids(),
-        previous_broker_epoch=node.folders.previous_epoch,
+        previous_broker_epoch=_previous_epoch(node),
     )
+
+
+def _previous_epoch(node: Node) -> int:
+    """Return the broker epoch since which `node` has lost no record, or -1 if it may have lost some.
+
+    A running broker registers again if the controller has unregistered it.  It still has all records of its present epoch.
+    """
+    if node.lifecycle is not None and node.lifecycle.epoch >= 0:
+        return node.lifecycle.epoch
+    return node.folders.previous_epoch
 
 
 async def register_again(node: Node, registered: Broker, channel: ControllerChannel) -> None:
