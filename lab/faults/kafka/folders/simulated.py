@@ -59,6 +59,11 @@ class HandledCluster(SimulatedCluster):
         image = newest_image(self.live())
         return image is not None and image.brokers[node].fenced
 
+    def agrees_on(self, topic: str) -> bool:
+        brokers = [node.broker for node in self.live().values() if node.broker is not None]
+        topic_ids = {broker.image.topic_ids.get(topic) for broker in brokers}
+        return len(topic_ids) == 1
+
     def logs(self, topic: str, partition: int) -> dict[int, bytes]:
         """Return for each broker with a replica the concatenated segments of partition 0."""
         found = {}
