@@ -116,7 +116,7 @@ async def lose_the_deletes(rig, *names):
     path = f"{FOLDER}/00000001.data"
     begins = {name: len(rig.files(name)[path]) for name in names}
     await rig.call("n1", "DEL", *range(10))
-    await rig.until(lambda: rig.copies() == 30)
+    await rig.until(lambda: rig.copies() == 10 * len(rig.nodes))
     await rig.stop(*names)
     for name, begin in begins.items():
         files = rig.files(name)
@@ -166,20 +166,33 @@ async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
     assert (await rig.call("n3", "KV.GET", "15", "R", 1))[1] == [b"v"]
 
 
-@simulated("--n-val 1", nodes=3)
-async def test_a_node_does_not_leave_before_it_has_handed_over_its_withheld_copies(rig):
+async def leave_while_withholding(rig, name):
+    """Start a node that has lost records, and let it leave before it has checked its withheld copies."""
+
     async def slow_check(peers, replica):
         await sleep(10)  # as for many copies over a slow link
         await check_withheld(peers, replica)
 
+    with patch.object(node, "check_withheld", slow_check):
+        await rig.do("start", name)
+        await rig.do("leave", name)
+        await rig.until(lambda: not rig.running(name))
+
+
+@simulated("--n-val 1", nodes=3)
+async def test_a_node_does_not_leave_before_it_has_handed_over_its_withheld_copies(rig):
     await rig.fill(30)
     await rig.stop("n3")
     rig.put_files("n3", changed(-1, lambda data: data[:-1])(rig.files("n3"), None))
-    with patch.object(node, "check_withheld", slow_check):
-        await rig.do("start", "n3")
-        await rig.do("leave", "n3")
-        await rig.until(lambda: not rig.running("n3"))
+    await leave_while_withholding(rig, "n3")
     assert rig.copies() == 29  # all but the corrupt record
+
+
+@simulated("--request-timeout 1", nodes=2)
+async def test_a_node_with_a_hole_revives_nothing_when_it_leaves_a_pair(rig):
+    await lose_the_deletes(rig, "n2")
+    await leave_while_withholding(rig, "n2")
+    assert await rig.call("n1", "EXISTS", *range(20)) == 10
 
 
 # A full disk
