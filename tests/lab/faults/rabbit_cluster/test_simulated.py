@@ -17,6 +17,12 @@ def test_an_emptied_node_is_refilled_over_a_slow_link():
 
 
 @pytest.mark.slow
+def test_the_last_read_waits_for_deliveries_that_are_still_on_their_way_back():
+    """In this seed, a node needs a second to return the deliveries of the last consumers."""
+    assert run_seed(judge_rabbit_cluster, 149191, until=UNTIL_S).failure is None
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["blackout", "empty"])
 def test_transactions_on_shared_bodies_survive_a_storm_with_small_limits(fault):
     """Few seeds draw a fanout, transactions, snapshots and small limits together."""
