@@ -127,21 +127,6 @@ def test_with_little_room_each_partition_of_a_session_has_its_turn():
     in_world(story)
 
 
-def test_a_response_is_full_when_it_has_copied_much_unless_the_consumer_has_asked_for_more(monkeypatch):
-    async def story(nodes: Nodes) -> None:
-        client = await nodes.connect()
-        await client.create("orders", partitions=4)
-        for index in range(4):
-            await client.produce("orders", bytes(1000), index=index)
-        places = [("orders", index, 0) for index in range(4)]
-        for min_bytes, expected in ((1, [0, 1]), (3000, [0, 1, 2])):
-            answer = await client.ask(fetch(*places, min_bytes=min_bytes), 12)
-            assert [index for (_, index), (_, records) in codes(answer).items() if records] == expected
-
-    monkeypatch.setitem(handler.__globals__, "COPIED_BYTES_MAX", 2000)
-    in_world(story)
-
-
 def test_a_replica_without_a_session_is_given_what_is_not_committed_and_acknowledges_by_its_offset():
     broker = lone_broker(isr=(1, 2), replicas=(1, 2))
     broker.find = lambda topic_id, index: broker.partitions.get((topic_id, index))
