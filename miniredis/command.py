@@ -152,6 +152,12 @@ class Command:
         last = self.last_key if self.last_key >= 0 else len(request) + self.last_key
         return request[self.first_key : last + 1 : self.key_step]
 
+    def may_write(self, request: Request) -> bool:
+        """Return whether `request` can change data.  SORT and GEORADIUS do so only if STORE names a second key."""
+        if self.name in ("sort", "georadius", "georadiusbymember"):
+            return len(self.keys(request)) > 1
+        return self.writes
+
 
 CommandTable = dict[bytes, Command]
 """Commands by upper-case and by lower-case name, so that one look-up finds them.  `find` handles other spellings."""
