@@ -98,6 +98,12 @@ class Balancer(Subject):
         return ask
 
 
+class Checking(Balancer):
+    """One round of its health checks is more than may run between two answers, so the probes must be spread out."""
+
+    many = f"backends = {[f'backend:{port}' for port in range(1, 801)]}\ncheck = {{ interval = '1s', jitter = 0.0 }}"
+
+
 async def read_response(reader):
     while (head := await read_head(reader))[0][1] == "102":
         pass
@@ -162,7 +168,8 @@ FAIRNESS = {
     "long heads of HTTP/2": Job(Balancer, nothing, sending_frames(own_streams(45, *[("a", "b")] * 200))),
     "window updates of HTTP/2": Job(Balancer, nothing, sending_frames(http2.window(0, 1) * 4500)),
     "a stream at L4": Job(Balancer, nothing, sending(STREAM, port=TCP), constant=True),
-    "health checks": Job(Balancer, reloading(300, 'check = { interval = "50ms", fall = 3 }'), until_all_are_down),
+    "health checks": Job(Checking, nothing, until_all_are_down),
+    "health checks of new backends": Job(Balancer, reloading(300, 'check.interval = "100ms"'), until_all_are_down),
     "a reload with maglev": Job(Balancer, nothing, reloading(10, 'algorithm = "maglev"')),
     "a reload with ring_hash": Job(Balancer, nothing, reloading(600, 'algorithm = "ring_hash"')),
     "the status": Job(Balancer, reloading(BACKENDS_MAX), sending(get(b"/api/status"), port=ADMIN_PORT), constant=True),
