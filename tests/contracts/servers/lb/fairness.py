@@ -59,6 +59,11 @@ async def backend(host):
     await (await asyncio.start_server(converse, None, 8000)).serve_forever()
 
 
+def dead_backends(count):
+    """Return so many addresses at which nobody listens."""
+    return [f"backend:{port}" for port in range(1, count + 1)]
+
+
 class Balancer(Subject):
     """A balancer with one backend.  Nobody listens at the addresses of the pool "many"."""
 
@@ -77,7 +82,7 @@ class Balancer(Subject):
 
     async def reload(self, count, settings=""):
         """Give the pool "many" so many backends.  Reading the file is one step, of about 300 lines for each."""
-        self.many = f"backends = {[f'backend:{port}' for port in range(1, count + 1)]}\n{settings}"
+        self.many = f"backends = {dead_backends(count)}\n{settings}"
         assert await self.world.spawn("n1", self.server.reloaded()) is None
 
     async def send(self, data, port=HTTP, responses=1):
@@ -99,9 +104,13 @@ class Balancer(Subject):
 
 
 class Checking(Balancer):
-    """One round of its health checks is more than may run between two answers, so the probes must be spread out."""
+    """A balancer with so many backends that it would starve its clients if it probed all of them at once."""
 
-    many = f"backends = {[f'backend:{port}' for port in range(1, 801)]}\ncheck = {{ interval = '1s', jitter = 0.0 }}"
+    many = f"""
+    backends = {dead_backends(800)}
+    check.interval = "1s"
+    check.jitter = 0.0  # jitter would spread the probes too, and hide a balancer that starts them together
+    """
 
 
 async def read_response(reader):
