@@ -48,7 +48,7 @@ class Page:
         self._story = Story(data / "logs", since, logs)
         self._files = served_files()
         self._book = Book(in_lab=True)
-        self._feeds = 0
+        self._feed_requests: dict[Feed, Request] = {}
 
     async def serve(self, listening: socket.socket) -> None:
         """Answer requests until the task is cancelled."""
@@ -91,16 +91,23 @@ class Page:
         return web.json_response({"ok": answer["ok"], "text": answer["text"]}, headers=HEADERS)
 
     async def _stream(self, request: Request) -> web.StreamResponse:
-        if self._feeds >= FEEDS_MAX:
+        if self._count_open_feeds() >= FEEDS_MAX:
             return plain(503, f"{FEEDS_MAX} dashboards are open already.")
         response = web.StreamResponse(headers=HEADERS | {"Content-Type": "text/event-stream"})
         feed = Feed(self._data, self._act, self._story, response.write)
-        self._feeds += 1
+        self._feed_requests[feed] = request
         try:
             await response.prepare(request)
             await feed.run(request.query.get("view", ""), request.query.get("about", ""))
         except* ConnectionError:
             pass  # the dashboard was closed
         finally:
-            self._feeds -= 1
+            del self._feed_requests[feed]
         return response
+
+    def _count_open_feeds(self) -> int:
+        """Return how many feeds still have their connection.
+
+        A dashboard opens a new feed for each view.  The one that it has closed runs on until its next write fails.
+        """
+        return sum(request.transport is not None for request in self._feed_requests.values())

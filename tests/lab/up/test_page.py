@@ -156,6 +156,14 @@ async def test_servers_are_read_only_while_a_page_is_open_and_pages_are_few(page
             await fetch(page)
 
 
+async def test_a_visitor_who_changes_views_quickly_counts_as_one_dashboard(page, monkeypatch):
+    monkeypatch.setattr(feed, "TICK_S", 3600)  # so no failed write shows that a feed was closed
+    for _ in range(3 * routes.FEEDS_MAX):
+        async with page.client.get(f"{page.address}feed?view=kafka") as response:
+            assert response.status == 200
+            await response.content.readuntil(b"event: clock")
+
+
 async def test_the_feed_tells_the_events_of_this_run_and_marks_the_faults(page, tmp_path):
     line = "{}-01-01 00:00:00.000 notice  lab: {} [killed, lab/up/supervisor.py:1]\n"
     (tmp_path / "logs/lab.log").write_text(line.format(2001, "earlier run") + line.format(2999, "this run"))
