@@ -43,6 +43,7 @@ class WrongClocks:
         self._random = world.random("clocks")
         self._touched: set[str] = set()
         self.skipped_ms = 0  # the nights so far; a right clock is so far ahead of the world's time
+        self.sleeps: list[tuple[float, float]] = []  # when each sleep of one machine begins, and is due to end
 
     @contextmanager
     def going_wrong(self) -> Iterator[None]:
@@ -73,7 +74,9 @@ class WrongClocks:
                     world.clock_rate(name, 1 + random.uniform(-DRIFT_MAX, DRIFT_MAX))
                 case "sleep":
                     world.suspend(name)
-                    await asyncio.sleep(random.uniform(*self._seconds))
+                    sleep_s = random.uniform(*self._seconds)
+                    self.sleeps.append((world.loop.now, world.loop.now + sleep_s))
+                    await asyncio.sleep(sleep_s)
                     world.wake(name)
                 case "night":
                     self._pass_a_night()

@@ -10,7 +10,7 @@
 Age counts whole seconds, so each cache in a row may take a response for up to one second younger than it is.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
@@ -18,7 +18,7 @@ from lab.faults.cache.clients import Visit
 from lab.faults.cache.site import Note, Site
 
 MARGIN_S = 1.0
-"""For how long a failure may still be on its way to a visitor."""
+"""For how long a failure may still be on its way to a visitor, if no machine sleeps."""
 
 
 @dataclass
@@ -31,6 +31,7 @@ class History:
     moves: list[tuple[float, str]] = field(default_factory=list)  # from this time on, the route leads to this host
     stops: list[tuple[float, float]] = field(default_factory=list)  # from an orderly stop to the next start
     drift: float = 0  # the share by which a cache's clocks may run slow
+    sleeps: Sequence[tuple[float, float]] = ()  # when one of the machines slept, in order
 
 
 def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
@@ -39,7 +40,9 @@ def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
     reached_at = {note.visit: note.made_at for note in site.notes}
     for visit in history.visits:
         stops = [(start, end) for start, end in history.stops if start <= reached_at.get(visit.number, inf)]
-        is_troubled = any(start <= visit.ended and visit.began <= end + MARGIN_S for start, end in troubles + stops)
+        is_troubled = any(
+            start <= visit.ended and visit.began <= _noticed_by(end, history) for start, end in troubles + stops
+        )
         found = []
         if "x-note" in visit.fields:
             note = site.notes[int(visit.fields["x-note"])]
@@ -53,6 +56,15 @@ def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
             found.append(f"no progress during a quiet time, but the status {visit.status}")
         for text in found:
             yield f"visit {visit.number} ({visit.habit}, {visit.page.path}) at {visit.began:.3f} s: {text}"
+
+
+def _noticed_by(failed_at: float, history: History) -> float:
+    """Return the time by which a failure has reached the visitors.  A sleeping machine passes it on when it wakes."""
+    deadline = failed_at + MARGIN_S
+    for asleep_at, awake_at in history.sleeps:
+        if asleep_at <= deadline and failed_at < awake_at:
+            deadline = awake_at + MARGIN_S
+    return deadline
 
 
 def _of_content(visit: Visit, note: Note) -> Iterator[str]:

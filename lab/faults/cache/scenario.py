@@ -66,9 +66,17 @@ def pages_of(plan: Plan, random: Random) -> dict[str, Page]:
 
 
 class Run:
-    """One run of the scenario."""
+    """One run of the scenario.  If the stage lets machines sleep, it adds those times to `sleeps`."""
 
-    def __init__(self, stage: Stage, plan: Plan, site: Site, random: Random, note: Note) -> None:
+    def __init__(
+        self,
+        stage: Stage,
+        plan: Plan,
+        site: Site,
+        random: Random,
+        note: Note,
+        sleeps: Sequence[tuple[float, float]] = (),
+    ) -> None:
         self._stage = stage
         self._plan = plan
         self._site = site
@@ -76,7 +84,7 @@ class Run:
         self._note = note
         self._now = site.now
         self._pages = list(site.pages.values())
-        self._history = checker.History(moves=[(0, "shop1")])
+        self._history = checker.History(moves=[(0, "shop1")], sleeps=sleeps)
         self._host = "shop1"
         self._history.drift = DRIFT_MAX if plan.clocks == "drift" else 0.0
         self._tags: dict[str, str] = {}

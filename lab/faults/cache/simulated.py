@@ -33,6 +33,7 @@ class SimulatedStage(Stage):
         self._host = "shop1"
         self.servers: dict[str, Server] = {}
         self._clocks = WrongClocks(world, plan.clocks, lambda: [*plan.caches, SITE], seconds=(2, 4))
+        self.sleeps = self._clocks.sleeps
         site.now = lambda: world.loop.now + self._clocks.skipped_ms / 1000
         world.start(SITE, lambda host: site.serve(host.clock.now_ms))
         for name in plan.caches:
@@ -132,7 +133,7 @@ async def cache_run(world: World, plan: Plan) -> None:
     site = Site(pages_of(plan, world.random("pages")), world.random("site"))
     stage = SimulatedStage(world, plan, site)
     await asyncio.sleep(0.1)
-    await Run(stage, plan, site, world.random("scenario"), world.note).run()
+    await Run(stage, plan, site, world.random("scenario"), world.note, stage.sleeps).run()
     await asyncio.sleep(5)
     for server in stage.servers.values():
         check_memory(store_of(server), is_idle=True)
