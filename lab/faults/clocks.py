@@ -43,7 +43,7 @@ class WrongClocks:
         self._random = world.random("clocks")
         self._touched: set[str] = set()
         self.skipped_ms = 0  # the nights so far; a right clock is so far ahead of the world's time
-        self.sleeps: list[tuple[float, float]] = []  # when each sleep of one machine begins, and is due to end
+        self.sleeps: list[tuple[float, float]] = []  # when each sleep of one machine began and ended
 
     @contextmanager
     def going_wrong(self) -> Iterator[None]:
@@ -73,15 +73,22 @@ class WrongClocks:
                 case "drift":
                     world.clock_rate(name, 1 + random.uniform(-DRIFT_MAX, DRIFT_MAX))
                 case "sleep":
-                    world.suspend(name)
-                    sleep_s = random.uniform(*self._seconds)
-                    self.sleeps.append((world.loop.now, world.loop.now + sleep_s))
-                    await asyncio.sleep(sleep_s)
-                    world.wake(name)
+                    await self._sleep(name, random.uniform(*self._seconds))
                 case "night":
                     self._pass_a_night()
                     return
             await asyncio.sleep(random.uniform(*self._seconds))
+
+    async def _sleep(self, name: str, seconds: float) -> None:
+        """Let one machine sleep, and note for how long.  The end of `going_wrong` may wake it early."""
+        world = self._world
+        began = world.loop.now
+        world.suspend(name)
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            self.sleeps.append((began, world.loop.now))
+        world.wake(name)
 
     def _pass_a_night(self) -> None:
         self.skipped_ms += NIGHT_S * 1000

@@ -37,12 +37,12 @@ class History:
 def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
     """Yield a sentence for each broken promise."""
     troubles = [*history.outages, *((moment, moment) for moment in site.failed_at)]
+    troubles = [(start, _noticed_by(end, history)) for start, end in troubles]
+    all_stops = [(start, _noticed_by(end, history)) for start, end in history.stops]
     reached_at = {note.visit: note.made_at for note in site.notes}
     for visit in history.visits:
-        stops = [(start, end) for start, end in history.stops if start <= reached_at.get(visit.number, inf)]
-        is_troubled = any(
-            start <= visit.ended and visit.began <= _noticed_by(end, history) for start, end in troubles + stops
-        )
+        stops = [(start, end) for start, end in all_stops if start <= reached_at.get(visit.number, inf)]
+        is_troubled = any(start <= visit.ended and visit.began <= end for start, end in troubles + stops)
         found = []
         if "x-note" in visit.fields:
             note = site.notes[int(visit.fields["x-note"])]

@@ -66,7 +66,7 @@ def pages_of(plan: Plan, random: Random) -> dict[str, Page]:
 
 
 class Run:
-    """One run of the scenario.  If the stage lets machines sleep, it adds those times to `sleeps`."""
+    """One run of the scenario.  During the run, the stage adds each sleep of a machine to `sleeps`."""
 
     def __init__(
         self,

@@ -159,7 +159,7 @@ async def test_servers_are_read_only_while_a_page_is_open_and_pages_are_few(page
 async def test_a_visitor_who_changes_views_quickly_counts_as_one_dashboard(page, monkeypatch):
     monkeypatch.setattr(feed, "TICK_S", 3600)  # so no failed write shows that a feed was closed
     for _ in range(3 * routes.FEEDS_MAX):
-        async with page.client.get(f"{page.address}feed?view=kafka") as response:
+        async with page.client.get(f"{page.address}feed?view=kafka") as response:  # no Kafka, so no status is written
             assert response.status == 200
             await response.content.readuntil(b"event: clock")
 

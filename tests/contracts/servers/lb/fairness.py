@@ -60,7 +60,7 @@ async def backend(host):
 
 
 def dead_backends(count):
-    """Return so many addresses at which nobody listens."""
+    """Return `count` addresses at which nobody listens."""
     return [f"backend:{port}" for port in range(1, count + 1)]
 
 

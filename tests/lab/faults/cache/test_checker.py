@@ -1,4 +1,4 @@
-"""The checker of the cache's simulation: which failed visits a fault of the site explains."""
+"""The checker of the cache's simulation accepts a failed visit only if a fault explains it."""
 
 from random import Random
 
@@ -12,16 +12,17 @@ from lab.faults.cache.site import KINDS, Page, Site
 @pytest.mark.parametrize(
     ("sleeps", "visited_at", "is_explained"),
     [
-        ([], 10.5, True),
-        ([], 12, False),
-        ([(9, 13)], 12, True),
-        ([(10.5, 13)], 13.5, True),
-        ([(9, 13)], 14.5, False),
-        ([(7, 9.9)], 12, False),
-        ([(11.5, 14)], 12, False),
+        pytest.param([], 10.5, True, id="within the margin"),
+        pytest.param([], 12, False, id="after the margin"),
+        pytest.param([(9, 13)], 12, True, id="the site fails during a sleep"),
+        pytest.param([(10.5, 13)], 13.5, True, id="a sleep begins within the margin"),
+        pytest.param([(9, 13)], 14.5, False, id="long after the machine has woken"),
+        pytest.param([(7, 9.9)], 12, False, id="a sleep ends before the failure"),
+        pytest.param([(11.5, 14)], 12, False, id="a sleep begins after the margin"),
     ],
 )
 def test_a_failure_may_reach_a_visitor_late_only_if_a_sleep_has_held_it_up(sleeps, visited_at, is_explained):
+    """The site fails at 10 s, and the margin is 1 s."""
     page = Page("/long/1", KINDS["long"], 30, "length")
     site = Site({page.path: page}, Random(1))
     site.failed_at.append(10)
