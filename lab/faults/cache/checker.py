@@ -31,7 +31,7 @@ class History:
     moves: list[tuple[float, str]] = field(default_factory=list)  # from this time on, the route leads to this host
     stops: list[tuple[float, float]] = field(default_factory=list)  # from an orderly stop to the next start
     drift: float = 0  # the share by which a cache's clocks may run slow
-    sleeps: Sequence[tuple[float, float]] = ()  # when one of the machines slept, in order
+    sleeps: Sequence[tuple[float, float]] = field(default=(), kw_only=True)  # when a machine slept, in order
 
 
 def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
