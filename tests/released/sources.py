@@ -26,8 +26,9 @@ COMMITS = {
     "0.13.0": "b0e01016",
     "0.14.0": "0813e071",
     "0.15.0": "7e595de8",
+    "0.16.0": "e4d1027c",
 }
-"""All releases, the oldest first.  The tests of names, folders and mixed clusters take theirs from this table."""
+"""All releases, the oldest first.  The tests of folders and mixed clusters take theirs from this table."""
 
 
 def since(first):
