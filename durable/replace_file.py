@@ -20,7 +20,7 @@ from durable.disk import Disk, DiskError, File
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
-def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None = None) -> None:
+def replace_file(disk: Disk, path: str, content: bytes | memoryview, *, temporary: str | None = None) -> None:
     """Put `content` at `path`, durably.
 
     Raises OSError.  Then `path` is unchanged, unless only the fsync of the folder failed.
@@ -39,7 +39,7 @@ def replace_file(disk: Disk, path: str, content: bytes, *, temporary: str | None
     disk.fsync_dir(dirname(path) or ".")
 
 
-def rewrite_or_sync(disk: Disk, path: str, content: bytes, failure_marker: str) -> None:
+def rewrite_or_sync(disk: Disk, path: str, content: bytes | memoryview, failure_marker: str) -> None:
     """Make `content`, which was read from the start of the file at `path`, durable, and truncate the rest.  Raises OSError.
 
     The file is replaced, because after a failed fsync no later fsync writes the same pages.  If the disk has no room for

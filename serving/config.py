@@ -97,6 +97,8 @@ class Option:
     ours       the real server has no such option
     multiple   a second line adds to the first instead of replacing it
     aliases    other names with the same value
+    written_with
+               if one of these options is given, `rewrite` writes this one, even at its default
     check      called with a value that the kind accepted; raises ValueError with the reason
     """
 
@@ -118,6 +120,7 @@ class Option:
     ours: bool
     multiple: bool
     aliases: tuple[str, ...]
+    written_with: tuple[str, ...]
     check: Callable[[Any], None] | None
     attribute: str
 
@@ -142,6 +145,7 @@ class Option:
         ours: bool = False,
         multiple: bool = False,
         aliases: Sequence[str] = (),
+        written_with: Sequence[str] = (),
         check: Callable[[Any], None] | None = None,
     ) -> None:
         def assign(**values: Any) -> None:
@@ -152,7 +156,7 @@ class Option:
         assign(name=name, doc=doc, choices=tuple(choices), minimum=minimum, maximum=maximum)
         assign(mutable=mutable, protected=protected, secret=secret, hidden=hidden, ours=ours)
         assign(effect=effect and not lacking, lacking=lacking, listed=listed, volatile=volatile)
-        assign(multiple=multiple, aliases=tuple(aliases), check=check)
+        assign(multiple=multiple, aliases=tuple(aliases), written_with=tuple(written_with), check=check)
         assign(kind=_instance_of(kind), attribute=_as_identifier(name))
         if isinstance(default, str):  # this comes last, since parsing needs the other fields
             default = self.parse([default])
@@ -362,6 +366,7 @@ class Settings:
         self.table = table
         self.where: dict[str, str] = {}
         """Where the value came from, for each option that was given."""
+        self._set_while_running: set[str] = set()
         self._listeners: list[_Listener] = []
         for option in table.options:
             setattr(self, option.attribute, option.default)
@@ -377,6 +382,10 @@ class Settings:
             if value != option.default:
                 names += option.names_in(value)
         return names
+
+    def is_given(self, name: str) -> bool:
+        """Return whether the user has named a value for the option, at the start or later.  It may equal the default."""
+        return name in self.where or name in self._set_while_running
 
     def _take(self, given: Given) -> None:
         """Apply one setting from a file, the environment or the command line.  Raises SettingError."""
@@ -445,6 +454,7 @@ class Settings:
             new[option.attribute] = option.kind.amend(before, value)
             as_given[option.attribute] = name, text
         self._apply(new, as_given)
+        self._set_while_running.update(self.table.named[name.lower()].name for name, _ in pairs)
 
     def _check_names(self, pairs: list[tuple[str, str]], protected: bool) -> None:
         """Raise SettingError unless each option may be set now, and occurs once.  An unknown one is reported first."""

@@ -32,6 +32,8 @@ class Pause:
         self.what: str | None = None  # WRITES, ALL, or None: nothing is held
         self._asked: str | None = None  # what CLIENT PAUSE holds
         self._for_shutdown = self._for_failover = False
+        # A transaction that begins a pause still runs to its end.  Its writes must remove the expired keys that they replace.
+        self.waits_for_exec = False
         self.until_ms = 0  # on the monotonic clock
         self.timer: Timer | None = None
         self.held: dict[Session, None] = {}  # in the order in which they came

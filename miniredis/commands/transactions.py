@@ -51,6 +51,7 @@ def exec_(session: Session) -> Any:
     # The replies are queued one by one, because SUBSCRIBE queues its own and CLIENT REPLY may switch them off midway.
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
     session.in_exec = True
+    session.engine.pause.waits_for_exec = session.engine.pause.what is None
     session.engine.told_time_us = None  # TIME reads the clock only once in a transaction
     try:
         for row, request in queued:
@@ -66,6 +67,7 @@ def exec_(session: Session) -> Any:
                 session.reply(session.carry_out(row, request))
     finally:
         session.in_exec = False
+        session.engine.pause.waits_for_exec = False
     return NO_REPLY
 
 

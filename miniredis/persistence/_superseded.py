@@ -82,4 +82,4 @@ def remove_mark(folder: LogFolder) -> None:
 
 def _description(folder: LogFolder) -> str:
     """Return the lines by which a mark recognises its log.  Raises OSError."""
-    return f"size {folder.size()}\n{folder.manifest.text()}"
+    return f"size {folder.size()}\n{folder.manifest.file_lines()}"

@@ -23,8 +23,7 @@ What `appendfsync` guarantees for a power failure (a killed process loses nothin
     no         The changes that the kernel has not yet put on the disk are lost, about 30 s of them.
 
 Redis holds back its write() for up to 2 s while an fsync is running, since the two block each other in the kernel.
-Here a write is never held back, as replies leave only after it.  But if that write fails under `everysec` or `no`, the
-replies of its turn still leave, as in Redis.  Their changes are only queued until the disk works again.
+Here a write is never held back, as replies leave only after it.  If that write fails, the replies of its turn never leave.
 
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """
@@ -134,6 +133,16 @@ class Log:
     @property
     def is_open(self) -> bool:
         return self._appender is not None
+
+    @property
+    def is_on(self) -> bool:
+        """Whether changes belong in the log.  Unlike `is_open`, this holds even while no file can be opened."""
+        return self.is_open or self.incomplete
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether the log is on, and has all the data."""
+        return self.is_open and not self.incomplete
 
     @property
     def flushed_offset(self) -> int:
@@ -278,6 +287,11 @@ class Log:
         self.incomplete = True
         self.open(file)
 
+    def fail_to_open(self, error: OSError) -> None:
+        """Record that the start could not open the log.  As after a failed fsync, only a rewrite repairs that."""
+        self.incomplete = True
+        self._fail(error)
+
     def completed(self) -> None:
         """Mark the log as complete, now that the base that `open_incomplete` expected is in place."""
         appender = self._appender
@@ -292,6 +306,14 @@ class Log:
             self._file_offset = self.flushed_offset
             self._appender.close()
             self._appender = None
+
+    def switch_off(self) -> None:
+        """Close the current file, and forget what is wrong with the log."""
+        self.close()
+        self.incomplete = False  # or the next rewrite would open the log again, to complete it
+        if self.error is not None:
+            self.error = None
+            self._on_error(None)
 
     # -- the disk reports -----------------------------------------------------------------------------------------
 

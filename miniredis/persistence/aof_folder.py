@@ -15,8 +15,7 @@ useless without the new base.  So it waits under a temporary name until that bas
 
 *Orphans* are files that no manifest names, perhaps because it is lost, cut or older than they are.  They are no part of
 the log, so the server starts without them and warns.  They may be somebody's only data, so no new file gets the name of one
-of them.  There is one exception, which Redis has too: if the first increment is alone and whole, the server appends to it,
-and the next start reads all of it.  (Redis appends to it beside an old base as well, and writes over that base.)
+of them.
 
 Source: Redis 7.2 `aof.c`, openNewIncrAofForAppend, backgroundRewriteDoneHandler, aofUpgradePrepare.
 """
@@ -26,22 +25,22 @@ from __future__ import annotations
 import errno
 import logging
 import re
-from collections.abc import Iterable
 from contextlib import closing, suppress
+from dataclasses import replace
 from fnmatch import filter as matching
 from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
-from durable.replace_file import replace_file
+from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
 from miniredis.persistence._superseded import remove_mark
-from miniredis.persistence.aof_manifest import LogFile, Manifest, ManifestError, parse
-from miniredis.persistence.aof_reader import ends_whole
-from miniredis.persistence.temporary_files import write_all
+from miniredis.persistence.aof_manifest import OUTDATED, LogFile, Manifest, ManifestError, Note, parse
+from miniredis.persistence.temporary_files import remove_temporary, set_aside
 
 logger = logging.getLogger("miniredis")
 
 WAITING_INCREMENT = "temp-{prefix}.incr"
 UNFINISHED_BASE = "temp-rewriteaof-bg-{}.aof"  # with the id of the process
+FSYNC_FAILED = ".unsynced"  # ends the name of an empty file beside an increment
 
 
 class LogFolder:
@@ -64,6 +63,7 @@ class LogFolder:
         self._unsure = False  # the manifest is in place, but an older one may be what the disk holds
         self._name = folder
         self.is_written = False  # whether this process has written to the log in this folder
+        self.is_unread = False  # the log has data that this process has not loaded, so a new log must not delete it
 
     def reach_through(self, directory: str) -> None:
         """Use another path for the same `dir`."""
@@ -72,6 +72,16 @@ class LogFolder:
 
     def path_of(self, file: LogFile) -> str:
         return join(self.path, file.name)
+
+    @property
+    def claim(self) -> str:
+        """The name under which a server claims this log (process/file_claims.py)."""
+        return f"{self._name}/{self.prefix}"
+
+    @property
+    def has_one_file_log(self) -> bool:
+        """Whether `dir` has the log of a Redis before 7."""
+        return self.disk.exists(join(self.directory, self.prefix))
 
     @property
     def exists(self) -> bool:
@@ -115,8 +125,7 @@ class LogFolder:
         The manifest is written first, and then the file is moved.  A crash in between leaves a manifest that names a
         file which is still outside the folder.  The next start completes the move.
         """
-        old = join(self.directory, self.prefix)
-        if not self.disk.exists(old):
+        if not self.has_one_file_log:
             return
         base = LogFile(self.prefix, sequence=1, kind="b")
         # A manifest that names only this base is left from an upgrade that a crash has interrupted.
@@ -126,7 +135,7 @@ class LogFolder:
 
         self.disk.mkdir(self.path)
         self._replace(Manifest(base))
-        self.disk.rename(old, self.path_of(base))
+        self.disk.rename(join(self.directory, self.prefix), self.path_of(base))
         self.disk.fsync_dir(self.path)
         self.disk.fsync_dir(self.directory)
         logger.info("took over the append-only file %s of an older version into %s", self.prefix, self.path)
@@ -138,10 +147,8 @@ class LogFolder:
                 raise ManifestError(f"the manifest names {file.name}, which is not there")
             if file.name.endswith(".rdb") and not self.disk.size(self.path_of(file)):  # even no keys take some bytes
                 logger.warning("%s is empty: the keys that it held are lost", file.name)
-        if self.exists:
-            self._warn_of_orphans()
 
-    def _warn_of_orphans(self) -> None:
+    def warn_of_orphans(self) -> None:
         if self._orphans:
             names = ", ".join(sorted(self._orphans))
             logger.warning("no manifest names %s: the server neither reads nor changes these files", names)
@@ -159,48 +166,12 @@ class LogFolder:
 
         If the folder holds the log of another server too, such a file may be in use.  Then all of them stay.
         """
-        names = self.disk.listdir(self.path)
-        if matching(names, "*.manifest") == [self.manifest_name]:
+        names = self.disk.listdir(self.path) if self.disk.exists(self.path) else []
+        if matching(names, "*.manifest") in ([], [self.manifest_name]):
             for name in matching(names, UNFINISHED_BASE.format("*")):
                 self.disk.unlink(join(self.path, name))
 
     # -- files to append to ---------------------------------------------------------------------------------------
-
-    def begin(self, base: Iterable[bytes]) -> File:
-        """Create a log whose base holds the given bytes, and return its empty increment, opened.  Raises OSError."""
-        self.disk.mkdir(self.path)
-        mode = self._first_increment_mode()
-        manifest = self.manifest
-
-        name = self._next_base()
-        file = self.disk.open(self.path_of(name), "w")
-        try:
-            write_all(file, base)
-            file.fsync_now()
-        finally:
-            file.close()
-
-        increment = self._next_increment()
-        opened = self.disk.open(self.path_of(increment), mode)
-        self.disk.fsync_dir(self.path)
-        self._replace(manifest.with_increment(increment).rewritten(name))
-        self._ensure_manifest_durable()
-        return opened
-
-    def _first_increment_mode(self) -> str:
-        """Return the mode in which to open the first increment: "a" if the file is there and may be appended to, else "w".
-
-        Raises OSError.
-        """
-        first = self.manifest.next_increment(self.prefix)
-        if set(self._orphans) == {first.name} and ends_whole(self.disk, self.path_of(first)):
-            logger.warning(
-                "no manifest names %s: new writes are appended to it, and the next start reads all of it", first.name
-            )
-            self._orphans.clear()
-            return "a"
-        self._warn_of_orphans()
-        return "w"
 
     def open_last(self) -> File:
         """Make the whole log durable, and open its last increment, or a new one if there is none.  Raises OSError.
@@ -208,6 +179,8 @@ class LogFolder:
         A killed process leaves bytes and names that are written but not durable, and so does copying a backup.  They have
         been loaded and will be shown to clients, so from now on a power failure must not take them back.
         """
+        if self.manifest.increments:
+            self._write_again(self.manifest.increments[-1])
         for each in self.manifest.files:
             with closing(self.disk.open(self.path_of(each))) as file:
                 file.fsync_now()
@@ -215,6 +188,23 @@ class LogFolder:
             return self.open_next()
         self.disk.fsync_dir(self.path)
         return self.disk.open(self.path_of(self.manifest.increments[-1]), "a")
+
+    def _write_again(self, increment: LogFile) -> None:
+        """Replace an increment by a durable copy.  Raises OSError.
+
+        If an fsync has failed in the last process, the kernel shows bytes that it will never write to the disk.  New commands
+        would then stand behind a hole.
+        """
+        path = self.path_of(increment)
+        size = self.disk.size(path)
+        if size:
+            rewrite_or_sync(self.disk, path, self.disk.view(path, 0, size), path + FSYNC_FAILED)
+        remove_temporary(self.disk, path + FSYNC_FAILED)
+
+    def note_failed_fsync(self) -> None:
+        """Tell the next start that it must copy the last increment, even on a full disk."""
+        if self.is_written and self.manifest.increments:
+            leave_marker(self.disk, self.path_of(self.manifest.increments[-1]) + FSYNC_FAILED)
 
     def open_next(self) -> File:
         """Add an increment to the log, and return it opened.  After an OSError, keep using the previous one."""
@@ -250,13 +240,16 @@ class LogFolder:
 
     # -- the end of a rewrite -------------------------------------------------------------------------------------
 
-    def commit(self, written: str, *, kept: int = 1, waiting: bool = False) -> None:
+    def commit(self, written: str, note: Note, *, kept: int = 1, waiting: bool = False) -> None:
         """Make the durable file at `written` the new base.  Raises OSError, and then the log is unchanged.
 
+        note     for the new manifest
         kept     how many increments at the end come after that base: none while no log is kept
         waiting  the log goes on with the increment of `open_waiting`
         """
-        manifest = self.manifest
+        if self.is_unread:
+            self._set_aside()
+        manifest = replace(self.manifest, note=note)
         base = self._next_base()
         base_path = self.path_of(base)
         new_paths = [base_path]
@@ -282,6 +275,24 @@ class LogFolder:
         if not self._unsure:  # else a power failure could bring back a superseded log without its mark
             remove_mark(self)
 
+    def _set_aside(self) -> None:
+        """Rename the manifest, so that the log's files become orphans.  Raises OSError."""
+        path = join(self.path, self.manifest_name)
+        if self.disk.exists(path):
+            set_aside(self.disk, path)
+        self.manifest = Manifest()
+        self._orphans = self._find_orphans()
+        self.is_unread = False
+
+    # -- the manifest ---------------------------------------------------------------------------------------------
+
+    def replace_note(self, note: Note) -> None:
+        """Put `note` into the manifest, durably, unless somebody has deleted the log.  Raises OSError."""
+        is_there = note == self.manifest.note and not self._unsure
+        if not is_there and self.disk.exists(join(self.path, self.manifest_name)):
+            self._replace(replace(self.manifest, note=note))
+            self._ensure_manifest_durable()
+
     def _replace(self, manifest: Manifest) -> None:
         """Put `manifest` in place.  Raises OSError, and then the previous manifest is still in place."""
         path = join(self.path, self.manifest_name)
@@ -297,15 +308,36 @@ class LogFolder:
             self._unsure = True  # the new manifest may not be durable, so the old one's files must stay
         self.manifest = manifest
 
+    # -- deleting -------------------------------------------------------------------------------------------------
+
+    def delete(self) -> None:
+        """Delete the log, and its folder unless that has other files.  Raises OSError.
+
+        The manifest goes last.  After a crash it tells the next start that the remaining files are of no use.
+        """
+        self.clean()
+        if self.exists and not self.is_unread:
+            self.replace_note(OUTDATED)
+            self._unlink(self.manifest.files)
+            self.disk.fsync_dir(self.path)
+            self.disk.unlink(join(self.path, self.manifest_name))
+            self.manifest = Manifest()
+        if self.disk.exists(self.path) and not self.disk.listdir(self.path):
+            self.disk.rmdir(self.path)
+
+    def _unlink(self, files: tuple[LogFile, ...]) -> None:
+        for file in files:
+            for path in (self.path_of(file) + FSYNC_FAILED, self.path_of(file)):
+                if self.disk.exists(path):
+                    self.disk.unlink(path)
+
     def _delete_history(self) -> None:
         """Delete the history files and remove them from the manifest.  If that fails, the next start tries again."""
         try:
             if self._unsure:
                 self.disk.fsync_dir(self.path)
                 self._unsure = False
-            for file in self.manifest.history:
-                if self.disk.exists(self.path_of(file)):
-                    self.disk.unlink(self.path_of(file))
+            self._unlink(self.manifest.history)
             self._replace(self.manifest.without_history())
         except OSError as error:
             logger.warning("cannot delete old append-only files: %s", error)

@@ -4,6 +4,7 @@ A single file would be simpler, but commands are appended to the log while it is
 *base*, which is a snapshot, and *increments*, which hold the commands since.  A rewrite opens a new increment, writes a
 new base, and then replaces the manifest.  Before that last step the old files are the log, and after it the new ones.
 
+    # continues dump.rdb 784-5f0c1d2e3a4b6978          our note for the next start (pairing.py); Redis skips such lines
     file appendonly.aof.2.base.rdb seq 2 type b        the base, one at most
     file appendonly.aof.1.incr.aof seq 1 type h        history: part of no log any more, to be deleted
     file appendonly.aof.2.incr.aof seq 2 type i        increments, in order
@@ -42,6 +43,39 @@ class LogFile(NamedTuple):
     kind: str
 
 
+class Snapshot(NamedTuple):
+    """A snapshot file: its name in `dir`, and a word that tells its content from any other."""
+
+    name: str
+    fingerprint: str
+
+
+class Note(NamedTuple):
+    """When a start may load a log.  The logs of Redis have an empty note.
+
+    snapshots  those that the log continues: one, or two while the snapshot is being replaced
+    temporary  the log counts only beside these snapshots, even under `appendonly yes`
+    """
+
+    snapshots: tuple[Snapshot, ...] = ()
+    temporary: bool = False
+
+    def mentions(self, name: str) -> bool:
+        """Return whether the log continues any snapshot that is called `name`."""
+        return any(snapshot.name == name for snapshot in self.snapshots)
+
+    def text(self) -> str:
+        lines = [f"# continues {as_word(snapshot.name)} {snapshot.fingerprint}\n" for snapshot in self.snapshots]
+        if self.temporary:
+            lines.append("# temporary\n")
+        return "".join(lines)
+
+
+NO_NOTE = Note()
+OUTDATED = Note(temporary=True)
+"""The note of a log that was loaded, and whose data has since gone into a snapshot.  No start loads it again."""
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """The content of a manifest.  It is immutable, so the old one stays valid until a new one is on the disk."""
@@ -49,6 +83,7 @@ class Manifest:
     base: LogFile | None = None
     increments: tuple[LogFile, ...] = ()
     history: tuple[LogFile, ...] = ()
+    note: Note = NO_NOTE
 
     @property
     def files(self) -> tuple[LogFile, ...]:
@@ -58,7 +93,11 @@ class Manifest:
         return (self.base, *self.increments)
 
     def text(self) -> str:
-        """Return the text of the manifest file: base, history, increments."""
+        """Return the text of the manifest file."""
+        return self.note.text() + self.file_lines()
+
+    def file_lines(self) -> str:
+        """Return the lines that Redis reads: base, history, increments."""
         base = (self.base,) if self.base else ()
         return "".join(
             f"file {as_word(file.name)} seq {file.sequence} type {file.kind}\n"
@@ -90,7 +129,7 @@ class Manifest:
         if self.base:
             replaced.append(self.base)
         history = [file._replace(kind="h") for file in replaced]
-        return Manifest(base, self.increments[first_kept:], (*history, *self.history))
+        return Manifest(base, self.increments[first_kept:], (*history, *self.history), self.note)
 
     def without_history(self) -> Manifest:
         """Return the manifest without its history files."""
@@ -127,7 +166,20 @@ def parse(text: str) -> Manifest:
             raise ManifestError(str(error), number, line) from None
     if rest and not rest.startswith("#"):
         raise ManifestError(TOO_LONG, len(lines) + 1, rest)
-    return Manifest(base, tuple(increments), tuple(history))
+    return Manifest(base, tuple(increments), tuple(history), parse_note(lines))
+
+
+def parse_note(lines: list[str]) -> Note:
+    """Return the note that the comments of a manifest hold.  Other lines are skipped."""
+    snapshots = []
+    temporary = False
+    for line in lines:
+        match words_of(line):
+            case ["#", "continues", name, fingerprint]:
+                snapshots.append(Snapshot(name, fingerprint))
+            case ["#", "temporary"]:
+                temporary = True
+    return Note(tuple(snapshots), temporary)
 
 
 INVALID = "Invalid AOF manifest file format"
@@ -139,10 +191,9 @@ def parse_line(line: str) -> LogFile:
 
     Unknown pairs are ignored, so that later versions can add some.
     """
-    data = line.encode("utf-8", "surrogateescape")
-    if len(data) >= LINE_MAX:
+    if len(line.encode("utf-8", "surrogateescape")) >= LINE_MAX:
         raise ValueError(TOO_LONG)
-    words = [word.decode("utf-8", "surrogateescape") for word in split_words(data) or ()]
+    words = words_of(line)
     if len(words) < 6 or len(words) % 2:
         raise ValueError(INVALID)
 
@@ -156,6 +207,12 @@ def parse_line(line: str) -> LogFile:
     if not (name and kind and has_sequence):
         raise ValueError(INVALID)
     return LogFile(name, int(sequence), kind[0])
+
+
+def words_of(line: str) -> list[str]:
+    """Return the words of a line, which may be quoted.  A line with a wrong quote has none."""
+    words = split_words(line.encode("utf-8", "surrogateescape")) or ()
+    return [word.decode("utf-8", "surrogateescape") for word in words]
 
 
 def as_word(name: str) -> str:

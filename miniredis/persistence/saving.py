@@ -12,12 +12,14 @@ import logging
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from fnmatch import filter as matching
+from functools import partial
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from durable.disk import Disk
+from miniredis.persistence.aof import Log
 from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
 from miniredis.persistence.contract import CopyWritten
+from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.snapshotter import Progress
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
 
@@ -33,13 +35,16 @@ UNFINISHED_COPY = "temp-copy-{}.rdb"
 class Saver:
     """Writes the file `dbfilename`.  `on_result` is called whenever `state.last_save_ok` has been set."""
 
-    def __init__(self, engine: Engine, disk: Disk, child: Child, on_result: Callable[[], None]) -> None:
+    def __init__(self, engine: Engine, log: Log, pairing: Pairing, child: Child, on_result: Callable[[], None]) -> None:
         self.engine = engine
         self.settings = engine.settings
-        self.disk = disk
+        self.log = log
+        self.pairing = pairing
+        self.disk = pairing.disk
         self.state = child.state
         self._child = child
         self._on_result = on_result
+        self.has_failed = False  # unlike `state.last_save_ok`, this also shows a failed SAVE
         self._dirty_before = 0  # engine.dirty when the last background save began
         # Timers use the monotonic clock.  A wall clock that is set back would stop them.
         self._tried_ms = 0  # when the last background save began
@@ -85,8 +90,10 @@ class Saver:
                 file.fsync_now()
             finally:
                 file.close()
-            self._put_in_place(temporary)
+            self._sync_log()
+            self._put_in_place(temporary, self.log.is_whole)
         except OSError as error:
+            self.has_failed = True
             logger.error("cannot save: %s", error)
             remove_temporary(self.disk, temporary)
             return False
@@ -98,14 +105,25 @@ class Saver:
         self._on_result()
         return True
 
-    def _put_in_place(self, written: str) -> None:
-        """Replace the old snapshot with the file at `written`.  The fsync of the folder makes the new name durable."""
-        self.disk.rename(written, join(self._folder, self.settings.dbfilename))
-        self.disk.fsync_dir(self._folder)
+    def _sync_log(self) -> None:
+        """Make the log durable.  A start prefers it to the snapshot, so it must not have less after a power failure."""
+        if self.log.is_whole:
+            with suppress(OSError):  # the log reports its own errors
+                self.log.flush_now()
+
+    def _put_in_place(self, written: str, is_in_log: bool) -> None:
+        """Replace the old snapshot with the file at `written`.  The fsync of the folder makes the new name durable.
+
+        is_in_log  whether the log was whole when the snapshot was taken
+        """
+        with self.pairing.replacing_snapshot(written, is_in_log):
+            self.disk.rename(written, join(self._folder, self.settings.dbfilename))
+            self.disk.fsync_dir(self._folder)
+        self.has_failed = False
 
     def adopt(self, path: str) -> None:
         """Make the durable file at `path`, which holds all data, the snapshot.  Raises OSError."""
-        self._put_in_place(path)
+        self._put_in_place(path, is_in_log=False)
         self.engine.dirty = 0
 
     def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None) -> bool:
@@ -133,20 +151,21 @@ class Saver:
         self._dirty_before = self.engine.dirty
         self._tried_ms = self.engine.monotonic_ms()
         path = join(self._folder, temporary_name(self.engine, UNFINISHED))
-        if not self._child.begin("rdb", path, self._ended):
+        if not self._child.begin("rdb", path, partial(self._ended, self.log.is_whole)):
             self.state.last_save_ok = False
             self._on_result()
             return False
         return True
 
-    def _ended(self, error: str | None) -> None:
+    def _ended(self, is_in_log: bool, error: str | None) -> None:
         """Finish a background save: put the child's file in place, unless there is an `error`."""
         state = self.state
         path = self._child.path
         state.last_save_seconds = self._child.ended()
         if error is None:
             try:
-                self._put_in_place(path)
+                self._sync_log()
+                self._put_in_place(path, is_in_log)
             except OSError as failure:
                 error = str(failure)
                 remove_temporary(self.disk, path)

@@ -1,8 +1,9 @@
-"""Naming, writing and removing the temporary file that holds a snapshot until it is complete."""
+"""The temporary file that holds a snapshot until it is complete, and the file that it must not replace."""
 
 import errno
 import logging
 from collections.abc import Iterable
+from posixpath import dirname
 
 from durable.disk import Disk, DiskError, File
 from miniredis.environment import Environment
@@ -32,3 +33,14 @@ def remove_temporary(disk: Disk, path: str) -> None:
             disk.unlink(path)
     except OSError as error:
         logger.warning("cannot remove %s: %s", path, error)
+
+
+def set_aside(disk: Disk, path: str) -> None:
+    """Give a file whose data was not loaded a name that nothing overwrites.  Raises OSError."""
+    number = 1
+    while disk.exists(f"{path}.unread-{number}"):
+        number += 1
+    aside = f"{path}.unread-{number}"
+    disk.rename(path, aside)
+    disk.fsync_dir(dirname(path) or ".")
+    logger.warning("%s was not loaded, so it is kept as %s", path, aside)

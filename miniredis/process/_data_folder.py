@@ -10,6 +10,8 @@ from posixpath import normpath
 
 from miniredis.settings.typed_settings import RedisSettings
 
+TAKEN = "another miniredis writes {name} in {folder}: give this one its own --dir"
+
 
 class DataFolder:
     """The folder that the server is in.  `identity` stays the same if that folder gets another name."""
@@ -35,6 +37,13 @@ class DataFolder:
     def is_at(self, path: str) -> bool:
         """Return whether `path` names this folder.  Raises OSError."""
         return self.identity_of(path) == self.identity
+
+    def claim(self, name: str) -> bool:
+        """Keep other servers from writing the file `name`.  Return False if one of them has claimed it."""
+        return True
+
+    def is_claimed_by_another(self, name: str) -> bool:
+        return False
 
     @contextmanager
     def entering(self) -> Iterator[Hashable]:

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 
 from durable.real_disk import identity
 from miniredis.process._data_folder import DataFolder
-from miniredis.process.file_claims import moving_claims
+from miniredis.process.file_claims import claim, is_claimed_by_another, moving_claims
 from miniredis.process.machine import change_folder
 
 
@@ -30,6 +30,12 @@ class WorkingFolder(DataFolder):
             return os.getcwd()
         except OSError:  # the folder was removed
             return None
+
+    def claim(self, name: str) -> bool:
+        return claim(name)
+
+    def is_claimed_by_another(self, name: str) -> bool:
+        return is_claimed_by_another(name)
 
     @contextmanager
     def entering(self) -> Iterator[Hashable]:

@@ -23,34 +23,43 @@ _folders: list[int] = []  # the open folders on which this process has locks, th
 
 
 def claim_files(settings: RedisSettings) -> str | None:
-    """Claim the files that `settings` make this process write.  Return the name of one that another server has claimed."""
+    """Claim the files that `settings` make this process write.  Return the name of one that another server has claimed.
+
+    The log is left out, because the start has yet to choose its name.
+    """
     try:
         _folders.append(os.open(settings.dir, os.O_RDONLY | os.O_DIRECTORY))
     except OSError:
         return None
-    taken = _lock_names(settings)
+    taken = _lock_names(settings, with_log=False)
     return taken[0] if taken else None
 
 
-def _lock_names(settings: RedisSettings) -> list[str]:
+def _lock_names(settings: RedisSettings, with_log: bool = True) -> list[str]:
     """Lock the names of the data files in the newest folder.  Return those that another server has locked too."""
-    if not _folders:
-        return []
     names = [settings.dbfilename] if settings.save else []
-    if settings.appendonly:
+    if settings.appendonly and with_log:
         names.append(f"{settings.appenddirname}/{settings.appendfilename}")
     if settings.cluster_enabled:  # two nodes with one file would have one id
         names.append(settings.cluster_config_file)
+    return [name for name in names if not claim(name)]
 
-    folder = _folders[-1]
-    taken = []
-    with suppress(OSError):  # a file system without such locks gets no protection
-        for name in names:
-            # A folder takes only shared locks.  So take one, and ask whether another's lock would block an exclusive one.
-            share_byte(folder, _byte_of(name))
-            if is_byte_locked(folder, _byte_of(name)):
-                taken.append(name)
-    return taken
+
+def claim(name: str) -> bool:
+    """Lock the name of a file in the newest folder.  Return False if another server has locked it too."""
+    # A folder takes only shared locks.  So take one, and ask whether another's lock would block an exclusive one.
+    if _folders:
+        with suppress(OSError):  # a file system without such locks gets no protection
+            share_byte(_folders[-1], byte_of(name))
+    return not is_claimed_by_another(name)
+
+
+def is_claimed_by_another(name: str) -> bool:
+    """Return whether another server has locked the name of a file in the newest folder."""
+    try:
+        return bool(_folders) and is_byte_locked(_folders[-1], byte_of(name))
+    except OSError:
+        return False
 
 
 def extend_claims(settings: RedisSettings) -> None:
@@ -85,18 +94,7 @@ def _release(keep_newest: int = 0) -> None:
 os.register_at_fork(after_in_child=_release)  # a snapshot's child must not keep the claims
 
 
-def is_claimed(path: str, name: str) -> bool:
-    """Return whether a server has claimed the file `name` in the folder at `path`."""
-    with suppress(OSError):
-        folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            return is_byte_locked(folder, _byte_of(name))
-        finally:
-            os.close(folder)
-    return False
-
-
-def _byte_of(name: str) -> int:
+def byte_of(name: str) -> int:
     return zlib.crc32(os.fsencode(name))
 
 

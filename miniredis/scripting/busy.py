@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from miniredis.client import NOT_LOGGED
+
 if TYPE_CHECKING:
     from miniredis.client import Client
     from miniredis.server import Server
@@ -60,7 +62,10 @@ class BusyScript:
         if server.bus is not None:  # this server is a node of a cluster
             server.bus.cluster.commit_commands()
         server.persistence.keep_now()
-        if not server.failed:
+        has_earlier_replies = client in server.answering or client.gated
+        if server.log_has_just_failed and has_earlier_replies:
+            client.abort(NOT_LOGGED)
+        elif not server.failed:
             server.answering.pop(client, None)
             client.send_replies(client.take_replies(server.persistence.written_offset))
 

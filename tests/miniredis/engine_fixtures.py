@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable
 from random import Random
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from miniredis.engine import Engine
 from miniredis.session import Session
 from miniredis.settings.options import OPTIONS
 from serving.config import Settings
+from serving.readers import read_arguments
 
 
 class ManualClock:
@@ -116,9 +118,9 @@ def decoded(data: bytes) -> Any:
     return values[0] if len(values) == 1 else values
 
 
-def make_settings(**changes: Any) -> Settings:
-    """The defaults of redis-server, with `changes`."""
-    settings = OPTIONS.load()
+def make_settings(arguments: str = "--appendonly no --appendfsync everysec", **changes: Any) -> Settings:
+    """The settings of a start with `arguments`, and then `changes`.  Without either, the defaults of redis-server."""
+    settings = OPTIONS.load(read_arguments(shlex.split(arguments)).given)
     for name, value in changes.items():
         assert hasattr(settings, name), f"no option is called {name}"
         setattr(settings, name, value)

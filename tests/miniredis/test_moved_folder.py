@@ -1,12 +1,14 @@
 """The data folder is renamed, or CONFIG SET names another.  A start in the last folder has every acknowledged write."""
 
+import os
 import shutil
 
 import pytest
 
+from durable.system import is_byte_locked
 from lab.processes.redis import redis_server
 from mini_infra.testing import Redis, ServerError
-from miniredis.process.file_claims import is_claimed
+from miniredis.process.file_claims import byte_of
 from tests.miniredis.test_main import said
 from tests.waiting import until
 
@@ -25,6 +27,14 @@ def old(tmp_path):
 def new(tmp_path):
     (tmp_path / "new").mkdir()
     return tmp_path / "new"
+
+
+def is_claimed(folder, name):
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        return is_byte_locked(descriptor, byte_of(name))
+    finally:
+        os.close(descriptor)
 
 
 def server_in(folder, **settings):

@@ -18,7 +18,9 @@ class Server(Redis):
     """An engine that keeps its data on `disk`."""
 
     def __init__(self, disk, **settings):
-        super().__init__(**{"save": (), **settings})
+        if "arguments" not in settings:
+            settings.setdefault("save", ())
+        super().__init__(**settings)
         self.engine.propagate_to = None
         self.disk = disk
         self.fatal, self.durable = [], []

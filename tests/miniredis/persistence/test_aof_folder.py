@@ -7,7 +7,7 @@ import pytest
 
 from durable.real_disk import RealDisk
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.persistence.aof_manifest import ManifestError
+from miniredis.persistence.aof_manifest import NO_NOTE, ManifestError
 from simulation.disk import DiskOptions, SimulatedDisk
 
 
@@ -29,6 +29,13 @@ def append(file, data):
     file.close()
 
 
+def begin(folder, base):
+    """Create a log as a start does, and return its increment."""
+    increment = folder.open_waiting()
+    folder.commit(write_aside(folder.disk, b"".join(base)), NO_NOTE, kept=0, waiting=True)
+    return increment
+
+
 def content(folder):
     """Return the log as a start would read it: the bytes of base and increments, in order."""
     folder.check()
@@ -42,7 +49,7 @@ def write_aside(disk, data):
 
 def test_a_new_log_is_a_base_and_an_empty_increment(disk):
     folder = folder_on(disk)
-    append(folder.begin([b"ba", b"se;"]), b"one;")
+    append(begin(folder, [b"ba", b"se;"]), b"one;")
     assert disk.listdir("appendonlydir") == [
         "appendonly.aof.1.base.rdb",
         "appendonly.aof.1.incr.aof",
@@ -53,17 +60,17 @@ def test_a_new_log_is_a_base_and_an_empty_increment(disk):
 
 
 def test_a_start_goes_on_in_the_last_increment(disk):
-    append(folder_on(disk).begin([b"base;"]), b"one;")
+    append(begin(folder_on(disk), [b"base;"]), b"one;")
     append(folder_on(disk).open_last(), b"two;")
     assert content(folder_on(disk)) == b"base;one;two;"
 
 
 def test_a_rewrite_replaces_what_was_before_its_increment_and_deletes_it(disk):
     folder = folder_on(disk)
-    append(folder.begin([b"base;"]), b"one;")
+    append(begin(folder, [b"base;"]), b"one;")
     append(folder.open_next(), b"two;")
     assert content(folder_on(disk)) == b"base;one;two;"
-    folder.commit(write_aside(disk, b"base and one;"))
+    folder.commit(write_aside(disk, b"base and one;"), NO_NOTE)
     assert content(folder_on(disk)) == content(folder) == b"base and one;two;"
     assert disk.listdir("appendonlydir") == [
         "appendonly.aof.2.base.rdb",
@@ -77,7 +84,7 @@ def test_a_waiting_increment_becomes_part_of_the_log_with_its_base(disk):
     folder = folder_on(disk)
     append(folder.open_waiting(), b"one;")
     assert not folder_on(disk).exists
-    folder.commit(write_aside(disk, b"base;"), waiting=True)
+    folder.commit(write_aside(disk, b"base;"), NO_NOTE, waiting=True)
     assert content(folder_on(disk)) == b"base;one;"
 
 
@@ -99,7 +106,7 @@ def test_the_log_of_an_older_redis_becomes_the_base(disk):
 
 
 def test_a_file_of_that_name_beside_a_log_is_left_alone(disk):
-    append(folder_on(disk).begin([b"base;"]), b"one;")
+    append(begin(folder_on(disk), [b"base;"]), b"one;")
     append(disk.open("appendonly.aof", "w"), b"something else")
     folder = folder_on(disk)
     folder.upgrade()
@@ -109,7 +116,7 @@ def test_a_file_of_that_name_beside_a_log_is_left_alone(disk):
 
 def test_a_file_that_is_named_but_missing_is_told(disk):
     folder = folder_on(disk)
-    append(folder.begin([b"base;"]), b"one;")
+    append(begin(folder, [b"base;"]), b"one;")
     disk.unlink(folder.path_of(folder.manifest.increments[0]))
     with pytest.raises(ManifestError, match=r"appendonly\.aof\.1\.incr\.aof"):
         folder_on(disk).check()
@@ -117,7 +124,7 @@ def test_a_file_that_is_named_but_missing_is_told(disk):
 
 def test_what_a_killed_process_left_in_the_page_cache_is_durable_once_the_log_is_open_again():
     simulated = SimulatedDisk(Random(1), DiskOptions(fsync_s=(0, 0), stall=0))
-    append(folder_on(simulated).begin([b"base;"]), b"")
+    append(begin(folder_on(simulated), [b"base;"]), b"")
     folder_on(simulated).open_last().append(b"read and shown;")
     simulated.crash()
     folder_on(simulated).open_last()
@@ -129,7 +136,7 @@ def test_what_a_killed_process_left_in_the_page_cache_is_durable_once_the_log_is
 def test_an_increment_is_not_used_whose_manifest_may_be_lost(seed):
     simulated = SimulatedDisk(Random(seed), DiskOptions(fsync_s=(0, 0), stall=0))
     folder = folder_on(simulated)
-    current = folder.begin([b"base;"])
+    current = begin(folder, [b"base;"])
     fail_at_last_fsync_of_folder(simulated)
     with pytest.raises(OSError, match="not sure that the new manifest is durable"):
         folder.open_next()
@@ -180,17 +187,17 @@ class FailingDisk:
 
 
 def new_log(folder):
-    append(folder.begin([b"base;"]), b"")
+    append(begin(folder, [b"base;"]), b"")
 
 
 def rewrite(folder):
     append(folder.open_next(), b"")
-    folder.commit(write_aside(folder.disk, b"base;one;"))
+    folder.commit(write_aside(folder.disk, b"base;one;"), NO_NOTE)
 
 
 def switch_on(folder):
     append(folder.open_waiting(), b"")
-    folder.commit(write_aside(folder.disk, b"base;"), waiting=True)
+    folder.commit(write_aside(folder.disk, b"base;"), NO_NOTE, waiting=True)
 
 
 def upgrade(folder):
@@ -199,7 +206,7 @@ def upgrade(folder):
 
 
 def with_log(disk):
-    append(folder_on(disk).begin([b"base;"]), b"one;")
+    append(begin(folder_on(disk), [b"base;"]), b"one;")
 
 
 def with_old_log(disk):
@@ -234,7 +241,7 @@ def test_wherever_the_power_fails_the_log_is_the_old_one_or_the_new_one(story, s
         log = content(folder)
         assert log in whole
         folder.clean()
-        append(folder.open_last() if folder.exists else folder.begin([]), b"two;")
+        append(folder.open_last() if folder.exists else begin(folder, []), b"two;")
         assert content(folder_on(simulated)) == log + b"two;"
     assert last > 5
 
@@ -245,35 +252,33 @@ OLD = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$1\r\n1\r\n"
 
 
 @pytest.mark.parametrize(
-    ("found", "read_next_time"),
+    "found",
     [
-        ({"1.incr.aof": OLD}, b"base;" + OLD + b"new;"),
-        ({"1.incr.aof": OLD + OLD[:9]}, b"base;new;"),
-        ({"1.incr.aof": b"*1\r\n$5\r\nMULTI\r\n" + OLD}, b"base;new;"),
-        ({"1.base.rdb": b"old base", "1.incr.aof": OLD}, b"base;new;"),
-        ({"1.base.rdb": b"old base"}, b"base;new;"),
-        ({"4.base.rdb": b"old base", "5.incr.aof": OLD, "6.incr.aof": OLD}, b"base;new;"),
+        {"1.incr.aof": OLD},
+        {"1.incr.aof": OLD + OLD[:9]},
+        {"1.incr.aof": b"*1\r\n$5\r\nMULTI\r\n" + OLD},
+        {"1.base.rdb": b"old base", "1.incr.aof": OLD},
+        {"1.base.rdb": b"old base"},
+        {"4.base.rdb": b"old base", "5.incr.aof": OLD, "6.incr.aof": OLD},
     ],
 )
-def test_files_without_their_manifest_are_never_written_over(disk, found, read_next_time):
-    """redis-server 7.0.15 starts empty too and appends to the first increment, which the next start reads."""
+def test_files_without_their_manifest_are_never_written_over(disk, found):
     disk.mkdir("appendonlydir")
     for name, data in found.items():
         append(disk.open(f"appendonlydir/appendonly.aof.{name}", "w"), data)
     folder = folder_on(disk)
     assert not folder.exists
-    append(folder.begin([b"base;"]), b"new;")
-    assert content(folder_on(disk)) == read_next_time
+    append(begin(folder, [b"base;"]), b"new;")
+    assert content(folder_on(disk)) == b"base;new;"
     folder = folder_on(disk)
     append(folder.open_next(), b"")
-    folder.commit(write_aside(disk, b"rewritten;"))
+    folder.commit(write_aside(disk, b"rewritten;"), NO_NOTE)
     assert content(folder_on(disk)) == b"rewritten;"
-    if not read_next_time.startswith(b"base;" + OLD):
-        assert {name: disk.read(f"appendonlydir/appendonly.aof.{name}") for name in found} == found
+    assert {name: disk.read(f"appendonlydir/appendonly.aof.{name}") for name in found} == found
 
 
 def test_an_increment_whose_line_is_cut_from_the_manifest_is_not_written_over(disk):
-    append(folder_on(disk).begin([b"base;"]), OLD)
+    append(begin(folder_on(disk), [b"base;"]), OLD)
     append(disk.open("appendonlydir/appendonly.aof.manifest", "w"), b"file appendonly.aof.1.base.rdb seq 1 type b\n")
     append(folder_on(disk).open_last(), b"new;")
     assert content(folder_on(disk)) == b"base;new;"
@@ -285,6 +290,6 @@ def test_a_log_that_is_switched_on_spares_such_files_too(disk):
     append(disk.open("appendonlydir/appendonly.aof.1.incr.aof", "w"), OLD)
     folder = folder_on(disk)
     append(folder.open_waiting(), b"new;")
-    folder.commit(write_aside(disk, b"base;"), waiting=True)
+    folder.commit(write_aside(disk, b"base;"), NO_NOTE, waiting=True)
     assert content(folder_on(disk)) == b"base;new;"
     assert disk.read("appendonlydir/appendonly.aof.1.incr.aof") == OLD

@@ -15,8 +15,9 @@ import pytest
 import miniredis.commands  # noqa: F401  fills the command table
 from durable.real_disk import RealDisk
 from miniredis.engine import Engine
-from miniredis.persistence.files import FilePersistence, LoadFailed
+from miniredis.persistence.files import FilePersistence
 from miniredis.persistence.fork_snapshotter import ForkSnapshotter
+from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
 from miniredis.session import Session
 from miniredis.settings.options import OPTIONS

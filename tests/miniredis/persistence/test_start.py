@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from miniredis.persistence import files
-from miniredis.persistence.files import LoadFailed
+from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
 from tests.miniredis.persistence.persistent_engine import Server, killed_and_started, new_disk, started
 

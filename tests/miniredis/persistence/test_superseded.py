@@ -5,7 +5,7 @@ from itertools import count
 
 import pytest
 
-from miniredis.persistence.files import LoadFailed
+from miniredis.persistence.starting import LoadFailed
 from simulation.disk import Struck
 from tests.miniredis.persistence.persistent_engine import new_disk, started
 

@@ -1,0 +1,107 @@
+"""CONFIG SET dir: the log moves to the new folder before the reply, and the old one gets a mark (_superseded.py).
+
+Redis moves its log only with the next rewrite.  Until then, a start in the new folder would lack all the data.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable
+from contextlib import suppress
+
+from miniredis.persistence import _superseded
+from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.aof_manifest import Manifest, ManifestError
+from miniredis.persistence.child import Child
+from miniredis.persistence.pairing import Pairing
+from miniredis.persistence.rewriting import Rewriter
+from miniredis.settings.typed_settings import RedisSettings
+
+logger = logging.getLogger("miniredis")
+
+
+class Mover:
+    """Moves one server's files.  After the log has moved, `on_moved` is called with its new size."""
+
+    def __init__(self, rewriter: Rewriter, child: Child, on_moved: Callable[[int], None]) -> None:
+        self.engine = rewriter.engine
+        self.log = rewriter.log
+        self.pairing = rewriter.pairing
+        self.state = child.state
+        self._rewriter = rewriter
+        self._child = child
+        self._on_moved = on_moved
+        self._logs_left: dict[Hashable, tuple[Manifest, int]] = {}  # our log and its size in each earlier `dir`
+
+    def follow_dir(self, settings: RedisSettings) -> None:
+        """Apply CONFIG SET dir.  Raises ValueError with the text for the client."""
+        data_folder = self.engine.data_folder
+        try:
+            if data_folder.is_at(settings.dir):
+                data_folder.refresh_name()
+                return
+            self._prepare_to_leave()
+            old_folder = self.pairing.folder
+            old_dir = data_folder.whole_path()
+            with data_folder.entering() as identity:
+                self._take_log_along(identity)
+                # Within this block, the old folder is still claimed.  So no other server can start there before the mark.
+                if self.log.is_open and old_folder.is_written and old_dir is not None:
+                    self._mark_superseded(old_folder, old_dir)
+        except OSError as error:
+            raise ValueError(error.strerror) from None
+
+        if settings.save:
+            self.engine.dirty += 1  # the new folder lacks a snapshot of this data
+        if self.log.is_open:
+            logger.warning("the append-only file is in %s now: the next start needs this dir", settings.dir)
+            with suppress(OSError):
+                self._on_moved(self.pairing.folder.size())
+
+    def _prepare_to_leave(self) -> None:
+        """Postpone the child's work in the present folder, and note how our log looks there."""
+        if self.state.child == "rdb":
+            self._child.cancel("rdb")
+            self.state.save_scheduled = True
+        elif self.state.child == "aof":
+            self._child.cancel("aof")
+            self.state.rewrite_scheduled = True
+        folder = self.pairing.folder
+        if folder.is_written:
+            with suppress(OSError):  # a failing disk may be the reason for the move
+                self._logs_left[self.engine.data_folder.identity] = folder.manifest, folder.size()
+                _superseded.make_size_durable(folder)
+
+    def _take_log_along(self, identity: Hashable) -> None:
+        """Use the log's folder in the new `dir`, and write all data there if the log is on.  Raises OSError, ValueError.
+
+        Clients wait meanwhile.  With a child, they would get replies to writes that are in no whole log.
+        """
+        pairing = Pairing(self.engine, self.pairing.disk)
+        pairing.accept_snapshot()
+        folder = pairing.folder
+        try:
+            folder.read()
+            is_ours = self._logs_left.get(identity) == (folder.manifest, folder.size())
+            folder.is_unread = folder.exists and not is_ours and _superseded.moved_to(folder) is None
+        except (ManifestError, OSError):
+            folder.is_unread = True
+
+        if self.log.is_on:
+            if folder.is_unread:
+                raise ValueError("that folder has an append-only file which this server did not write")
+            self._rewriter.rewrite_into(pairing)
+            self.engine.keep_pending_from_log()
+        self.pairing.move_to(pairing)
+
+    def _mark_superseded(self, old_folder: LogFolder, old_dir: str) -> None:
+        """Keep a later start from loading the log in `old_dir`.  The new log is durable.  A failure is only logged."""
+        old_folder.reach_through(old_dir)
+        try:
+            # The mark sends the next start to the new folder.  A node without its nodes.conf there would lose its id.
+            self.engine.data_folder.store_node_state()
+            _superseded.write_mark(old_folder, self.engine.settings.dir)
+        except (OSError, ValueError) as error:
+            logger.warning(
+                "cannot mark the log in %s as superseded, so a start there would lose writes: %s", old_dir, error
+            )

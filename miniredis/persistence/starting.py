@@ -1,0 +1,68 @@
+"""The steps of a start before the log is opened: choose the data, load it, and clean up after a crash.
+
+pairing.py has the rule for the choice, restore.py reads the files, and files.py runs these steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+
+from miniredis.persistence import _superseded
+from miniredis.persistence.pairing import Pairing
+from miniredis.persistence.restore import Restore
+from miniredis.process._data_folder import TAKEN
+
+
+class LoadFailed(Exception):
+    """The data cannot be loaded, so the server cannot start."""
+
+
+def claim_log(pairing: Pairing) -> bool:
+    """Find and claim this server's log, and return whether the start must load it.  Raises LoadFailed, UNREADABLE."""
+    settings = pairing.settings
+    from_log = pairing.find_log()
+    folder = pairing.folder
+    settings.appendfilename = folder.prefix
+    is_needed = from_log or settings.appendonly
+    if is_needed and not pairing.engine.data_folder.claim(folder.claim):
+        raise LoadFailed(TAKEN.format(name=folder.claim, folder=settings.dir))
+    return from_log
+
+
+def load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
+    """Load the log, unless CONFIG SET dir has moved it out of this folder.  Raises LoadFailed, UNREADABLE."""
+    new_dir = _superseded.moved_to(pairing.folder)
+    if new_dir is None:
+        return restore.from_log(pairing.folder)
+
+    mark = _superseded.mark_path(pairing.folder)
+    if _superseded.names_this_folder(new_dir, pairing.engine.data_folder):
+        raise LoadFailed(
+            "CONFIG SET dir has moved the append-only file to this folder, but the one here is the old file, "
+            f"as after restoring a backup.  It lacks all later writes.  To start from it anyway, delete {mark}"
+        )
+    raise LoadFailed(
+        f"CONFIG SET dir has moved the append-only file to {new_dir}, and the one here lacks all later writes.  "
+        f"Start with --dir {new_dir}.  To start from the old file anyway, delete {mark}"
+    )
+
+
+def load_snapshot(pairing: Pairing, restore: Restore, path: str) -> Iterator[None]:
+    """Load the snapshot at `path`, if there is one.  Raises UNREADABLE."""
+    if pairing.settings.appendonly and pairing.snapshot_is_foreign:  # a new log must not begin with another's data
+        return
+    pairing.accept_snapshot()
+    yield from restore.from_snapshot(path)
+
+
+def clean_up(pairing: Pairing) -> None:
+    """Delete or report the files that a crash has left in the log's folder."""
+    folder = pairing.folder
+    if pairing.is_in_use(folder):
+        return
+    folder.warn_of_orphans()
+    with suppress(OSError):  # the folder may be read-only
+        folder.clean()
+        if pairing.settings.appendonly:
+            folder.delete_unfinished_bases()

@@ -1,0 +1,370 @@
+"""Which file a start loads, and that no file is lost which it has not loaded."""
+
+import errno
+from contextlib import suppress
+from itertools import count
+
+import pytest
+
+from durable.disk import DiskError
+from miniredis.process.host import ShutdownOptions
+from simulation.disk import Struck
+from tests.miniredis.engine_fixtures import make_settings
+from tests.miniredis.persistence.persistent_engine import new_disk, started
+
+DEFAULT = ""
+YES = "--appendonly yes"
+NO = "--appendonly no"
+MANIFEST = "appendonlydir/appendonly.aof.manifest"
+
+
+async def start(disk, arguments=DEFAULT):
+    """Kill the server that uses `disk`, if there is one, and start another."""
+    disk.crash()
+    return await started(disk, arguments=arguments)
+
+
+def stop(server, save=None):
+    assert server.persistence.prepare_stop(ShutdownOptions(save=save))
+
+
+def files(disk):
+    return {name: content for name, content in disk.image(lambda _: True).items() if content is not None}
+
+
+async def value_at_a_start(disk, arguments=DEFAULT):
+    return (await start(disk, arguments)).ask("GET k")
+
+
+async def disk_with_a_log_of_redis():
+    """Return a disk whose snapshot has `old` and whose log has `logged`.  Its manifest has no note."""
+    server = await start(new_disk(), YES)
+    server("SET", "k", "old")
+    server("SAVE")
+    server("SET", "k", "logged")
+    server.disk.restore({MANIFEST: server.persistence.folder.manifest.file_lines().encode()})
+    return server.disk
+
+
+# -- the defaults ------------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("arguments", "appendonly", "appendfsync"),
+    [
+        (DEFAULT, True, "always"),
+        ("--appendfsync everysec", True, "everysec"),
+        (NO, False, "always"),
+        ("--save ''", False, "always"),
+        ("--save '60 1'", False, "always"),
+        ("--save '' --appendonly yes", True, "always"),
+    ],
+)
+def test_the_log_is_on_unless_appendonly_or_save_is_given(arguments, appendonly, appendfsync):
+    settings = make_settings(arguments)
+    assert (settings.appendonly, settings.appendfsync) == (appendonly, appendfsync)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "changes", "lines"),
+    [
+        (DEFAULT, {}, []),
+        (DEFAULT, {"appendonly": "no"}, ["appendonly no"]),
+        (DEFAULT, {"appendonly": "yes", "appendfsync": "always"}, ["appendonly yes", "appendfsync always"]),
+        (DEFAULT, {"save": "60 1"}, ["save 60 1", "appendonly yes"]),
+        (YES, {}, ["appendonly yes"]),
+    ],
+)
+def test_config_rewrite_saves_no_default_but_the_next_start_has_the_same_log(arguments, changes, lines):
+    settings = make_settings(arguments)
+    settings.set(changes)
+    assert [line for line in settings.rewrite("").splitlines() if line and not line.startswith("#")] == lines
+
+
+async def test_a_graceful_shutdown_leaves_only_the_snapshot():
+    server = await start(new_disk())
+    server("SET", "k", "v")
+    stop(server)
+    assert server.disk.listdir(".") == ["dump.rdb"]
+    assert await value_at_a_start(server.disk) == "v"
+
+
+@pytest.mark.parametrize("asked_by", ["an earlier start", "CONFIG SET"])
+async def test_a_log_that_was_asked_for_outlives_a_graceful_shutdown(asked_by):
+    """Redis would start empty without it."""
+    disk = new_disk()
+    if asked_by == "an earlier start":
+        stop(await start(disk, YES))
+    server = await start(disk)
+    if asked_by == "CONFIG SET":
+        server("CONFIG", "SET", "appendonly", "yes")
+    server("SET", "k", "v")
+    stop(server)
+    disk.unlink("dump.rdb")
+    assert await value_at_a_start(disk, YES) == "v"
+
+
+# -- a change of the settings ------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("third", [DEFAULT, YES, NO])
+@pytest.mark.parametrize("second", [DEFAULT, YES, NO])
+@pytest.mark.parametrize("first", [DEFAULT, YES, NO])
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_each_start_has_the_newest_data_whatever_appendonly_was(is_killed, first, second, third):
+    disk = new_disk()
+    for number, arguments in enumerate((first, second, third, first), 1):
+        server = await start(disk, arguments)
+        assert server.ask("INCR k") == number
+        if not is_killed:
+            stop(server)
+        elif arguments == NO:
+            server("SAVE")
+    assert [name for name in files(disk) if "unread" in name] == []
+    assert len([name for name in files(disk) if name.endswith(".base.rdb")]) <= 1
+
+
+async def test_a_log_that_config_set_has_switched_on_is_loaded_by_the_same_command():
+    server = await start(new_disk(), NO)
+    server("SET", "k", "old")
+    server("SAVE")
+    server("CONFIG", "SET", "appendonly", "yes")
+    await server.child_ends()
+    server("SET", "k", "new")
+    assert await value_at_a_start(server.disk, NO) == "new"
+
+
+async def test_a_snapshot_that_began_before_the_log_was_switched_off_does_not_outdate_it():
+    server = await start(new_disk())
+    server("SET", "k", "old")
+    server("BGSAVE")
+    server("SET", "k", "new")
+    server("CONFIG", "SET", "appendonly", "no")
+    await server.child_ends()
+    assert await value_at_a_start(server.disk) == "new"
+
+
+@pytest.mark.parametrize("name", ["dump.rdb", "other.rdb"])
+async def test_the_log_continues_the_snapshots_of_both_names_after_config_set_dbfilename(name):
+    server = await start(new_disk(), "--enable-protected-configs yes")
+    server("SAVE")
+    server("CONFIG", "SET", "dbfilename", "other.rdb")
+    server("SET", "k", "v")
+    assert await value_at_a_start(server.disk, f"--dbfilename {name}") == "v"
+
+
+async def test_a_write_that_save_has_stored_survives_a_power_failure_under_a_fast_log():
+    server = await start(new_disk(), "--appendfsync no")
+    server("SET", "k", "v")
+    server("SAVE")
+    disk = new_disk()
+    disk.restore(server.disk.image(lambda _: False))
+    assert await value_at_a_start(disk) == "v"
+
+
+# -- backups -----------------------------------------------------------------------------------------------------------------
+
+
+async def server_with_a_backup(arguments=DEFAULT):
+    server = await start(new_disk(), arguments)
+    server("SET", "k", "backed up")
+    server("SAVE")
+    return server, {"dump.rdb": server.disk.read("dump.rdb")}
+
+
+async def test_a_backup_that_is_restored_after_a_kill_is_loaded_and_the_log_is_kept():
+    server, backup = await server_with_a_backup()
+    server("FLUSHALL")
+    server("SET", "k", "later")
+    disk = server.disk
+    disk.restore(backup)
+    again = await start(disk)
+    assert again.ask("GET k") == "backed up"
+    stop(again)
+
+    disk.rename(f"{MANIFEST}.unread-1", MANIFEST)
+    disk.unlink("dump.rdb")
+    assert await value_at_a_start(disk) == "later"
+
+
+@pytest.mark.parametrize("save", [None, False], ids=["SHUTDOWN", "SHUTDOWN NOSAVE"])
+async def test_a_backup_that_is_restored_after_a_shutdown_is_loaded(save):
+    server, backup = await server_with_a_backup()
+    server("SET", "k", "later")
+    stop(server, save)
+    server.disk.restore(backup)
+    assert await value_at_a_start(server.disk) == "backed up"
+
+
+async def test_the_log_is_loaded_if_its_snapshot_was_deleted():
+    server, _ = await server_with_a_backup()
+    server("SET", "k", "later")
+    server.disk.unlink("dump.rdb")
+    assert await value_at_a_start(server.disk) == "later"
+
+
+async def test_appendonly_yes_loads_its_log_beside_any_snapshot_and_keeps_that_snapshot(caplog):
+    server, backup = await server_with_a_backup(YES)
+    server("SET", "k", "later")
+    stop(server)
+    server.disk.restore(backup)
+    for _ in range(2):
+        again = await start(server.disk, YES)
+        assert again.ask("GET k") == "later"
+        stop(again)
+    assert {name: data for name, data in files(server.disk).items() if "unread" in name} == {
+        "dump.rdb.unread-1": backup["dump.rdb"]
+    }
+    assert "dump.rdb is not read" in caplog.text
+
+
+@pytest.mark.parametrize("reason", ["busy script", "failed save"])
+async def test_shutdown_nosave_keeps_the_log_if_it_is_the_only_way_to_stop(reason):
+    server = await start(new_disk())
+    server("SET", "k", "v")
+    if reason == "busy script":
+        server.engine.interrupted = True
+    else:
+        server.disk.fail_next("append", errno.ENOSPC, "temp-")
+        assert not server.persistence.prepare_stop(ShutdownOptions())
+    stop(server, save=False)
+    assert await value_at_a_start(server.disk) == "v"
+
+
+# -- logs of Redis, of earlier releases and of other servers -----------------------------------------------------------------
+
+
+async def test_a_start_without_arguments_leaves_a_log_without_a_note_alone_and_still_keeps_its_writes():
+    disk = await disk_with_a_log_of_redis()
+    log = {name: content for name, content in files(disk).items() if name != "dump.rdb"}
+    server = await start(disk)
+    assert server.ask("GET k") == "old"
+    server("SET", "k", "default")
+    again = await start(disk)
+    assert again.ask("GET k") == "default"
+    stop(again)
+    assert {name: content for name, content in files(disk).items() if name != "dump.rdb"} == log
+    assert await value_at_a_start(disk, YES) == "logged"
+
+
+async def test_a_start_without_arguments_leaves_the_one_file_log_of_redis_6_alone():
+    disk = new_disk()
+    disk.restore({"appendonly.aof": b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n6\r\n"})
+    assert await value_at_a_start(disk) is None
+    assert await value_at_a_start(disk, YES) == "6"
+
+
+@pytest.mark.parametrize("command", ["CONFIG SET appendonly yes", "BGREWRITEAOF"])
+async def test_a_new_log_does_not_delete_one_that_was_not_loaded(command):
+    disk = await disk_with_a_log_of_redis()
+    server = await start(disk, NO)
+    server.ask(command)
+    await server.child_ends()
+    assert await value_at_a_start(disk, YES) == "old"
+    disk.rename(f"{MANIFEST}.unread-1", MANIFEST)
+    assert await value_at_a_start(disk, YES) == "logged"
+
+
+@pytest.mark.parametrize("other", ["--dbfilename b.rdb", "--dbfilename b.rdb --appendonly yes"])
+async def test_servers_with_their_own_snapshots_keep_their_own_logs(other):
+    disk = new_disk()
+    for arguments in (DEFAULT, other):
+        server = await start(disk, arguments)
+        assert server.ask("SET k", f"of {arguments}", "GET") is None
+    for arguments in (DEFAULT, other):
+        assert await value_at_a_start(disk, arguments) == f"of {arguments}"
+
+
+async def test_the_log_of_a_server_without_snapshots_is_not_taken_by_one_that_has_only_snapshots():
+    disk = new_disk()
+    only_a_log = f"{YES} --save ''"
+    (await start(disk, only_a_log))("SET", "k", "logged")
+    other = await start(disk, NO)
+    assert other.ask("GET k") is None
+    stop(other)
+    assert await value_at_a_start(disk, only_a_log) == "logged"
+
+
+# -- a crash at each system call ---------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("crash", ["crash", "power_loss"])
+@pytest.mark.parametrize(
+    ("before", "during", "after"),
+    [
+        (DEFAULT, DEFAULT, DEFAULT),
+        (NO, DEFAULT, DEFAULT),
+        (NO, YES, NO),
+        (DEFAULT, YES, DEFAULT),
+        (YES, NO, YES),
+        (YES, DEFAULT, YES),
+    ],
+)
+async def test_a_crash_within_a_start_a_save_or_a_stop_loses_and_repeats_no_write(crash, before, during, after):
+    for change in count(1):
+        disk = new_disk(change)
+        server = await start(disk, before)
+        server("INCRBY", "k", 2)
+        server("SAVE")
+        server("INCRBY", "k", 3)
+        if before == NO:
+            stop(server)
+        server.persistence.keep_now()
+
+        durable = {"5"}
+        disk.crash()
+        disk.strike_before(change, getattr(disk, crash))
+        with suppress(Struck):
+            server = await started(disk, arguments=during)
+            durable = {"5", "6"}
+            server("INCR", "k")
+            server("SAVE")
+            durable = {"6"}
+            stop(server)
+            durable = set()
+        if not durable:
+            break
+        for _ in range(2):  # a start may leave something that only the next one loads
+            assert await value_at_a_start(disk, after) in durable
+    assert change > 10
+
+
+# -- a disk that takes nothing -----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("arguments", [DEFAULT, YES])
+async def test_a_start_on_a_full_disk_serves_reads_and_takes_writes_when_there_is_room(arguments):
+    server, _ = await server_with_a_backup(NO)
+    disk = server.disk
+    disk.options.capacity = disk.used()
+    server = await start(disk, arguments)
+    assert (server.ask("PING"), server.ask("GET k")) == ("PONG", "backed up")
+    assert server.ask("SET k later") == "MISCONF Errors writing to the AOF file: No space left on device"
+
+    await server.later(1000)
+    disk.options.capacity = None
+    await server.later(6000)
+    assert server.ask("SET k later") == "OK"
+    assert await value_at_a_start(disk, arguments) == "later"
+
+
+async def test_a_start_on_a_full_disk_goes_on_with_its_log():
+    server = await start(new_disk())
+    server("SET", "k", "v")
+    server.disk.options.capacity = server.disk.used()
+    assert await value_at_a_start(server.disk) == "v"
+
+
+async def test_in_a_read_only_folder_the_error_for_a_write_names_the_flags_that_allow_it(monkeypatch):
+    server, _ = await server_with_a_backup(NO)
+
+    def refuse(path):
+        raise DiskError(errno.EROFS, "Read-only file system", path)
+
+    monkeypatch.setattr(server.disk, "mkdir", refuse)
+    server = await start(server.disk)
+    assert server.ask("GET k") == "backed up"
+    refusal, _, flags = server.ask("SET k later").partition(" start the server with ")
+    assert refusal.startswith("MISCONF Errors writing to the AOF file: Read-only file system")
+    assert (await start(server.disk, flags)).ask("SET k later") == "OK"
+    assert (server.ask("CONFIG SET appendonly no"), server.ask("SET k later")) == ("OK", "OK")
