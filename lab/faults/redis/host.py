@@ -115,18 +115,21 @@ async def configured_miniredis(
 
 async def miniredis(
     host: Host,
-    appendfsync: str,
+    appendfsync: str | None,
     maxmemory: Callable[[], int] | None = None,
     interruption: Interruption | None = None,
     more: Sequence[str] = ("--appendonly", "yes", "--save", ""),
 ) -> None:
     """Run miniredis with the clock, random generator and disk of `host`.
 
+    appendfsync    None leaves it at its default
     maxmemory      is called at each start, and returns bytes
     interruption   if given, loading takes time, and scripts are busy now and then
     more           further arguments of the server
     """
-    directives = f"--port {PORT} --bind * --protected-mode no --appendfsync {appendfsync}"
+    directives = f"--port {PORT} --bind * --protected-mode no"
+    if appendfsync is not None:
+        directives += f" --appendfsync {appendfsync}"
     if maxmemory is not None:
         policy = host.random.choice(("allkeys-lru", "allkeys-lfu", "allkeys-random"))
         directives += f" --maxmemory {maxmemory()} --maxmemory-policy {policy}"

@@ -5,6 +5,7 @@ The operator does not always wait for a child process, so the next fault may str
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 from typing import cast
@@ -38,7 +39,10 @@ class Operator:
                 await client.close()
 
     async def demand_a_read(self, fault: str) -> None:
-        """Raise Violated unless the server answers a read now."""
+        """Raise Violated unless the server answers a read now.  When its log fails, it may close one connection."""
+        with suppress(*LOST, ReplyError):
+            await self.call("GET", "shared:counter")
+            return
         try:
             await self.call("GET", "shared:counter")
         except (*LOST, ReplyError) as error:
@@ -66,12 +70,14 @@ class Operator:
         if self.random.random() < 0.8:
             await asyncio.sleep(self.random.uniform(0, 0.5))
             await self.call("CONFIG", "SET", "appendonly", "yes")
-            promise.logged = await self._saw(REWRITTEN) and promise.starts_from_log
+            is_read_at_a_start = promise.starts_from_log or await self._setting("save") != b""
+            promise.logged = await self._saw(REWRITTEN) and is_read_at_a_start
 
     async def set_appendfsync(self) -> None:
         policy = self.random.choice(("always", "everysec", "no"))
         self.promise.settings_will_change()
         await self.call("CONFIG", "SET", "appendfsync", policy)
+        self.promise.appendfsync_is_given = True
         await asyncio.sleep(WINDOW_S.get(policy, 0))  # by then the new policy covers the earlier writes too
         self.promise.appendfsync = policy
 

@@ -8,6 +8,7 @@
             ├─ stream writers    producers and consumers of shared streams, and functions (streams.py)
             ├─ operator          changes settings, saves, rewrites and kills clients between two faults (operations.py)
             └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
+                                 in the end: graceful shutdowns, crashes within a stop and a start, restored backups
 
 A client that loses its connection never learns what became of its last commands, so it ends its *session* there and
 begins another with fresh keys: in each session the unknown commands are the last ones.  While the server is down a
@@ -60,6 +61,7 @@ T = TypeVar("T")
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
 RECONNECT_S = 0.02
+KILL_ON_A_FAILED_DISK = 0.5  # the chance
 FILE_OF = {"BGREWRITEAOF": "a new append-only file", "BGSAVE": "a snapshot"}
 
 
@@ -68,10 +70,17 @@ class ServerWithShutdown(Server, Protocol):
 
     shut_down       sends SHUTDOWN NOSAVE, and returns when the process has exited
     stop_in_order   sends SHUTDOWN, and cuts the power when the process has exited
+    crash_in_a_stop, crash_in_a_start
+                    begin a graceful shutdown or a start, and kill the process or cut the power before it is over
+    back_up         returns the snapshot, and `restore` puts it back
     """
 
     async def shut_down(self) -> None: ...
     async def stop_in_order(self) -> None: ...
+    async def crash_in_a_stop(self, power_fails: bool) -> None: ...
+    async def crash_in_a_start(self, power_fails: bool) -> None: ...
+    def back_up(self) -> bytes: ...
+    def restore(self, backup: bytes) -> None: ...
 
 
 Role = Callable[[Client, int, int, Random], Awaitable[None]]
@@ -104,6 +113,9 @@ class Plan:
     protocol: int = 2  # of all writers except those of streams
     orderly_stops: int = 0  # after the rounds; each is followed by a power failure, and may lose nothing
     field_expiry: bool = False  # private writers give deadlines to the fields of hashes, which needs Redis 7.4
+    defaults: bool = False  # the server was given no setting about persistence
+    crashed_stops: int = 0  # after the graceful shutdowns; in each, the next start crashes too
+    restores: int = 0  # of a backup, in the end
 
 
 @dataclass
@@ -161,7 +173,7 @@ class Run:
         self._stopped = False
         pin = plan.appendonly and (plan.appendfsync == "always" or "power_failure" not in plan.faults)
         self.history = History(WINDOW_S["everysec"], pin, self._now)
-        self._promise = Promise(self.history, plan.appendfsync, plan.appendonly)
+        self._promise = Promise(self.history, plan.appendfsync, plan.appendonly, plan.defaults)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave it running."""
@@ -216,13 +228,46 @@ class Run:
         for _ in range(self.plan.orderly_stops):
             await asyncio.sleep(random.uniform(*self.plan.load_s))
             await self._stop_in_order()
+        for _ in range(self.plan.crashed_stops):
+            await asyncio.sleep(random.uniform(*self.plan.load_s))
+            await self._crash_in_a_stop_and_a_start(power_fails=random.choice(self.plan.faults) == "power_failure")
+        for _ in range(self.plan.restores):
+            await asyncio.sleep(random.uniform(*self.plan.load_s))
+            await self._restore_a_backup(random)
 
     async def _stop_in_order(self) -> None:
         """Stop the server under load, and start it again.  No loss is excused, unless the operator has left the log off."""
         await cast(ServerWithShutdown, self.server).stop_in_order()
         await self._close_gate()
-        if self._promise.starts_from_log and not self._promise.logged:
-            self._promise.crashed(self._now(), power_failed=True)
+        if self._promise.starts_from_log and not self._promise.logged and not self.plan.defaults:
+            self._promise.crashed(self._now(), power_failed=True)  # the server may have no save points
+        await self._start_and_check()
+
+    async def _crash_in_a_stop_and_a_start(self, power_fails: bool) -> None:
+        """Crash while the server exchanges its files: a stop saves a snapshot, and a start may begin a new log."""
+        server = cast(ServerWithShutdown, self.server)
+        began = self._now()
+        await server.crash_in_a_stop(power_fails)
+        await self._close_gate()
+        self._promise.crashed(began, power_fails)
+        await server.crash_in_a_start(power_fails)
+        await self._start_and_check()
+
+    async def _restore_a_backup(self, random: Random) -> None:
+        """Back up the snapshot, delete all keys by mistake, end the server, and restore the backup.  All keys must return."""
+        server = cast(ServerWithShutdown, self.server)
+        await self._close_gate()
+        await self._until("saves a snapshot", ("SAVE",), lambda reply: reply == b"OK")
+        self._promise.saved(self._now())
+        backup = server.back_up()
+        await self._until("deletes all keys", ("FLUSHALL",), lambda reply: reply == b"OK")
+        end = random.choice((server.kill, server.power_failure, server.stop_in_order, server.shut_down))
+        await end()
+        server.restore(backup)
+        await self._start_and_check()
+
+    async def _start_and_check(self) -> None:
+        """Start the server, read all keys back, and let the writers in again."""
         await self.server.start()
         await self._until_ready()
         self._promise.started()
@@ -253,27 +298,28 @@ class Run:
     async def _fail_disk(self, fault: str, random: Random, operator: Operator) -> None:
         """Let the disk fail for a while, and check that no acknowledged write is lost.
 
-        Under `always` the server may exit.  Otherwise it must answer reads, and refuse writes until it can store them.
-
-        No crash happens during this fault, because under `everysec` an acknowledged write may be only queued until the
-        disk works again.  After a failed fsync, the page cache may show what the disk does not hold.  So the next crash
-        waits for a rewrite, which is also what operators are told to run.
+        Under an explicit `always` the server may exit.  Otherwise it must answer reads, and refuse writes until it can store
+        them.  It may be killed before the disk works again, so a write that is only in its memory must not be acknowledged.
         """
         since = self._now()
         server = cast(ServerWithDisk, self.server)
-        policy = self._promise.appendfsync
+        may_exit = self._promise.may_exit
         await server.break_disk(fault)
         while random.random() < self.plan.rewrite_chance:
             await self._rewrite(random)
             await asyncio.sleep(random.uniform(0, 0.5))
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
-        if policy != "always":
+        is_killed = False
+        if not may_exit:
             await operator.demand_a_read(fault)
+            is_killed = random.random() < KILL_ON_A_FAILED_DISK
+        if is_killed:
+            await server.kill()
         ended = await server.mend_disk()
         await self._close_gate()
         if ended:
-            if policy != "always":
-                raise Violated(f"the server ended because of {fault}, with appendfsync {policy}")
+            if not may_exit and not is_killed:
+                raise Violated(f"the server ended because of {fault}, with appendfsync {self._promise.appendfsync}")
             self._promise.crashed(since, power_failed=False)
             await self.server.start()
             await self._until_ready()
@@ -281,9 +327,6 @@ class Run:
             self.report.restarts += 1
         await self._until("takes writes", ("SET", "shared:probe", "1"), lambda reply: reply == b"OK")
         await self._check(nothing_in_flight=ended)
-        if fault == "fsync_error":
-            await self._until("begins a rewrite", ("BGREWRITEAOF",), lambda reply: True)
-            await self._until_rewritten()
         self._unavailable(since)
         self._gate.set()
         await asyncio.sleep(2 * WINDOW_S.get(self._promise.appendfsync, 0))

@@ -10,8 +10,10 @@ from simulation.world import World
 STRESSES = ("crashes", "scripts", "memory", "streams")
 """What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
 and the faults of "scripts" while clients use streams, consumer groups and functions."""
-MODES = ("always", "always", "everysec", "everysec", "no", "snapshots")
-"""The values of `appendfsync`, and a server without a log.  promise.py says what each guarantees."""
+MODES = ("default", "always", "everysec", "everysec", "no", "snapshots")
+"""No settings, the values of `appendfsync`, and a server without a log.  promise.py says what each guarantees."""
+LOADS_A_BACKUP = ("default", "snapshots")
+"""The modes in which a snapshot can be restored.  With `appendonly yes`, a start reads only the log."""
 SPLIT_KEYS = (20_000, 3)
 """The server's own limit, which no seed reaches, and one that every seed reaches."""
 SETTINGS = {
@@ -43,6 +45,8 @@ class Shape:
     clocks       how the server's clock goes wrong
     fast_paths   false in one seed of four, whose requests all take the plain path
     field_expiry whether the fields of hashes get deadlines, so that snapshots have the format of Redis 7.4
+    crashed_stops how often the server crashes within a graceful shutdown, and again within the next start
+    restores     how often a backup is restored in the end
     slow_motion  whether the disk and the clients are slow, and the rounds long, so that a missing fsync shows
     """
 
@@ -56,6 +60,8 @@ class Shape:
     clocks: str = "right"
     fast_paths: bool = True
     field_expiry: bool = False
+    crashed_stops: int = 0
+    restores: int = 0
     slow_motion: bool = False
 
 
@@ -64,12 +70,13 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
     settings = []
     operations = list(OPERATIONS)
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
-        mode = appendfsync or "snapshots"
+        mode = appendfsync or "default"
     else:
         mode = appendfsync or world.draw("persistence", MODES)
         settings += ["--enable-debug-command", "yes"]
         for name, choices in SETTINGS.items():
-            settings += [f"--{name}", *world.draw(name, choices).split()]
+            if name != "save" or mode != "default":  # `save` would switch the default log off
+                settings += [f"--{name}", *world.draw(name, choices).split()]
         if world.draw("encodings", ("as in Redis", "up to 2 elements")) != "as in Redis":
             settings += [word for name in ENCODING_LIMITS for word in (f"--{name}", "2")]
     if appendfsync:
@@ -80,7 +87,7 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         operations += ["set appendonly", "set appendfsync"]
     stress = stress or world.draw("stress", STRESSES)
     checks_expiry = stress in ("crashes", "scripts")  # their keys must expire on time, which needs a right clock
-    may_be_slow = mode in WINDOW_S and stress != "memory"  # slow clients would never fill the memory
+    may_be_slow = mode in ("default", *WINDOW_S) and stress != "memory"  # slow clients would never fill the memory
     return Shape(
         mode,
         stress,
@@ -92,5 +99,7 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         clocks="right" if checks_expiry else draw_clocks(world, ("offset", "drift", "night")),
         fast_paths=world.draw("fast paths", (True, True, True, False)),
         field_expiry=world.draw("fields that expire", (False, True)),
+        crashed_stops=world.draw("crashes within a stop", (0, 1, 2)),
+        restores=world.draw("restored backups", (0, 1, 2)) if mode in LOADS_A_BACKUP else 0,
         slow_motion=may_be_slow and world.draw("slow motion", (False, True)),
     )

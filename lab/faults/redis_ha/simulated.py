@@ -34,9 +34,11 @@ UNTIL_S = 9000.0
 PERSISTENCE = {
     "none": ('save ""',),
     "snapshots": ("save 3 1",),
-    "everysec": ("appendonly yes",),
+    "everysec": ("appendonly yes", "appendfsync everysec"),
     "always": ("appendonly yes", "appendfsync always"),
+    "default": (),
 }
+DURABLE = ("always", "default")
 SHORT_PERIODS = Periods(info_period=2000, publish_period=1000, tilt_period=4000, min_link_reconnect_period=4000)
 
 
@@ -80,7 +82,7 @@ def _draw_nodes_and_faults(world: World) -> Shape:
     plan = Plan(((outage, 0),), waits=world.draw("WAIT", (True, True, False)), storm=tuple(random.sample(FAULTS, 3)))
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
         plan = replace(plan, settles=False, patience_s=1600, max_lag_s=10, think_s=1.5, storm_faults=2, storm_s=25)
-        return Shape(plan, servers, sentinels, quorum, chain, tuned=False)
+        return Shape(plan, servers, sentinels, quorum, chain, tuned=False, persistence="default")
     down_after_s = world.draw("down-after", (1, 1, 2))
     min_replicas = min(world.draw("min-replicas", (0, 0, 1, 2)), servers - 1 - chain)
     kinds = [outage, *random.choices(list(OUTAGES), k=world.draw("outages in a row", (1, 1, 2, 3)) - 1)]
@@ -107,7 +109,7 @@ class SimulatedStage(Stage):
         self.shape = shape
         self.violations: list[str] = []
         self.groups: dict[str, Group] = {}  # of the newest process of each sentinel
-        durable = shape.tuned and shape.persistence == "always" and not shape.plan.change_s
+        durable = shape.persistence in DURABLE and not shape.plan.change_s
         self.servers = invariants.Servers(self.violations, len(WRITERS) + shape.plan.waitaof, durable)
         self.sentinels = invariants.Sentinels(self.violations, shape.sentinels)
         servers = [(f"redis-{index + 1}", 6379 + index) for index in range(shape.servers)]
@@ -228,7 +230,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()
     if sleeps := shape.clocks in ("sleep", "night"):
         run.during_storm = clocks
-    if shape.persistence == "always":
+    if shape.persistence in DURABLE:
         _keep_long_stalls_for_the_storm(stage, run)
     with nullcontext() if sleeps else clocks:
         await run.run()

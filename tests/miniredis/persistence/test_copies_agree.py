@@ -65,7 +65,7 @@ async def killed_after_a_failed_fsync():
     server("SET", "hole", "x" * 100)
     inode = server.disk._names[INCREMENT]
     inode.pending[-1] = Hole(len(inode.pending[-1]))
-    server.disk.fail_next("fsync", errno.EIO, INCREMENT)
+    server.disk.fail_next("fsync", errno.EIO)
     with pytest.raises(OSError, match="Input/output"):
         server.persistence.log.flush_now()
     server.disk.crash()

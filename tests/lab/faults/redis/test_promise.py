@@ -24,9 +24,9 @@ def test_a_log_survives_a_kill_and_appendfsync_decides_about_a_power_failure(app
     assert standing(appendfsync, True, power_failed=True) == after_a_power_failure
 
 
-def test_a_snapshot_counts_only_for_a_server_that_starts_from_it():
+def test_what_a_snapshot_has_survives_with_a_log_and_without():
     assert standing("no", False, False, lambda promise: promise.saved(5.0)) == [1, 4]
-    assert standing("no", True, True, lambda promise: promise.saved(5.0)) == []
+    assert standing("no", True, True, lambda promise: promise.saved(5.0)) == [1, 4]
 
 
 @pytest.mark.parametrize(("before", "kept"), [("always", [1, 4]), ("everysec", [1])])
