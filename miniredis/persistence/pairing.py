@@ -57,12 +57,11 @@ class Pairing:
         self.settings = engine.settings
         self.engine = engine
         self.disk = disk
-        self.folder = self._log_named(self.settings.appendfilename)
+        self.folder = LogFolder(
+            disk, engine.data_folder.path, self.settings.appenddirname, self.settings.appendfilename
+        )
         self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
         self._log_was_asked_for = False  # by an earlier start
-
-    def _log_named(self, name: str) -> LogFolder:
-        return LogFolder(self.disk, self.engine.data_folder.path, self.settings.appenddirname, name)
 
     @property
     def _snapshot_path(self) -> str:
@@ -103,14 +102,19 @@ class Pairing:
 
     def find_log(self) -> bool:
         """Set `folder` to this server's log, and return whether the start must load it.  Raises ManifestError, OSError."""
-        usual = self._log_named(self.settings.appendfilename)
-        second = self._log_named(f"{self.settings.dbfilename}.aof")  # for a folder in which the usual name is taken
+        settings = self.settings
+        usual = self.folder
+        # The second name is for a folder in which the usual one is taken.
+        second = LogFolder(self.disk, usual.directory, settings.appenddirname, f"{settings.dbfilename}.aof")
         usual.read()
         second.read()
-        if self.log_is_asked_for and not self.is_in_use(usual):
-            usual.upgrade()
 
-        for log in (usual, second):
+        logs = [usual, second]
+        if self.log_is_asked_for:
+            if not self.is_in_use(usual):
+                usual.upgrade()
+            logs.sort(key=lambda log: log.manifest.note.temporary)  # of two logs, the temporary one is another's
+        for log in logs:
             if self._is_newest(log):
                 self._continue(log)
                 return True
