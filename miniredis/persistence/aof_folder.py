@@ -179,15 +179,18 @@ class LogFolder:
         A killed process leaves bytes and names that are written but not durable, and so does copying a backup.  They have
         been loaded and will be shown to clients, so from now on a power failure must not take them back.
         """
+        self._make_durable()
+        if not self.manifest.increments:
+            return self.open_next()
+        self.disk.fsync_dir(self.path)
+        return self.disk.open(self.path_of(self.manifest.increments[-1]), "a")
+
+    def _make_durable(self) -> None:
         if self.manifest.increments:
             self._write_again(self.manifest.increments[-1])
         for each in self.manifest.files:
             with closing(self.disk.open(self.path_of(each))) as file:
                 file.fsync_now()
-        if not self.manifest.increments:
-            return self.open_next()
-        self.disk.fsync_dir(self.path)
-        return self.disk.open(self.path_of(self.manifest.increments[-1]), "a")
 
     def _write_again(self, increment: LogFile) -> None:
         """Replace an increment by a durable copy.  Raises OSError.

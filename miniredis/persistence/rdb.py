@@ -42,7 +42,7 @@ def snapshot(
     position: Position | None = None,
     parts: Collection[bytes] | None = None,
 ) -> Iterator[bytes]:
-    """Yield an RDB file of all data in `engine`, in chunks of about 64 KiB.
+    """Yield an RDB file of all data in `engine`, in chunks of about 16 KiB.
 
     The keyspace must not change until the last chunk is taken: take all at once, or in a forked child.
 

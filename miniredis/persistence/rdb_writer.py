@@ -35,7 +35,7 @@ from miniredis.values.strings import STRING
 
 VERSION = 10
 VERSION_OF_REDIS_7_2 = 11
-CHUNK = 64 * 1024  # bytes; a chunk ends at the first whole item past it
+CHUNK = 16 * 1024  # bytes; a chunk ends at the first whole item past it.  A start answers clients between two chunks
 
 _DOUBLE = struct.Struct("<d")
 

@@ -80,8 +80,13 @@ class WithLog(Subject):
         client = await self.connect(to)
         try:
             replies = await client.pipeline(as_bytes(each.split() if type(each) is str else each) for each in commands)
+        except ConnectionResetError:
+            if self.runs(to) and self.servers[to].engine.write_error:  # the log has refused these writes
+                raise Refused(self.servers[to].engine.write_error) from None
+            raise
         finally:
-            await client.close()
+            with suppress(ConnectionResetError):
+                await client.close()
         for reply in replies:
             if isinstance(reply, ReplyError):
                 raise Refused(str(reply))
@@ -114,9 +119,9 @@ class WithLog(Subject):
 
 
 class WithEverysec(WithLog):
-    """A server with the default `appendfsync`.  Its disk is tiny, so a tiny log is worth a rewrite."""
+    """A server with Redis's default `appendfsync`.  Its disk is tiny, so a tiny log is worth a rewrite."""
 
-    options = "--appendonly yes --auto-aof-rewrite-min-size 2kb --save"
+    options = "--appendonly yes --appendfsync everysec --auto-aof-rewrite-min-size 2kb --save"
     until_durable = ("WAITAOF 1 0 0",)
 
 
@@ -201,12 +206,8 @@ FOLDERS = {
 # -- power ----------------------------------------------------------------------------------------------------------
 
 
-class WithLogOnceItExists(WithLog):
-    """A server whose operator writes `appendonly yes` into its configuration when the first log is complete."""
-
-    @property
-    def options(self):
-        return WithLog.options if self.disk.exists(f"{LOG}/appendonly.aof.manifest") else ""
+class WithoutLog(WithLog):
+    options = "--appendonly no"
 
 
 async def two_items(subject):
@@ -296,6 +297,20 @@ async def kill_during_a_write(subject):
     subject.disk.restore({f"{LOG}/temp-appendonly.aof.incr": b"*", f"{LOG}/temp-rewriteaof-bg-7.aof": b"REDIS"})
 
 
+async def stopped_with_two_items(subject):
+    await subject.put([0, 1])
+    await subject.stop()
+
+
+async def restored_after_a_kill(subject):
+    """Leave a log that continues another snapshot than the one in the folder."""
+    await two_saved_items(subject)
+    backup = subject.disk.read("data/dump.rdb")
+    await subject.send("FLUSHALL")
+    subject.world.kill("n1")
+    subject.disk.restore({"data/dump.rdb": backup})
+
+
 async def start_and_write(subject):
     """Start the server.  What a client has read then must stay, as must a new write."""
     await subject.start()
@@ -323,10 +338,14 @@ POWER = {
     "SAVE": Procedure(WithSnapshots, two_items, lambda subject: subject.remove([0])),
     "SAVE that fails": Procedure(WithSnapshots, two_items, failing_save),
     "BGSAVE": Procedure(WithSnapshots, two_items, save_in_background),
-    "SHUTDOWN": Procedure(WithDefaults, nothing, shut_down),
+    "SHUTDOWN": Procedure(WithoutLog, nothing, shut_down),
+    "SHUTDOWN with the default log": Procedure(WithDefaults, two_saved_items, shut_down),
+    "BGSAVE with the default log": Procedure(WithDefaults, two_saved_items, save_in_background),
+    "start from a snapshot": Procedure(WithDefaults, stopped_with_two_items, start_and_write),
+    "start from a backup": Procedure(WithDefaults, restored_after_a_kill, start_and_write),
     "rewrite": Procedure(WithLog, two_items, rewrite),
     "rewrites that fail": Procedure(WithLog, two_items, failing_rewrite),
-    "appendonly on": Procedure(WithLogOnceItExists, two_saved_items, switch_on),
+    "appendonly on": Procedure(WithoutLog, two_saved_items, switch_on),
     "appendonly off and on": Procedure(WithLog, two_items, switch_off_and_on),
     # That file becomes the base, and only an increment may end in zeros.
     "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write, zeros=False),
@@ -452,8 +471,19 @@ class WithLittleMemory(WithLog):
     options = f"--maxmemory 20kb {WithLog.options}"
 
 
-# There is no case for `appendfsync always`: as in Redis, the server then ends at the first write that fails.
+class WithTinyDefaultLog(WithLog):
+    options = "--auto-aof-rewrite-min-size 2kb"
+
+    async def delete(self, numbers):
+        await super().delete(numbers)
+        await asyncio.sleep(1)  # on this tiny disk, new items would take the room before the next tick frees it
+
+
+# There is no case for an explicit `appendfsync always`: as in Redis, the server then ends at the first write that fails.
 FULL_DISK = {
+    "defaults": Limit(
+        WithTinyDefaultLog, 10_000, needs_room="A deletion is appended to the log, so MISCONF refuses it too."
+    ),
     "log": Limit(WithEverysec, 10_000, needs_room="A deletion is appended to the log, so MISCONF refuses it too."),
     "snapshots": Limit(WithSnapshots, 10_000, needs_room="A new snapshot is written before the old one is deleted."),
     "replica": Limit(AsReplica, 10_000, needs_room="A full resync is written before the old log is deleted."),
@@ -464,7 +494,7 @@ MEMORY_LIMIT = {"noeviction": Limit(WithLittleMemory)}
 
 
 class WithLazyLog(WithLog):
-    options = "--appendonly yes --save 2 1"
+    options = "--appendonly yes --appendfsync everysec --save 2 1"
 
 
 class WithReplicas(WithLog):
@@ -587,7 +617,8 @@ async def too_few_replicas_after_a_pause(subject):
 
 
 STOPS = {
-    "snapshots": Stop(WithDefaults),
+    "defaults": Stop(WithDefaults),
+    "snapshots": Stop(WithoutLog),
     "log": Stop(WithLazyLog),
     "replicas": Stop(WithReplicas),
     "a promotion after the stop": Scenario(WithReplicas, promoted_after_a_stop),
@@ -609,8 +640,8 @@ READY = {
 
 # fmt: off
 PLANTED_BUGS = {
-    "FOLDERS": ("log", Change(LogFolder.check, "if self.exists:", "if False:")),
-    "POWER": ("upgrade of a single file", Change(LogFolder.open_last, "manifest.files", "manifest.increments")),
+    "FOLDERS": ("log", Change(LogFolder.warn_of_orphans, "if self._orphans:", "if False:")),
+    "POWER": ("upgrade of a single file", Change(LogFolder._make_durable, "manifest.files", "manifest.increments")),
     "FAIRNESS": ("wide publish", Change(Session._postpone, "self.connection is None", "True")),
     "FULL_DISK": ("log", Change(Rewriter.can_free_room, "self.short_of_room", "False")),
     "MEMORY_LIMIT": ("noeviction", Change(Eviction.make_room, "if grows:", "if command.writes:")),

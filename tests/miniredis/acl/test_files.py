@@ -21,7 +21,7 @@ def server_of(path, *arguments):
     overrides = read_arguments(arguments).given
     lines = read_redis_conf(path.read_text(), include=lambda name: include_files(str(path.parent / name)))
     loaded = OPTIONS.load(lines, overrides)
-    redis = Redis(user=loaded.user, requirepass=loaded.requirepass, aclfile=loaded.aclfile)
+    redis = Redis(arguments="", user=loaded.user, requirepass=loaded.requirepass, aclfile=loaded.aclfile)
     redis.engine.host = Machine(redis.engine.settings, str(path), lambda wish: False, str(path.parent), overrides)
     if loaded.aclfile:
         redis.engine.acl.load_file()

@@ -108,7 +108,8 @@ def test_harmless_lines_of_redis_conf_and_of_redis_6_0_are_accepted():
     harness = Harness(
         head='user default on nopass ~* +@all\nlatency-tracking yes\nappendonly no\nmasterauth x\nsave ""'
     )
-    assert (harness.ask("PING"), harness.sentinel.settings.without_effect) == ("PONG", ["save", "masterauth"])
+    assert harness.ask("PING") == "PONG"
+    assert harness.sentinel.settings.without_effect == ["save", "appendonly", "masterauth"]
 
 
 def test_a_rewrite_replaces_only_the_sentinel_lines_and_the_signature():
