@@ -5,6 +5,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 from mini_infra import PARTS
+from mini_infra.fast_settings import FAST_SETTINGS
 from mini_infra.testing.clock import ServerWithClock
 from mini_infra.testing.kafka_security import Security, controllers_secret
 from mini_infra.testing.server import Server, Settings
@@ -67,6 +68,7 @@ class Redis(ServerWithClock):
             "dir": self.folder,
             "save": "",
             "appendonly": "yes",
+            **FAST_SETTINGS["redis"],
             # By default, `stop` would wait ten seconds for a frozen replica.  redis-server 6 lacks this setting.
             **({} if self.real else {"shutdown-timeout": 3}),
         }
@@ -131,6 +133,7 @@ class Kafka(Server):
             "group.initial.rebalance.delay.ms": 0,  # Kafka's default makes each new group wait 3 seconds
             "offsets.topic.num.partitions": 1,
             "transaction.state.log.num.partitions": 1,
+            **FAST_SETTINGS["kafka"],
             **Security.of(self.settings).of_node(),
             **controllers_secret(self.settings),
         }
@@ -204,6 +207,7 @@ class KeyValueStore(Server):
             "peer": self._port("peer"),
             "dir": self.folder,
             "ready-file-strict": True,
+            **FAST_SETTINGS["kv"],
         }
 
 

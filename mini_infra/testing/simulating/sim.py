@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from lab.faults import simulated_servers as lab
 from lab.plurals import words_for
+from mini_infra.fast_settings import FAST_SETTINGS
 from mini_infra.testing.cluster import DEADLINE_S, SIZE_MAX
 from mini_infra.testing.conditions import only_asserts
 from mini_infra.testing.link import checked_delay
@@ -102,7 +103,7 @@ class Sim:
         return [_url(Rabbit, settings, f"{name}:5672") for name in hosts]
 
     def _settings_of(self, server: str, given: Settings | None) -> Settings:
-        settings = {**self._settings.get(server, {}), **(given or {})}
+        settings = {**FAST_SETTINGS.get(server, {}), **self._settings.get(server, {}), **(given or {})}
         for name in filter(FIXED_SETTINGS.fullmatch, settings):
             refuse(
                 f"The setting {name}", "The simulation chooses addresses and folders, and has no TLS.  Leave it out."
