@@ -11,8 +11,17 @@ from contextlib import suppress
 import psutil
 
 from cli.redis import server_of
+from mini_infra.fast_settings import REDIS_SERVER_DEFAULTS
 from miniredis import REDIS_VERSION
+from miniredis.settings.options import OPTIONS
 from miniredis.settings.typed_settings import RedisSettings
+
+
+def act_as_redis_server(settings: RedisSettings) -> bool:
+    """Take the defaults of redis-server, which the suite expects, and `daemonize`.  Return whether this is now a daemon."""
+    if settings.table is OPTIONS:  # a sentinel has another table, and stores no data
+        settings.set({name: value for name, value in REDIS_SERVER_DEFAULTS.items() if name not in settings.where})
+    return daemonize(settings)
 
 
 def daemonize(settings: RedisSettings) -> bool:
@@ -43,7 +52,7 @@ def main(arguments: list[str]) -> int:
         print(f"Redis server v={REDIS_VERSION} sha=00000000:0 malloc=python bits=64 build=miniredis")
         return 0
     server, words = server_of(arguments)
-    return int(server.main(words, daemonize))
+    return int(server.main(words, act_as_redis_server))
 
 
 if __name__ == "__main__":

@@ -22,6 +22,7 @@ from pathlib import Path
 from lab.processes import own_connections
 from lab.processes.child import our_program
 from lab.processes.peer import Peer, PeerMissing, how_to_get, running
+from mini_infra.fast_settings import fast_arguments
 
 
 def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -> bool:
@@ -79,10 +80,11 @@ def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
 
 @contextmanager
 def mini_redis(*directives: str, save: str = "") -> Iterator[Peer]:
-    """Run miniredis.  It saves snapshots only if `save` names save points."""
+    """Run miniredis with the durability that `redis_server` has.  It saves snapshots only if `save` names save points."""
+    durability = ("--save", save, *fast_arguments("redis"))
 
     def command(port: int, directory: Path) -> list[str]:
-        return mini_redis_command("--port", str(port), "--dir", str(directory), "--save", save, *directives)
+        return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *directives)
 
     with running("mini-redis", command, redis_answers) as peer:
         yield peer
@@ -107,7 +109,7 @@ def floor_server() -> Iterator[Peer]:
 
 
 def redis_command(port: int, directory: Path) -> list[str]:
-    """Return the command of miniredis in `mini up`, with an append-only file that is synced every second."""
-    durability = ("--appendonly", "yes", "--appendfsync", "everysec")
+    """Return the command of miniredis in `mini up`, with an append-only file that is synced before each reply."""
+    durability = ("--appendonly", "yes")  # so that a `save` in mini.toml does not turn the log off
     patience = ("--shutdown-timeout", "3")  # a frozen replica must not hold `mini down`
     return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *patience)

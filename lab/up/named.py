@@ -18,6 +18,7 @@ from lab.processes import kafka_nodes, redis_cluster
 from lab.processes.child import ChildError, our_program
 from lab.up import _copies
 from lab.up.logins import last_values
+from mini_infra.fast_settings import FAST_SETTINGS, REDIS_SERVER_DEFAULTS
 from serving.config import Given
 from serving.program import include_files
 from serving.readers import read_properties, read_rabbitmq_conf, read_redis_conf
@@ -93,11 +94,17 @@ class Placed(NamedTuple):
 
 
 def command_of(
-    name: str, peers: Sequence[Named], folder: Path, ports: Ports, dial: Callable[[str, str], int]
+    name: str,
+    peers: Sequence[Named],
+    folder: Path,
+    ports: Ports,
+    dial: Callable[[str, str], int],
+    is_throwaway: bool = False,
 ) -> list[str]:
     """Write the file of the server `name`, which is one of `peers`, and return its command.  Raises ChildError, OSError.
 
-    dial   gets the name of a peer and of one of its ports, and returns the port through which this server reaches it
+    dial           gets the name of a peer and of one of its ports, and returns the port through which this server reaches it
+    is_throwaway   whether the file begins with the fast settings.  As arguments, they would win over the user's own lines
     """
     others = {peer.name: peer.filled_in(ports) for peer in peers}
     server = others.pop(name)
@@ -109,7 +116,8 @@ def command_of(
     file = folder / kind.file
     file.touch(_copies.PRIVATE)
     file.chmod(_copies.PRIVATE)  # a restored file may have lost its mode
-    file.write_text(server.text, errors="surrogateescape")
+    fast_lines = kind.fast_lines if is_throwaway else ()
+    file.write_text("\n".join([*fast_lines, server.text]), errors="surrogateescape")
     settings = [
         *server.settings.items(),
         *kind.overrides(Placed(server, folder, ports[name], [*others.values()], relays)),
@@ -200,11 +208,18 @@ class Kind(NamedTuple):
     overrides: Callable[[Placed], Overrides]
     spelled: Callable[[str, Sequence[str]], list[str]] = lambda key, words: [f"--{key}", *words]
     first_lines: tuple[str, ...] = ()
+    fast_lines: tuple[str, ...] = ()
 
 
 KINDS = {
     "redis": Kind(
-        "redis", ("redis", "start"), "redis.conf", (), _redis_overrides, first_lines=("repl-diskless-sync-delay 0",)
+        "redis",
+        ("redis", "start"),
+        "redis.conf",
+        (),
+        _redis_overrides,
+        first_lines=("repl-diskless-sync-delay 0",),
+        fast_lines=tuple(f"{name} {value}" for name, value in REDIS_SERVER_DEFAULTS.items()),
     ),
     "sentinel": Kind("redis", ("redis", "sentinel"), "sentinel.conf", (), _redis_overrides),
     "rabbit": Kind("rabbit", ("rabbit", "start"), "rabbitmq.conf", ("management", "prometheus"), _rabbit_overrides),
@@ -215,5 +230,6 @@ KINDS = {
         ("controller",),
         _kafka_overrides,
         lambda key, words: ["--override", f"{key}={','.join(words)}"],
+        fast_lines=tuple(f"{name}={value}" for name, value in FAST_SETTINGS["kafka"].items()),
     ),
 }

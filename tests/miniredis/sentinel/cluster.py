@@ -22,10 +22,10 @@ class Cluster:
         return self.first_port + number - 1
 
     def start(self, number, real):
-        lines = []
+        lines = ["appendfsync everysec"] if number in SERVERS else []  # as redis-server has it
         if self.password:
             login = "masterauth" if number in SERVERS else f"sentinel auth-pass {MASTER_NAME}"
-            lines = [f"requirepass {self.password}", f"{login} {self.password}"]
+            lines += [f"requirepass {self.password}", f"{login} {self.password}"]
         command = redis_ha_command(self.first_port, self.folder / str(number), number, lines=lines, real=real)
         self.children[number] = Child(f"node {number}", command, self.folder / f"{number}.log")
         self.children[number].start()

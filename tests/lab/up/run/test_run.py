@@ -170,6 +170,15 @@ def test_the_look_alike_daemonizes_ends_with_the_run_and_is_not_taken_for_the_re
     assert not redis_answers(port)
 
 
+@pytest.mark.parametrize(("lines", "appendonly"), [("", "no"), ("appendonly yes\n", "yes")])
+def test_the_look_alike_has_the_durability_of_redis_server(lines, appendonly):
+    port = free_port()
+    Path("test.conf").write_text(f"port {port}\ndaemonize yes\n{lines}")
+    script = f"redis-server test.conf && redis-cli -p {port} config get appendonly appendfsync"
+    ended = mini_run("--redis-server", "--", "sh", "-c", script)
+    assert ended.stdout.split() == ["appendonly", appendonly, "appendfsync", "everysec"], ended
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_nothing_is_left_after_a_cancelled_run(number):
     with started("--redis-server", "--", "sh", "-c", "sleep 600 & echo $!; wait", preexec_fn=heed_hangup) as run:
