@@ -22,11 +22,14 @@ from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
 from lab.processes.child import Child, environment, our_program
 from mini_former import keep_former_names
+from mini_infra.fast_settings import FAST_SETTINGS, variable_of
 from mini_infra.servers import TABLE
 
 WAYS = {"with relays": (), "--no-relays": ("--no-relays",)}
 REST_S = 2.0
 KAFKA_MB = 50
+FAST = {variable_of(server, name): value for server, fast in FAST_SETTINGS.items() for name, value in fast.items()}
+"""The variables that keep the stores from waiting for the disk.  That wait would hide what the relays cost."""
 
 
 def mini(data: Path, *words: str, lines: bytes = b"") -> bytes:
@@ -47,7 +50,8 @@ def timed(figures: dict[str, float], name: str) -> Iterator[None]:
 def lab(data: Path, flags: Sequence[str], figures: dict[str, float], kind: str) -> Iterator[Child]:
     """Run `mini up` for the length of a block, and note how long it takes to start and to stop."""
     ports = [f"--port={row.name}=0" for row in TABLE]
-    up = Child("mini up", our_program("cli.main", "up", f"--data={data}", *ports, *flags), data.parent / "up.log")
+    command = our_program("cli.main", "up", f"--data={data}", *ports, *flags)
+    up = Child("mini up", command, data.parent / "up.log", FAST)
     try:
         with timed(figures, f"start on a {kind} folder, s"):
             up.start()
@@ -97,7 +101,7 @@ def run(rounds: int, seconds: float, note: Note = lambda _: None) -> Iterator[st
     [measured] = collect(rounds, {"mini up": seconds}, WAYS, measure, note).values()
     yield from heading(f"Medians of {rounds} interleaved rounds.")
     figures = vars(measured["with relays"])
-    yield from table("A bare `mini up`.", {figure: medians(measured, figure) for figure in figures})
+    yield from table("`mini up` with the fast settings.", {figure: medians(measured, figure) for figure in figures})
 
 
 keep_former_names(globals())

@@ -1,8 +1,9 @@
 """The servers of `mini bench kafka`: Apache Kafka and ours, with up to three brokers, and the baseline, with one.
 
 Kafka and ours get the same properties.  They have one log folder, and remove deleted topics at once, because a run
-writes gigabytes.  Everything else is at its default.  All contestants of a round are up together, and idle while
-another is measured.  An idle JVM uses one or two percent of a core.
+writes gigabytes.  Neither waits for an fsync, which is Kafka's default and not ours.  Everything else is at its default.
+All contestants of a round are up together, and idle while another is measured.  An idle JVM uses one or two
+percent of a core.
 """
 
 import time
@@ -23,11 +24,13 @@ from lab.processes.kafka import (
     mini_kafka_cluster,
 )
 from lab.processes.peer import running
+from mini_infra.fast_settings import FAST_SETTINGS
 
 OVERRIDES = (
     "log.segment.delete.delay.ms=500",
     "log.retention.check.interval.ms=1000",  # ours removes deleted folders at this interval
     "log.initial.task.delay.ms=500",  # Kafka removes its first ones after this delay
+    *(f"{name}={value}" for name, value in FAST_SETTINGS["kafka"].items()),
 )
 KAFKAS_DEFAULTS = ("offsets.topic.num.partitions=50", "transaction.state.log.num.partitions=50")
 """A cluster for tests has fewer partitions in its internal topics."""

@@ -23,6 +23,7 @@ from lab.processes.child import Child, free_port, our_program
 from lab.processes.kv import START_S, Cluster
 from lab.processes.lb import accepts, distinct_ports, running
 from lab.processes.redis import mini_redis_command
+from mini_infra.fast_settings import fast_arguments
 
 NODES = 5
 SHOPPERS = 10
@@ -67,10 +68,9 @@ def _node_and_miniredis(folder: Path, always_syncs: bool = False) -> Iterator[di
     """Run one node with N=1, and miniredis with its append-only file."""
     port = free_port()
     command = mini_redis_command("--port", str(port), "--dir", str(folder), "--appendonly", "yes", "--save", "")
-    options = ["--n-val", "1"]
-    if always_syncs:
-        command += ["--appendfsync", "always"]
-        options += ["--sync", "always"]
+    policy = "always" if always_syncs else "everysec"
+    command += ["--appendfsync", policy]
+    options = ["--n-val", "1", "--sync", policy]
     with running("miniredis", command, folder, port) as redis, Cluster(folder / "one", 1, options) as cluster:
         yield {MINI: ([cluster.ports["n1"].resp], [cluster.children["n1"]]), "miniredis": ([port], [redis])}
 
@@ -119,7 +119,7 @@ def _start_floor(stack: ExitStack, folder: Path, kind: str) -> Servers:
 def five_nodes(folder: Path, rounds: int, seconds: float, note: Note) -> Iterator[str]:
     """Yield the table of five nodes beside the baselines, and then their balance, their siblings and their tail latency."""
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(folder / "five", NODES))
+        cluster = stack.enter_context(Cluster(folder / "five", NODES, fast_arguments("kv")))
         floors = {f"{kind} floor": _start_floor(stack, folder, kind) for kind in ("plain", "batching")}
         ports = [each.resp for each in cluster.ports.values()]
         servers = {MINI: (ports, cluster.children.values()), **floors}
@@ -177,7 +177,7 @@ def _tail_lines(tails: list[list[float]]) -> list[str]:
 
 def start(folder: Path, keys: int, note: Note, rounds: int = 1) -> Iterator[str]:
     """Yield how long a node with `keys` keys takes from its start after kill -9 to its first reply."""
-    with Cluster(folder / "large", 1) as cluster:
+    with Cluster(folder / "large", 1, fast_arguments("kv")) as cluster:
         child = cluster.children["n1"]
         while (held := (cluster.stats("n1") or {})["keys"]) < keys:
             note(f"the start: {held:,} of {keys:,} keys are written")
