@@ -39,8 +39,8 @@ algorithm = "token_bucket"
 TRACES = (
     BuiltIn(
         "redis", 1, "redis", "a SET is on disk before its reply",
-        "This Redis has appendfsync always. The SET changes the memory at once, but its reply waits until the append-only "
-        "file is on the disk. Look at the bytes of the SET and of the write: both are RESP.",
+        "This Redis has appendfsync always, our default. The SET changes the memory at once, but its reply waits until "
+        "the append-only file is on the disk. Look at the bytes of the SET and of the write: both are RESP.",
         'settings = { appendfsync = "always" }',
         subject="set_",
     ),
@@ -105,7 +105,8 @@ TRACES = (
     BuiltIn(
         "kv", 4, "kv", "a PUT waits for two of three replicas",
         "The client asks one of the key's three owners. That node gives the value a version, and sends it to the other "
-        "two, of which one is frozen for a moment. Look at the first ok: it completes a quorum, so the client gets 204.",
+        "two, of which one is frozen for a moment. Look at the first ok: it completes a quorum, so the client gets 204. "
+        "These nodes have sync everysec. With kvstore's default, each would sync before its ok.",
         "nodes = 3\nsettings = { anti-entropy-interval = 0 }",
         subject="Operation.is_met",
     ),
@@ -183,7 +184,7 @@ TRACES = (
         "kafka", 7, "kafka", "a write with acks=all waits for both followers",
         "The followers' Fetch requests already wait at the leader, and get the new record. Look at their next Fetch, "
         "which shows that they have it. Then the high watermark moves, and the producer gets its response. Nobody calls "
-        "fsync.",
+        "fsync, because these brokers have Apache Kafka's flush setting. With minikafka's default, each would sync first.",
         subject="must_wait",
     ),
     BuiltIn(

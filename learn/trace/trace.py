@@ -87,6 +87,10 @@ class Trace:
             yield "The actors of vector clocks are random numbers. The first 26 are shown as letters."
         for change in sorted({effect.text for _, effect in self.recording.effects("changed setting")}):
             yield f"Set for tracing: {change}."
+        yield (
+            "As in mini run, Redis, Kafka and kvstore reply without an fsync, unless their settings ask for one. "
+            "In mini up, they wait for it by default."
+        )
         yield "The servers run on asyncio's own event loop instead of uvloop. Tracing makes them much slower."
         yield "A message stands where its first byte was sent. One from a client stands where that byte was read."
         yield (
