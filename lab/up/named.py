@@ -112,6 +112,8 @@ def command_of(
     if server.has_bus():
         nodes = {folder.with_name(peer.name): ports[peer.name] for peer in peers if peer.has_bus()}
         redis_cluster.update_addresses(folder, nodes)
+    # After a power failure, an old ready file may be empty, or have the pid that the new process gets.
+    (folder / READY_FILE).unlink(missing_ok=True)
     kind = KINDS[server.kind]
     file = folder / kind.file
     file.touch(_copies.PRIVATE)
