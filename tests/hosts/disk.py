@@ -2,15 +2,17 @@
 
 The power failure is ext4's own shutdown call, which drops all that is only in the page cache.  The image is mounted in
 namespaces of its own, as in network.py.  So neither a mount nor a process is left behind, even if the test is killed.
+The machine's network has only a loopback, on which its servers can take their default ports.
 Only root may mount an image.
 """
 
+import ctypes
 import fcntl
 import os
 import struct
 import subprocess
 import sys
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -20,12 +22,19 @@ from tests.waiting import until
 
 IMAGE_BYTES = 2**30  # the file is sparse.  On a smaller disk, minirabbit might raise its disk alarm
 BLOCK_BYTES = 4096
-UNSHARE = ["unshare", "--mount", "--pid", "--fork", "--mount-proc"]
+UNSHARE = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc"]
 MOUNT = "mount --no-mtab -t ext4 -o loop disk.img disk"
 LOOP_MAJOR = 7
+CLONE_NEWNET = 0x40000000
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_LOGFLUSH = 1
 """The journal is committed first, as it is at any fsync.  New names and sizes then survive, but no unsynced bytes."""
+
+
+def enter_network(namespace):
+    """Move this thread into a network namespace, which is an open file.  Python has `os.setns` only since 3.12."""
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "setns has failed")
 
 
 class Machine:
@@ -59,12 +68,22 @@ class Machine:
         """Mount the image, which replays its journal.  No server runs yet."""
         until(lambda: not self._loop_devices())  # or `mount` would take over the file system that was shut down
         self._namespaces = Namespaces(UNSHARE)
-        self.run(MOUNT)
+        self.run(f"{MOUNT}; ip link set dev lo up")
+
+    @contextmanager
+    def network(self):
+        """During a block, the test's new sockets and threads are in the machine's network."""
+        with open("/proc/thread-self/ns/net") as own, open(f"/proc/{self._namespaces.pid}/ns/net") as machines:
+            enter_network(machines)
+            try:
+                yield
+            finally:
+                enter_network(own)
 
     def run(self, script):
         """Run a script, and return its output."""
         pid = self._namespaces.pid
-        enter = ["nsenter", f"--target={pid}", "--mount", f"--pid=/proc/{pid}/ns/pid_for_children"]
+        enter = ["nsenter", f"--target={pid}", "--mount", "--net", f"--pid=/proc/{pid}/ns/pid_for_children"]
         words = [*enter, "env", f"--chdir={self.folder}", "timeout", str(COMMAND_TIMEOUT_S), "bash", "-ec", script]
         ended = subprocess.run(words, env=ENVIRONMENT, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         assert ended.returncode == 0, f"`{script}` has failed:\n{ended.stdout}{ended.stderr}"

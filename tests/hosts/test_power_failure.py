@@ -1,120 +1,192 @@
-"""The lab starts after a power failure under real ext4, and each store has what docs/durability.md guarantees.
+"""With no durability setting named, each acknowledged write survives a power failure under real ext4.
 
-This also checks the simulator's assumptions: a file may keep its name without its bytes, and its size with zeros.
+The power fails just after the last write, so a store that syncs only now and then would lose it.  The test of the lab also
+checks the simulator's assumptions: a file may keep its name without its bytes, and its size with zeros.
 """
 
-import json
+from contextlib import closing
 
 import httpx
 import pika
 import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
+from lab.processes.kafka import brokers_alive
+from lab.processes.kv import is_member
+from lab.processes.rabbit import rabbit_answers
+from lab.processes.redis import redis_answers
 from tests.hosts.conftest import skip_unless_required
 from tests.hosts.disk import BLOCK_BYTES
 from tests.waiting import until
 
 PROJECT = """
 [redis]
-port = 0
-
 [kafka]
-port = 0
-topics.flushed = { partitions = 1, replicas = 3, settings = { flush.messages = 1, min.insync.replicas = 2 } }
-
+settings = { offsets.topic.num.partitions = 1, transaction.state.log.num.partitions = 1 }  # 50 would take longer
 [rabbit]
-port = 0
-queues.confirmed = {}
-
 [kv]
-port = 0
-settings = { sync = "always" }
-
 [ratelimit]
-port = 0
-
 [demo]
-port = 0
-
 [lb]
-port = 0
+
+[named]
+kind = "redis"
+port = 6390
 """
+REDIS_PORT = 6379
+NAMED_REDIS_PORT = 6390
+KAFKA_PORT = 9092
+RABBIT_PORT = 5672
+KV_PORT = 8098
+HOST = "127.0.0.1"
+KAFKA = {"bootstrap.servers": f"{HOST}:{KAFKA_PORT}"}
+
 FILES_OF_THE_LAB = (".gitignore", "kafka.nodes", "lb/lb.toml", "lb/backends.txt", "ratelimit/rules.toml")
 INCREMENT = "data/redis/appendonlydir/appendonly.aof.1.incr.aof"
 ITEMS = [f"item-{number}" for number in range(20)]
-HOST = "127.0.0.1"
+DELETED = 5
+COMMITTED_OFFSET = 7
 TIMEOUT_S = 60
+
+ACKNOWLEDGED = {
+    "redis": ITEMS,
+    "kafka records": ITEMS,
+    "kafka transaction": ITEMS,
+    "kafka after DeleteRecords": ITEMS[DELETED:],
+    "kafka offset": COMMITTED_OFFSET,
+    "rabbit messages": ITEMS,
+    "rabbit binding": True,
+    "kv": ITEMS,
+}
+
+
+def write_to_redis(port):
+    with redis.Redis(HOST, port) as client:
+        client.rpush("items", *ITEMS)
+
+
+def read_redis(port):
+    with redis.Redis(HOST, port, decode_responses=True) as client:
+        return client.lrange("items", 0, -1)
+
+
+def produce_items(producer, topic):
+    errors = []
+    for item in ITEMS:
+        producer.produce(topic, item, on_delivery=lambda error, _: errors.append(error))
+    producer.flush(TIMEOUT_S)
+    assert errors == [None] * len(ITEMS)
+
+
+def write_to_kafka():
+    """Each kind of write has its own topic, so that the fsync of one does not save another."""
+    admin = AdminClient(KAFKA)
+    for creation in admin.create_topics([NewTopic(name, 1) for name in ("records", "transaction", "trimmed")]).values():
+        creation.result(TIMEOUT_S)
+
+    producer = Producer({**KAFKA, "enable.idempotence": True})
+    produce_items(producer, "records")
+    produce_items(producer, "trimmed")
+
+    transactional = Producer({**KAFKA, "transactional.id": "items"})
+    transactional.init_transactions(TIMEOUT_S)
+    transactional.begin_transaction()
+    produce_items(transactional, "transaction")
+    transactional.commit_transaction(TIMEOUT_S)
+
+    with closing(Consumer({**KAFKA, "group.id": "items"})) as consumer:
+        consumer.committed([TopicPartition("records", 0)], TIMEOUT_S)  # this waits until the group has a coordinator
+        [commit] = consumer.commit(offsets=[TopicPartition("records", 0, COMMITTED_OFFSET)], asynchronous=False)
+        assert commit.error is None
+
+    [deletion] = admin.delete_records([TopicPartition("trimmed", 0, DELETED)]).values()
+    assert deletion.result(TIMEOUT_S).low_watermark == DELETED
+
+
+def read_kafka():
+    settings = {**KAFKA, "group.id": "items", "enable.auto.commit": False, "isolation.level": "read_committed"}
+    with closing(Consumer({**settings, "fetch.wait.max.ms": 10})) as consumer:
+
+        def first_records(topic, count):
+            consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+            return [record.value().decode() for record in consumer.consume(count, TIMEOUT_S)]
+
+        [commit] = consumer.committed([TopicPartition("records", 0)], TIMEOUT_S)
+        return {
+            "kafka records": first_records("records", len(ITEMS)),
+            "kafka transaction": first_records("transaction", len(ITEMS)),
+            "kafka after DeleteRecords": first_records("trimmed", len(ITEMS) - DELETED),
+            "kafka offset": commit.offset,
+        }
+
+
+def rabbit_connection():
+    return pika.BlockingConnection(pika.ConnectionParameters(HOST, RABBIT_PORT))
+
+
+def write_to_rabbit():
+    """The binding comes last, so that the fsync of a message does not save it."""
+    with rabbit_connection() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("items", durable=True)
+        for item in ITEMS:
+            channel.basic_publish("", "items", item, pika.BasicProperties(delivery_mode=2))
+        channel.queue_declare("late", durable=True)
+        channel.queue_bind("late", "amq.direct", "late")
+
+
+def read_rabbit():
+    with rabbit_connection() as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        bodies = [channel.basic_get("items")[2] for _ in ITEMS]
+        try:
+            channel.basic_publish("amq.direct", "late", "probe", mandatory=True)
+        except pika.exceptions.UnroutableError:
+            is_bound = False
+        else:
+            is_bound = True
+    return {"rabbit messages": [body.decode() for body in bodies if body], "rabbit binding": is_bound}
+
+
+def kv_client():
+    return httpx.Client(base_url=f"http://{HOST}:{KV_PORT}/buckets/items/keys/", timeout=TIMEOUT_S, trust_env=False)
+
+
+def write_to_kv():
+    with kv_client() as client:
+        for item in ITEMS:
+            client.put(item, content=item, headers={"Content-Type": "text/plain"}).raise_for_status()
+
+
+def read_kv():
+    with kv_client() as client:
+        return [client.get(item).text for item in ITEMS]
+
+
+def read_all_stores():
+    return {"redis": read_redis(REDIS_PORT), **read_kafka(), **read_rabbit(), "kv": read_kv()}
+
+
+# The lab
 
 
 def mini_up(machine):
-    """Start the lab, and return the port of each node."""
-    rows = json.loads(machine.run("mini up --detach --data disk/data --port page=0 --json"))
-    return {row["name"]: row["port"] for row in rows}
+    machine.run("mini up --detach --data disk/data")
 
 
 def files_of_the_lab(machine):
     return {name: (machine.disk / "data" / name).read_bytes() for name in FILES_OF_THE_LAB}
 
 
-def write_items(ports):
-    """Give each store the items, and wait until it has acknowledged them as durable."""
-    with redis.Redis(HOST, ports["redis"]) as client:
-        until(client.dbsize)  # the traffic has begun
-        client.rpush("items", *ITEMS)
-        assert client.waitaof(1, 0, 0) == [1, 0]
-
-    errors = []
-    producer = Producer({"bootstrap.servers": f"{HOST}:{ports['kafka-1']}", "enable.idempotence": True})
-    for item in ITEMS:
-        producer.produce("flushed", item, on_delivery=lambda error, _: errors.append(error))
-    producer.flush(TIMEOUT_S)
-    assert errors == [None] * len(ITEMS)
-
-    with pika.BlockingConnection(pika.ConnectionParameters(HOST, ports["rabbit"])) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        for item in ITEMS:
-            channel.basic_publish("", "confirmed", item, pika.BasicProperties(delivery_mode=2))
-
-    with kv_client(ports) as client:
-        for item in ITEMS:
-            client.put(item, content=item, headers={"Content-Type": "text/plain"}).raise_for_status()
-
-
-def read_items(ports):
-    """Return the items that each store has."""
-    found = {}
-    with redis.Redis(HOST, ports["redis"], decode_responses=True) as client:
-        found["redis"] = client.lrange("items", 0, -1)
-
-    consumer = Consumer({"bootstrap.servers": f"{HOST}:{ports['kafka-1']}", "group.id": "unused"})
-    consumer.assign([TopicPartition("flushed", 0, OFFSET_BEGINNING)])
-    found["kafka"] = [record.value().decode() for record in consumer.consume(len(ITEMS), TIMEOUT_S)]
-    consumer.close()
-
-    with pika.BlockingConnection(pika.ConnectionParameters(HOST, ports["rabbit"])) as connection:
-        channel = connection.channel()
-        bodies = [channel.basic_get("confirmed")[2] for _ in ITEMS]
-        found["rabbit"] = [body.decode() for body in bodies if body]
-
-    with kv_client(ports) as client:
-        found["kv"] = [client.get(item).text for item in ITEMS]
-    return found
-
-
-def kv_client(ports):
-    url = f"http://{HOST}:{ports['kv-1']}/buckets/items/keys/"
-    return httpx.Client(base_url=url, timeout=TIMEOUT_S, trust_env=False)
-
-
-def leave_an_unsynced_append(machine, ports):
-    """Bring about what most power failures meet by chance: Redis has appended to a synced block, and not synced again."""
-    machine.freeze(but_in="data/redis")
-    with redis.Redis(HOST, ports["redis"]) as client:
+def leave_an_unsynced_append(machine):
+    """Bring about what a power failure meets by chance: Redis has appended to a synced block, and not synced again."""
+    with redis.Redis(HOST, REDIS_PORT) as client:
 
         def is_synced_up_to_a_partial_block():
             client.incr("synced")
-            assert client.waitaof(1, 0, 0) == [1, 0]
             return 0 < (machine.disk / INCREMENT).stat().st_size % BLOCK_BYTES < BLOCK_BYTES - 100
 
         until(is_synced_up_to_a_partial_block)
@@ -122,7 +194,7 @@ def leave_an_unsynced_append(machine, ports):
         client.incr("unsynced")
 
 
-def test_the_lab_starts_after_a_power_failure_and_has_all_durable_writes(machine):
+def test_the_lab_starts_after_a_power_failure_and_has_all_acknowledged_writes(machine):
     (machine.folder / "mini.toml").write_text(PROJECT)
 
     # The power fails just after the first start, long before the kernel writes anything by itself.
@@ -133,15 +205,52 @@ def test_the_lab_starts_after_a_power_failure_and_has_all_durable_writes(machine
     assert files_of_the_lab(machine) == written
 
     # The power fails under traffic.
-    ports = mini_up(machine)
+    mini_up(machine)
     machine.run("mini traffic start --data disk/data")
-    write_items(ports)
-    leave_an_unsynced_append(machine, ports)
+    with machine.network():
+        with redis.Redis(HOST, REDIS_PORT) as client:
+            until(client.dbsize)  # the traffic has begun
+        write_to_kafka()
+        write_to_kv()
+        write_to_redis(NAMED_REDIS_PORT)
+        write_to_rabbit()
+        machine.freeze(but_in="data/redis")
+        write_to_redis(REDIS_PORT)
+        leave_an_unsynced_append(machine)
     machine.cut_power()
     machine.power_on()
     has_zeros = (machine.disk / INCREMENT).read_bytes().endswith(b"\0")
 
-    ports = mini_up(machine)
-    assert read_items(ports) == dict.fromkeys(("redis", "kafka", "rabbit", "kv"), ITEMS)
+    mini_up(machine)
+    with machine.network():
+        assert read_all_stores() == ACKNOWLEDGED
+        assert read_redis(NAMED_REDIS_PORT) == ITEMS
     if not has_zeros:
         skip_unless_required("the ext4 of this kernel has left no zeros in the append-only file")
+
+
+# Servers without arguments
+
+
+def start_bare_servers(machine):
+    machine.run("cd disk; for server in redis kafka rabbit kv; do mini $server start >> ../$server.log 2>&1 & done")
+    with machine.network():
+        until(lambda: redis_answers(REDIS_PORT))
+        until(lambda: brokers_alive(KAFKA_PORT))
+        until(lambda: rabbit_answers(RABBIT_PORT))
+        until(lambda: is_member(KV_PORT))
+
+
+def test_servers_without_arguments_have_all_acknowledged_writes_after_a_power_failure(machine):
+    start_bare_servers(machine)
+    with machine.network():
+        write_to_kafka()
+        write_to_kv()
+        write_to_redis(REDIS_PORT)
+        write_to_rabbit()
+    machine.cut_power()
+    machine.power_on()
+
+    start_bare_servers(machine)
+    with machine.network():
+        assert read_all_stores() == ACKNOWLEDGED
