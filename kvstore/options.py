@@ -151,7 +151,7 @@ OPTIONS = Table([
     fixed("max-siblings", Integer, 100, "A write that would make more siblings is refused.", minimum=1),
     fixed("resp-bucket", Text, "redis", "The untyped bucket of the keys of Redis clients.", check=_check_name),
 
-    fixed("sync", Choice, "everysec", "With always, a replica answers after its fsync.", choices=("everysec", "always")),
+    fixed("sync", Choice, "always", "With everysec, a replica answers before its fsync.", choices=("everysec", "always")),
     fixed("file-size", Memory, "32mb", "The size at which the next data file begins.", minimum=1024, maximum=2**30),
     fixed("accept-data-loss", Boolean, False, "Use a corrupt or replaced folder, although old values may return."),
 

@@ -57,6 +57,7 @@ class Keyspace:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.prefix = prefix_of(DEFAULT_TYPE, node.settings.resp_bucket.encode())
+        self.overlapping = 0  # how many commands of all connections overlap others (pipeline.py)
         self._cached_quorum: Quorum | None = None  # the bucket's own quorum
         self._cached_for = 0  # the fingerprint of the cluster state from which it was computed
 
@@ -114,7 +115,8 @@ class Session:
 
     def then(self, convert: Callable[[Any], Value]) -> Reply:
         """Return a Reply that answers the client with the converted result, or with the error."""
-        return lambda result: self.reply(result if isinstance(result, KvError) else convert(result))
+        reply = self.reply  # a reference to `self` would form a cycle, which only the garbage collector could free
+        return lambda result: reply(result if isinstance(result, KvError) else convert(result))
 
     async def read(self, key: bytes) -> Versions:
         """Return the versions of a key.  Raises KvError."""

@@ -1,10 +1,13 @@
 """The connection of one Redis client.
 
 Its commands run one after the other, also in a pipeline.  If they ran at once, a GET could overtake the SET before it.
-They run in *turns*, so that a long pipeline cannot starve the other connections:
+The exception is in pipeline.py: writes may overlap, so that they share an fsync.
+
+The commands run in *turns*, so that a long pipeline cannot starve the other connections:
 
     a turn ends when                              and the next one is begun by
-    a command must wait for other nodes           _on_result
+    a command waits for other nodes or the disk   _on_result
+    a command waits for overlapping ones          _go_on
     no whole request is left                      data_received
     too many replies are unread (`is_crowded`)    relieved
     its time or its commands are used up          _next_commands, after the other connections
@@ -21,6 +24,7 @@ from serving.open_connections import OpenConnections
 
 from ..errors import KvError
 from ..wire.resp import ProtocolError, RequestReader, encode, encode_error, single_request
+from .pipeline import Pipeline
 from .redis_commands import Keyspace, Session
 
 COMMANDS_PER_TURN = 200
@@ -42,6 +46,10 @@ class RedisConnection(Connection):
         self._session = Session(keyspace, self._on_result)
         self._awaits_result = False
         self._runs_without_client = False
+
+        self._pipeline = Pipeline(keyspace, self._post_reply, self._go_on)
+        self._shares_fsyncs = keyspace.node.settings.sync == "always"  # otherwise no write waits for one
+        self._postponed: list[bytes] | None = None  # the next request, if it waits for the overlapping commands
 
         self._has_pending_input = False  # a request, a part of one, or the end of the stream may still need a turn
         self._bytes_read_ahead = 0  # since the reader last had no whole request
@@ -75,7 +83,7 @@ class RedisConnection(Connection):
         self._take_turn()
 
     def drain(self) -> None:
-        """Finish the current command and close, for a graceful shutdown."""
+        """Finish the commands that have begun and close, for a graceful shutdown."""
         self._session.is_ending = True
         self._take_turn()
 
@@ -92,11 +100,12 @@ class RedisConnection(Connection):
     def _drop_input(self) -> None:
         """Free the input that will never run.  The connection itself is in a reference cycle: see serving/garbage.py."""
         self._reader = RequestReader()
+        self._postponed = None
 
     # Turns
 
     def _take_turn(self) -> None:
-        """Run commands until the turn ends in one of the four ways that are listed at the top."""
+        """Run commands until the turn ends in one of the five ways that are listed at the top."""
         if self._is_giving_way:
             return
         self._is_in_turn = True
@@ -111,19 +120,28 @@ class RedisConnection(Connection):
                 if self._awaits_result or must_stop:
                     return
 
-                request = None if self._session.is_ending else self._reader.next_request()
+                request = None if self._session.is_ending else self._postponed or self._reader.next_request()
+                self._postponed = None
                 if request is None:
                     self._on_no_request()
                     return
-                self._awaits_result = True
-                self._session.execute(request)
-                if self._awaits_result:  # otherwise `execute` has called `_on_result` already
+
+                if self._shares_fsyncs and not self._session.in_multi and self._pipeline.admits(request):
+                    self._pipeline.begin(request)
+                elif self._pipeline.commands:
+                    self._postponed = request
                     return
+                else:
+                    self._awaits_result = True
+                    self._session.execute(request)
+                    if self._awaits_result:  # otherwise `execute` has called `_on_result` already
+                        return
                 if self.loop.time() >= turn_ends:
                     break
             self._schedule_next_turn()
         except ProtocolError as error:
-            self._on_protocol_error(error)
+            if not self._pipeline.commands:  # their replies come first, and then the reader raises the error again
+                self._on_protocol_error(error)
         finally:
             self._is_in_turn = False
 
@@ -146,20 +164,31 @@ class RedisConnection(Connection):
     def _on_no_request(self) -> None:
         """Close the connection if no further request can follow, or else read on."""
         self._bytes_read_ahead = 0
-        self._has_pending_input = not self._reader.is_empty
+        owes_replies = bool(self._pipeline.commands)
+        self._has_pending_input = owes_replies or not self._reader.is_empty
         if self._runs_without_client:
             self._drop_input()
         elif self.peer_ended or self._session.is_ending:
-            self.close()
+            if not owes_replies:
+                self.close()
         elif self.held:
             self.resume("read ahead")
 
     def _on_result(self, result: Any) -> None:
-        """Post the reply, which is then written together with those of other connections, and go on with the commands."""
+        """Answer a command that has run by itself, and go on with the next ones."""
+        self._post_reply(result)
+        self._awaits_result = False
+        if (self._has_pending_input or self._session.is_ending) and not self._is_in_turn:
+            self._take_turn()
+
+    def _go_on(self) -> None:
+        """Go on after an overlapping command has ended.  The others of the same fsync end first, and make room too."""
+        if not self._is_in_turn and not self._is_giving_way:
+            self._schedule_next_turn()
+
+    def _post_reply(self, result: Any) -> None:
+        """Post a reply, which is then written together with those of other connections."""
         if isinstance(result, KvError):
             self.post(encode_error(result.word, str(result)))
         else:
             self.post(encode(result, self._session.protocol))
-        self._awaits_result = False
-        if (self._has_pending_input or self._session.is_ending) and not self._is_in_turn:
-            self._take_turn()

@@ -7,6 +7,9 @@ has few actors.  If no owner can be reached, a sloppy quorum lets this node do i
 
 A write that may have reached an owner is never passed to a second one.  It would get two dots, and the second could come back
 after a client has replaced the first.  Source: Dynamo §4.5 and §5.
+
+With `--sync always`, a node vouches only for durable copies, in a write and in a read.  Otherwise a DEL could find the
+tombstone of another DEL and answer at once, and a power failure would bring the key back.
 """
 
 from collections.abc import Callable
@@ -57,16 +60,25 @@ class Coordinator:
         self.counts = peers.counts
         self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
         self.operations: dict[Operation, None] = {}
-        peers.serve(GET, self._on_get)
+        self._syncs_always = syncs_always
         if syncs_always:
+            peers.serve_later(GET, self._on_durable_get)
             peers.serve_later(PUT, self._on_durable_put)
         else:
+            peers.serve(GET, self._on_get)
             peers.serve(PUT, replica.merge)
         peers.serve_later(FORWARD, self._on_forward)
 
     def preference(self, key: bytes, quorum: Quorum) -> Preference:
         """Return the preference list of `key` under the current ring."""
         return self.view.preference(position_of(key) >> PARTITION_SHIFT, quorum.n)
+
+    def when_readable(self, key: bytes, reply: Callable[..., None], *result: Any) -> None:
+        """Call `reply` with `result`, which was read from our copy of `key`, as soon as that copy may be shown."""
+        if self._syncs_always and not self.replica.store.is_durable(key):
+            self.replica.store.when_durable(partial(reply, *result))
+        else:
+            reply(*result)
 
     def get(self, key: bytes, quorum: Quorum, reply: Reply) -> None:
         """Read `key`.  `reply` gets its Versions or a KvError, perhaps before this returns."""
@@ -81,7 +93,7 @@ class Coordinator:
 
         self.counts["node_gets_total"] += 1
         if self.view.is_alone:
-            on_read(self.replica.read(key))
+            self.when_readable(key, on_read, self.replica.read(key))
         elif len(self.operations) >= OPERATIONS_MAX:
             reply(Unavailable(f"{self.peers.name} is overloaded"))
         else:
@@ -241,6 +253,10 @@ class Coordinator:
         is_known = known_digest and known_digest == self.replica.digest(key)
         copy = None if is_known else self.replica.read(key)
         return copy, self.view.refilling
+
+    def _on_durable_get(self, reply: Reply, key: bytes, known_digest: int) -> None:
+        """Reply as `_on_get` does, but only when our copy is durable."""
+        self.when_readable(key, reply, self._on_get(key, known_digest))
 
     def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
         """Merge a coordinator's copy into ours, and reply after the fsync."""

@@ -39,7 +39,7 @@ class Read(Operation):
         self._copies: dict[str, bytes] = {}
         is_holder = self.peers.name in self.tally.holders
         self._own = self.coordinator.replica.read(self.key) if is_holder else b""
-        self._merged = self._own
+        self._merged = b""
         own_digest = digest_of(self.key, self._own) if self._own else NO_DIGEST
         self._arguments = (self.key, own_digest)
         self._hinted = b""
@@ -48,7 +48,8 @@ class Read(Operation):
     def ask(self, name: str) -> None:
         """Ask the node `name` for its copy.  If this node has read its own already, that counts as its reply."""
         if name == self.peers.name and self._own:
-            self.on_answer(name, (None, self.peers.view.refilling))  # None means "the same copy as yours"
+            result = (None, self.peers.view.refilling)  # None means "the same copy as yours"
+            self.coordinator.when_readable(self.key, self.on_answer, name, result)
         else:
             self.peers.call(name, GET, self.version, self._arguments, self.on_answer)
 
