@@ -1,4 +1,7 @@
-"""The reply to a change is sent only when the change is written.
+"""The reply to a change of something durable is sent only when the change is written and synced.
+
+Otherwise a power failure could undo a binding that a client relies on, and the next message would be confirmed and dropped.
+The fsync blocks the event loop.  Such changes are rare, and transient things and repeated declarations write nothing.
 
 A change takes effect in memory before its record is written.  If the disk refuses the record, the change could be lost at
 the next start.  So the client gets INTERNAL_ERROR instead of its reply.  The change still holds in memory, and is written
@@ -30,27 +33,40 @@ from serving.garbage import without_traceback
 if TYPE_CHECKING:
     from minirabbit.broker import Broker
     from minirabbit.connections.channel import Channel
+    from minirabbit.store.definitions import Definitions
 
 
 def check_written(channel: Channel, method: Any) -> None:
-    """Write to the disk what this method has changed.  Raises InternalError if the disk refuses that."""
+    """Make durable what this method has changed.  Raises InternalError if the disk refuses that."""
     broker = channel.session.broker
     definitions = broker.definitions
     if definitions is None:
         return
-    error = None
-    if isinstance(method, QueuePurge):
-        if channel.vhost.queue(channel.session, method.queue).durable:
-            error = _write(broker)
-    elif definitions.waiting:
-        record = _record_of(channel, method)
-        if not record or not definitions.is_waiting(record):
-            return
-        error = _write(broker)
-        if not definitions.is_waiting(record):
-            return  # the disk may have refused messages, but it took the declarations
-    if error is not None:
-        raise not_written(error)
+    try:
+        if isinstance(method, QueuePurge):
+            if channel.vhost.queue(channel.session, method.queue).durable:
+                broker.end_turn()
+                broker.store.sync_now()
+        elif not definitions.is_durable:
+            _sync_record(broker, definitions, _record_of(channel, method))
+    except OSError as error:
+        raise not_written(without_traceback(error)) from None
+
+
+def _sync_record(broker: Broker, definitions: Definitions, record: tuple[str, ...]) -> None:
+    """Make the records durable whose keys begin with `record`.  Raises OSError."""
+    if not record:
+        return
+    if definitions.is_waiting(record):
+        broker.end_turn()
+        try:
+            broker.store.flush_or_raise()
+        except OSError:
+            if definitions.is_waiting(record):  # otherwise the disk has refused only messages
+                raise
+
+    # An earlier method may have written the record without an fsync, such as a declaration with `no_wait`.
+    definitions.sync_now()
 
 
 def not_written(error: OSError) -> InternalError:
@@ -76,13 +92,3 @@ def _record_of(channel: Channel, method: Any) -> tuple[str, ...]:
         case ExchangeBind() | ExchangeUnbind():
             return key("binding", method.source, "exchange", method.destination)
     return ()
-
-
-def _write(broker: Broker) -> OSError | None:
-    """End the current batch of the log and write it.  Return the error if the disk refuses."""
-    broker.end_turn()
-    try:
-        broker.store.flush_or_raise()
-    except OSError as error:
-        return without_traceback(error)
-    return None

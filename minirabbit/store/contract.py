@@ -100,6 +100,9 @@ class Store(Protocol):
     def sync(self) -> None:
         """Make the current batch durable as soon as it is written, because a publisher waits for a confirm."""
 
+    def sync_now(self) -> None:
+        """Write the batch, and block until everything is durable, because a client waits for a purge.  Raises OSError."""
+
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Return the messages of these queues, and drop those of all others.  Called once, at the start."""
 

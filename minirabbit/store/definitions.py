@@ -209,6 +209,11 @@ class Definitions:
         """The position up to which nothing can be lost."""
         return self._journal.durable
 
+    @property
+    def is_durable(self) -> bool:
+        """Whether all changes so far are written and synced."""
+        return not self.waiting and self.durable == self.written
+
     def flush(self) -> None:
         """Write the queued declarations.  Raises OSError; the next call then tries again."""
         if not self.waiting:

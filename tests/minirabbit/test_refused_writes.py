@@ -1,4 +1,4 @@
-"""No change is reported as done while the disk refuses to write it."""
+"""No change is reported as done before it is durable, or while the disk refuses to write it."""
 
 import errno
 from random import Random
@@ -7,6 +7,7 @@ import pytest
 
 from minirabbit.wire.methods import (
     BasicGet,
+    BasicQos,
     ExchangeBind,
     ExchangeDeclare,
     ExchangeDelete,
@@ -92,11 +93,7 @@ CHANGES = [
 
 async def fill(live, disk):
     """Declare some things and publish a message.  Then the disk takes nothing more."""
-    client = await live.client()
-    for method in BEFORE:
-        await client.call(method)
-    client.publish("jobs", b"work", delivery_mode=2)
-    await client.call(BEFORE[0])
+    await prepared_client(live)
     disk.options.capacity = 0
 
 
@@ -113,6 +110,73 @@ async def test_a_change_over_amqp_is_refused_until_the_disk_takes_it(disk, chang
         assert type(answer).__name__ == type(change).__name__ + "Ok"
         assert not live.broker.definitions.waiting
         hang_up(live)
+
+
+def declared_and_ready(live):
+    """Return all stored definitions, and the number of ready messages in each queue."""
+    queues = live.broker.virtual_hosts["/"].queues
+    return list(live.broker.definitions.everything()), {name: queue.ready for name, queue in queues.items()}
+
+
+async def prepared_client(live):
+    """Declare some things and publish a message, durably.  Return the client."""
+    client = await live.client()
+    for method in BEFORE:
+        await client.call(method)
+    client.publish("jobs", b"work", delivery_mode=2)
+    await client.call(BEFORE[0])
+    await live.server.make_durable()
+    return client
+
+
+@pytest.mark.parametrize("repeats", [False, True], ids=["first", "after no_wait"])
+@pytest.mark.parametrize("change", CHANGES, ids=lambda method: type(method).__name__)
+async def test_a_change_over_amqp_survives_a_power_failure_right_after_its_reply(disk, change, repeats):
+    async with live_server(disk=disk, dir="data", drain_seconds=0) as live:
+        client = await prepared_client(live)
+        disk.options.fsync_s = (60, 60)  # no fsync in the background ends
+        if repeats and hasattr(change, "no_wait"):
+            client.send(type(change)(**vars(change) | {"no_wait": True}))
+            await client.call(BasicQos())  # after this reply, the change is written
+        await client.call(change)
+        image = disk.image(lambda change: False)
+        answered = declared_and_ready(live)
+        hang_up(live)
+    rebooted = SimulatedDisk(Random(1))
+    rebooted.restore(image)
+    async with live_server(disk=rebooted, dir="data") as live:
+        assert declared_and_ready(live) == answered
+
+
+async def test_transient_things_and_repeated_declarations_cost_no_fsync(disk):
+    async with live_server(disk=disk, dir="data", drain_seconds=0) as live:
+        client = await prepared_client(live)
+        before = disk.fsyncs
+        for method in [
+            *BEFORE,
+            QueueDeclare(queue="transient"),
+            QueueDeclare(queue="replies", durable=True, exclusive=True),
+            ExchangeDeclare(exchange="passing", type="fanout"),
+            QueueBind(queue="jobs", exchange="passing"),
+            QueueBind(queue="replies", exchange="news"),
+            QueuePurge(queue="replies"),
+            QueueDelete(queue="transient"),
+            ExchangeDelete(exchange="passing"),
+        ]:
+            assert type(await client.call(method)).__name__ == type(method).__name__ + "Ok"
+        assert disk.fsyncs == before
+        hang_up(live)
+
+
+@pytest.mark.parametrize(
+    "change", [QueueDeclare(queue="new", durable=True), QueuePurge(queue="jobs")], ids=["declare", "purge"]
+)
+async def test_a_change_whose_fsync_fails_gets_no_reply(disk, change):
+    async with live_server(disk=disk, dir="data", drain_seconds=0) as live:
+        client = await prepared_client(live)
+        disk.fail_next("fsync")
+        client.send(change)
+        assert await client.rest() == b""
 
 
 async def test_a_consumer_declares_and_drains_while_the_disk_refuses_the_change_of_another(disk):
