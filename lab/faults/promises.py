@@ -43,6 +43,7 @@ PROMISES = {
         "Each queue got exactly the messages that match its bindings.",
         "A message that came again was marked as redelivered.",
         "Order, priorities, expiry and length limits were kept.",
+        "An answered declaration, binding, purge or deletion survived every crash.",
     ),
     "rabbit-cluster": (
         "No confirmed message was lost, duplicated, or delivered out of order.",
@@ -50,6 +51,7 @@ PROMISES = {
         "Clients of a majority kept their deliveries, and noticed only a pause.",
         "A minority confirmed nothing, and closed its clients in time.",
         "An answered binding held on every node that served.",
+        "An answered declaration, purge or deletion survived a power failure.",
         "Dead letters survived graceful shutdowns, and timers survived clock faults.",
     ),
     "kv": (

@@ -5,7 +5,7 @@ A promise that comes too early does harm only if the power fails in the next mil
 that.  So we look at the simulated disk whenever such a reply is given.
 
     push, offer, settled        the copies of the keys in the request are durable
-    put, with --sync always     the copy of its key is durable
+    put, get (--sync always)    the copy of its key is durable
     progress says yes           all that the node has received for its new ranges is durable
     any, once it is refilled    all that the node has received after its loss is durable
 """
@@ -17,7 +17,7 @@ from typing import Any, cast
 from kvstore.errors import KvError
 from kvstore.node import Node
 from kvstore.storage.record import unpack_entry
-from kvstore.wire.peer import OFFER, PROGRESS, PUSH, PUT, REMOVABLE
+from kvstore.wire.peer import GET, OFFER, PROGRESS, PUSH, PUT, REMOVABLE
 from simulation.disk import SimulatedFile
 
 Place = tuple[SimulatedFile, int]
@@ -88,7 +88,11 @@ class Promises:
 
         if message in (PUSH.name, OFFER.name, REMOVABLE.name):
             keys = list(arguments[0])
+        elif message in (PUT.name, GET.name) and node.settings.sync == "always":
+            key = arguments[0]
+            shows_nothing = message == GET.name and not node.replica.digest(key)
+            keys = [] if shows_nothing else [key]
         else:
-            keys = [arguments[0]] if message == PUT.name and node.settings.sync == "always" else []
+            keys = []
         self._dispatch(message, version, arguments, on_reply, label)
         promised = places()  # later writes are no part of the promise

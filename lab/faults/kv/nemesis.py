@@ -40,6 +40,7 @@ OF_OPERATORS = ("join", "leave", "remove", "set_properties", "change_n_val")
 CRASH_CHANCE = 0.5
 """How often a crash follows at once, if faults are combined."""
 RESTARTS = ("one", "each in turn", "all")
+ALL_CRASH = ("under load", "during a start", "during a stop", "after a failed fsync")
 MEMBERS_MIN = 2
 """The faults of BETWEEN_MEMBERS need so many members."""
 BETWEEN_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
@@ -244,6 +245,32 @@ class Nemesis:
         for names in {"one": each[:1], "each in turn": each, "all": [self._members]}[which]:
             await asyncio.sleep(0.5)
             await asyncio.gather(*(self._for_a_while("stop", "start", self._random.random(), name) for name in names))
+
+    async def crash_all(self, when: str) -> None:
+        """Cut the power of all members if they wait for their disks, and otherwise kill them.  `when` is in ALL_CRASH.
+
+        The checker excuses no loss for this.
+        """
+        self.record("crash_all", when)
+        crash = "kill" if "power_loss" in self._destructive else "power_loss"
+
+        async def on_all(action: str) -> None:
+            await asyncio.gather(*(self._stage.act(action, name) for name in self._members))
+
+        await asyncio.sleep(1.0)
+        if when == "after a failed fsync" and crash == "power_loss":
+            await on_all("fail_fsync")
+            await on_all("start")  # as a supervisor does: without a reboot, which would empty the page cache
+            await asyncio.sleep(2.0)
+
+        if when == "during a start":
+            await on_all("kill")
+            await on_all(f"{crash} during start")
+        elif when == "during a stop":
+            await on_all(f"{crash} during stop")
+        else:
+            await on_all(crash)
+        await on_all("start")
 
     async def set_properties(self, seconds: float) -> None:
         await self._stage.act("set_properties", "")

@@ -21,6 +21,7 @@ from kvstore.requests.read import Read
 from kvstore.requests.tally import Tally
 from kvstore.requests.write import Write
 from kvstore.storage import merge
+from kvstore.storage.bitcask import Bitcask
 from lab.faults.kv import scenes
 from lab.faults.kv.checker import SLOPPY, STRICT, WEAK
 from lab.faults.kv.simulated import drawn_plan, kv_run
@@ -65,9 +66,16 @@ BUGS = [
     Bug("one-vote-is-enough", "If the other replicas do not answer, one vote counts as a quorum.",
         Change(Operation.is_met, "self.votes_needed", "1"),
         verdict="is lost although only one disk", needs=scenes.lonely_write, seed=1),
-    Bug("ack-before-fsync", "With `--sync always`, a write is acknowledged before it is durable.",
+    Bug("ack-before-fsync", "A write is acknowledged before it is durable, as with `--sync everysec`.",
         Change(Node.__init__, 'settings.sync == "always"', "False"),
         verdict="lost Write", needs=under("blackout", sync="always"), seed=4),
+    Bug("read-before-fsync", "A replica shows a copy that a power failure could still take back.",
+        Change(Coordinator.when_readable, "if self._syncs_always and", "if False and"),
+        verdict="answered get before", needs=under("crash", rounds=1, sync="always", hot_keys=1), seed=1),
+    Bug("append-behind-hole", "After a failed fsync, a restarted node appends behind bytes that never reach the disk.",
+        Change(Bitcask._scan_newest, "self._rewrite(number, data)", "pass"),
+        verdict="lost Write|Records are lost", seed=5,
+        needs=under("clock_jump", rounds=0, nodes=1, sync="always", file_size="32mb", all_crash="after a failed fsync")),
     Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
         Change(Tally.votes, "return votes, primary", "return votes, votes"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=13),
@@ -79,7 +87,7 @@ BUGS = [
         verdict="lost Write", needs=under("wipe"), seed=2),
     Bug("write-forwarded-twice", "A write is forwarded to a second node although the first may have executed it.",
         Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
-        verdict="two siblings", needs=under("pause"), seed=111),
+        verdict="two siblings", needs=under("pause"), seed=112),
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
         Change(Tally.give_up, "if is_new_owner or not self.fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),

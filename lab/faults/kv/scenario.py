@@ -1,8 +1,8 @@
 """The scenario of the key-value store, for simulated and for real nodes.
 
     form a ring ── write the constant keys ── rounds: clients work while faults overlap, then the cluster converges
-                ── an outage, during which requests must succeed ── graceful restarts ── wait until the tombstones are gone
-                ── read every node's own copies ── check
+                ── an outage, during which requests must succeed ── graceful restarts ── a crash of all nodes
+                ── wait until the tombstones are gone ── read every node's own copies ── check
 
 The cluster has converged when the ring is stable, no hint is left, and all Merkle trees are equal.  That must happen within
 CONVERGE_S after the faults have stopped.  clients.py has the workload, nemesis.py the faults, checker.py the guarantees,
@@ -48,6 +48,7 @@ class Plan:
     outage     the kind of outage after the last round, or ""
     tuned      False leaves all options of the nodes at their defaults; the other fields must then name those
     restart    which nodes are shut down gracefully and started in a last round (RESTARTS), or "none"
+    all_crash  when all nodes crash in a round after that (ALL_CRASH), or "never"
     clocks     how the simulated clocks go wrong during the rounds (lab/faults/clocks.py)
     combined   whether two faults may meet the same node, and a crash may follow an operator's command (nemesis.py)
     """
@@ -61,7 +62,7 @@ class Plan:
     patience_s: float = 6.0
     hot_keys: int = 20
     quorums: tuple[str, ...] = (USUAL,)
-    sync: str = "everysec"
+    sync: str = "always"
     request_timeout: float = 3.0
     nodes: int = len(NODES)
     n_val: int = N
@@ -73,6 +74,7 @@ class Plan:
     restart: str = "none"
     clocks: str = "right"
     combined: bool = False
+    all_crash: str = "never"
 
     def names(self) -> list[str]:
         """Return the names of the first members."""
@@ -192,6 +194,8 @@ class Run:
                 await self._converge()
             if self._plan.restart != "none":
                 await self._round(lambda: self._nemesis.restart(self._plan.restart))
+            if self._plan.all_crash != "never":
+                await self._round(lambda: self._nemesis.crash_all(self._plan.all_crash))
             self._note("waiting until the tombstones are gone")
             timeline.paragraph()
             timeline.step("once the tombstones are gone, every replica of every key is read")
@@ -284,6 +288,8 @@ class Run:
                 return with_story(
                     f"{name} has {wrong}", Gravity.ERROR, f"the stats of {name} are still wrong in {figures}"
                 )
+            if stats.get("operations"):  # if the fsync of an owner is slow, an answered write may still leave a hint
+                return f"{name} still waits for the replicas of a request"
             for other, its_stats in seen.items():
                 if stats["tree_roots"][other] != its_stats["tree_roots"][name]:
                     return f"the trees of {name} and {other} differ"

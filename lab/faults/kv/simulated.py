@@ -14,7 +14,7 @@ from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from lab.faults.kv.clients import USUAL, Asked, Count
 from lab.faults.kv.invariants import Watcher
 from lab.faults.kv.invariants_of_replies import Promises
-from lab.faults.kv.nemesis import FAULTS, OF_OPERATORS, RESTARTS
+from lab.faults.kv.nemesis import ALL_CRASH, FAULTS, OF_OPERATORS, RESTARTS
 from lab.faults.kv.outage import OUTAGES
 from lab.faults.kv.scenario import Plan, Run
 from lab.faults.kv.simulated_cluster import SimulatedCluster
@@ -57,11 +57,12 @@ def draw_shape(world: World) -> Plan:
         new_n_val=world.draw("later n_val", (0,) * 10 + N_VALUES),
         outage=world.draw("outage", list(OUTAGES)),
         restart=world.draw("orderly stop", ("none", *RESTARTS)),
+        all_crash=world.draw("crash of all nodes", ("never", *ALL_CRASH)),
         clocks=draw_clocks(world),
         combined=world.draw("combined faults", (False, True, True)),
     )
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
-        return replace(plan, tuned=False, sync="everysec", patience_s=6.0)
+        return replace(plan, tuned=False, sync="always", patience_s=6.0)
     return replace(
         plan,
         n_val=world.draw("n_val", N_VALUES),

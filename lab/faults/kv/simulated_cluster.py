@@ -13,7 +13,8 @@ from kvstore.node import Node
 from kvstore.options import OPTIONS
 from kvstore.server import Server
 from kvstore.stats import stats_of
-from lab.faults.frame import wait_until
+from lab.faults.frame import Violated, wait_until
+from lab.faults.midway import crash_midway
 from lab.faults.redis.wire import Client
 from lab.faults.simulated import Stage
 from serving.readers import read_arguments
@@ -25,6 +26,7 @@ logging.getLogger("kvstore").addHandler(logging.NullHandler())  # simulated erro
 RESP_PORT = 7001
 PEER_PORT = 7101
 STOP_S = 30.0
+FSYNC_WITHIN_S = 3.0
 DAY_MS = 86_400_000
 BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
@@ -95,7 +97,9 @@ class SimulatedCluster(Stage):
     async def stats(self, name: str) -> dict[str, Any] | None:
         if name not in self._serving:
             return None
-        return stats_of(self.nodes[name]) | {"properties": self.nodes[name].view.catalog.own(BUCKET)}
+        node = self.nodes[name]
+        unpublished = {"properties": node.view.catalog.own(BUCKET), "operations": len(node.coordinator.operations)}
+        return stats_of(node) | unpublished
 
     async def act(self, action: str, name: str) -> None:
         if action == "change_n_val":
@@ -107,6 +111,11 @@ class SimulatedCluster(Stage):
             return await self._set_properties({"notfound_ok": self._random.random() < 0.5, mark: True})
         world = self.world
         host = self.world.host(name)
+        if " during " in action:
+            crash, step = action.split(" during ")
+            await crash_midway(world, name, step, getattr(world, crash), self._random)
+            self._serving.discard(name)
+            return None
         if action in ("kill", "power_loss", "wipe"):
             self._serving.discard(name)
         match action:
@@ -119,6 +128,8 @@ class SimulatedCluster(Stage):
                 world.signal(name, signal.SIGTERM)
                 await wait_until(f"the stop of {name}", lambda: not host.running, STOP_S)
                 world.power_loss(name)  # what the stop has not made durable is lost
+            case "fail_fsync":
+                await self._fail_fsync(name)
             case "wipe":
                 world.kill(name)
                 host.disk = SimulatedDisk(world.random(f"disk {host.lives} of {name}"), world.disk_options(name))
@@ -139,6 +150,16 @@ class SimulatedCluster(Stage):
                     await asyncio.sleep(2)
             case _:
                 self.apply(action, name)
+
+    async def _fail_fsync(self, name: str) -> None:
+        """Let the fsyncs of a node fail until it has ended.  If it syncs nothing for a while, kill it."""
+        host = self.world.host(name)
+        host.disk.options.fsync_error = 1.0
+        with suppress(Violated):
+            await wait_until("a failed fsync", lambda: not host.running, FSYNC_WITHIN_S)
+        await self.act("kill", name)
+        host.disk.options.fsync_error = 0.0
+        self.exit_codes.pop(name, None)  # it was right to end with an error
 
     async def _set_properties(self, changes: dict[str, Any]) -> None:
         """Ask one node after another to change the clients' bucket, until one has acknowledged that."""

@@ -58,12 +58,14 @@ class Windows:
 
     deaths   whether dead-lettering is atomic in a crash.  RabbitMQ publishes dead letters without confirms, so after a
              crash a message can be in both queues or in neither
+    synced   whether a declaration, a deletion or a purge survives every stop as soon as it is answered
     """
 
     kill: float = 0.0
     power_failure: float = 3.5
     stop: float = 0.0
     deaths: bool = True
+    synced: bool = True
 
     @property
     def longest(self) -> float:

@@ -3,7 +3,7 @@
 Nobody else touches the queue, so its owner knows what must be in it.  Only the request in flight when the connection is
 lost has an unknown outcome.  The owner then begins another queue, and the old one is checked at the end:
 
-    declared   The queue exists if a message in it was confirmed, or if its declaration is too old to be lost in a crash.
+    declared   The queue exists if its declaration was answered, even if the power failed right after that.
     deleted    A deleted queue does not exist.  Its messages do not return if a queue of that name is declared again.
     contents   Every confirmed message is in the queue, in order, until it is taken out.  After that it is not.
 
@@ -43,16 +43,22 @@ ARGUMENTS: dict[str, dict[str, object]] = {
 class Operation:
     """One operation on the server: a declaration, a deletion, a publication or a removal of messages.
 
-    life   the server's incarnation in which it was sent
-    at     the time of the server's reply, or None if there was none
+    life    the server's incarnation in which it was sent
+    at      the time of the server's reply, or None if there was none
+    synced  whether the server owes an fsync before that reply.  It owes none for an ack
     """
 
     life: int
     at: float | None = None
+    synced: bool = True
 
     def stands(self, history: History) -> bool:
         """Return whether the operation was acknowledged early enough to survive every stop since."""
-        return self.at is not None and history.outlasts(self.at, self.life, history.life)
+        if self.at is None:
+            return False
+        if self.synced and history.windows.synced:
+            return True
+        return history.outlasts(self.at, self.life, history.life)
 
 
 @dataclass(eq=False)
@@ -188,7 +194,7 @@ class Owner:
         if received.body != (oldest.name if oldest else b""):
             raise Violated(f"{queue.name!r} gave {received.body!r}, and its oldest is {oldest and oldest.name!r}")
         if oldest is not None:
-            oldest.removed = Operation(incarnation)
+            oldest.removed = Operation(incarnation, synced=False)
             client.send("basic.ack", received.arguments[0], False)
             await count_ready(client, queue.name)
             oldest.removed.at = self.place.now()

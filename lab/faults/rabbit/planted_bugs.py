@@ -11,6 +11,7 @@ from lab.faults.rabbit.simulated import draw_shape, run_shape
 from minirabbit.broker import Broker
 from minirabbit.connections.confirms import Confirms
 from minirabbit.connections.session import Session
+from minirabbit.handlers import written
 from minirabbit.handlers.publish import confirm
 from minirabbit.queues.consumers import end_subscriptions
 from minirabbit.queues.dead_letters import dead_letter_of
@@ -44,6 +45,7 @@ def under(*faults: str, segment_bytes: int = 16_000_000, **fields: Any) -> Scena
 
 MIXED = Pace(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
 HASTY = Pace(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
+BUSY_OWNERS = under("power_failure", pace=MIXED, rounds=15, publishers=0, owners=4, load_s=(0.1, 0.5))
 
 # fmt: off
 BUGS = [
@@ -65,8 +67,16 @@ BUGS = [
     Bug("multiple-confirms-too-much", "A confirm with `multiple` also covers messages that still wait for their fsync.",
         Change(Confirms.take, "safe.sort()",
                "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
-        verdict="is lost", seed=1,
+        verdict="is lost", seed=3,
         needs=under("power_failure", pace=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
+
+    # What was answered is durable
+    Bug("declared-before-fsync", "A durable declaration is answered before its fsync.",
+        Change(written._sync_record, "definitions.sync_now()", "pass"),
+        verdict="is not there|is there again|is lost|is back", needs=BUSY_OWNERS, seed=1),
+    Bug("purged-before-fsync", "A purge is answered before its fsync.",
+        Change(MessageLog.sync_now, "self._end.sync_now()", "pass"),
+        verdict="had been taken out", needs=BUSY_OWNERS, seed=3),
 
     # What was settled does not come back
     Bug("acks-forgotten", "Recovery ignores the acknowledgements in the log.",
@@ -89,7 +99,7 @@ BUGS = [
         verdict="never done", needs=a_worker_dies, seed=1),
     Bug("shared-body-freed", "A message in several queues is deleted when the first of them has settled it.",
         Change(Segment.settle, "self.drop(queue)", "self.drop(queue)\nself.alive = 0"),
-        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=2),
+        verdict="is lost", needs=under(segment_bytes=2000, routes=("news",), rounds=6), seed=27),
     Bug("dead-letter-written-late", "A dead letter is written one turn after its message was removed from the queue.",
         Change(Broker.end_turn, "self.publish_dead_letters()", "self.store.flush()\nreturn self.publish_dead_letters()"),
         verdict="nor, as a dead letter", needs=under("kill", routes=("delay",), rounds=6), seed=4),

@@ -34,7 +34,7 @@ PACE = Pace(think_s=0.01, largest=200_000)
 LOAD_S = 0.3, 1.5
 REAL_ROUTES = tuple(route for route in ROUTES if route not in ("strict", "claims"))
 REAL_START_S = 300.0  # some seconds on a quiet machine, and more than a minute on a busy one
-REAL_WINDOWS = Windows(kill=3.0, power_failure=3.0, deaths=False)
+REAL_WINDOWS = Windows(kill=3.0, power_failure=3.0, deaths=False, synced=False)
 LAST_MESSAGES = 10  # are published between the failure of the disk and the kill
 ANSWERS_S = 1.0  # how long the kill waits for their confirms
 PLAIN_PATHS = ("--fast_paths", "false")

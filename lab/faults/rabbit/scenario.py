@@ -1,7 +1,8 @@
 """RabbitMQ under faults: clients publish and consume while faults happen, and then every queue is read to its end.
 
     clients    publish by all kinds of routes, consume, requeue, reject, disconnect       clients.py
-    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails, alarms
+    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails, alarms,
+               a crash in the middle of a start or a stop
     operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
     progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
@@ -56,6 +57,7 @@ from mini_former import keep_former_names
 
 CRASHES = ("kill", "power_failure", "stop")
 ALARMS = ("memory_alarm", "disk_alarm")
+MIDWAY = ("crash_in_start", "crash_in_stop")
 ALARM_AFTER_S = 1.5  # the server notices within this time that memory or disk is low, or that it is so no more
 
 
@@ -67,13 +69,16 @@ class Server(frame.Server, Protocol):
 
 
 class ManagedServer(Server, Protocol):
-    """A server for a plan with operators or ALARMS."""
+    """A server for a plan with operators, ALARMS or MIDWAY."""
 
     async def manage(self, request: str, argument: Any) -> None:
         """Ask for a change of the definitions, and return when it is durable.  Raises one of LOST."""
 
     async def set_alarm(self, alarm: str, on: bool) -> None:
         """Make memory or disk space low, or end that."""
+
+    async def crash_midway(self, step: str, how: str) -> None:
+        """Begin a "start" or a "stop", and end it by a "kill" or a "power_failure"."""
 
 
 @dataclass(frozen=True)
@@ -85,7 +90,7 @@ class Plan:
     owners: int = 1
     consumers: int = 2  # of each queue that several may share
     routes: tuple[str, ...] = tuple(ROUTES)
-    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS and ALARMS
+    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS, ALARMS and MIDWAY
     pace: Pace = field(default_factory=Pace)
     windows: Windows = field(default_factory=Windows)
     load_s: tuple[float, float] = (0.1, 0.6)
@@ -192,8 +197,6 @@ class Run(Workload):
         tasks: list[asyncio.Task[None]] = []
         try:
             await self._prepare()
-            if "power_failure" in self.plan.faults:
-                await asyncio.sleep(self.plan.windows.longest)  # a declaration may become durable as late as an ack
             tasks += [asyncio.create_task(client.run()) for client in clients]
             tasks.append(asyncio.create_task(self._run_faults(tasks[: len(publishing)], tasks[len(publishing) :])))
             await self._supervise(tasks)
@@ -273,6 +276,8 @@ class Run(Workload):
                 await self._fail_disk(fault, random)
             elif fault in ALARMS:
                 await self._raise_alarm(fault)
+            elif fault in MIDWAY:
+                await self._crash_midway(fault.removeprefix("crash_in_"), random)
             else:
                 await self._end_server(fault)
                 await self.server.start()
@@ -294,6 +299,16 @@ class Run(Workload):
         actions = {"kill": self.server.kill, "power_failure": self.server.power_failure, "stop": self.server.stop}
         await actions[how]()
         self.history.strikes.append(Strike(how, self.now()))
+
+    async def _crash_midway(self, step: str, random: Random) -> None:
+        """Crash the server in the middle of a "start" or a "stop", and start it again."""
+        if step == "start":
+            await self._end_server("kill")
+        how = random.choice(("kill", "power_failure"))
+        await cast(ManagedServer, self.server).crash_midway(step, how)
+        self.history.strikes.append(Strike(how, self.now()))
+        await self.server.start()
+        self.report.restarts += 1
 
     async def _fail_disk(self, fault: str, random: Random) -> None:
         """Let the disk fail for a while.  The server may go on or end, but must confirm nothing that it cannot keep."""

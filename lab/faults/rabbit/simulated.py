@@ -19,6 +19,7 @@ from typing import Any
 from unittest.mock import patch
 
 from lab.faults.frame import DISK_FAULTS, Violated
+from lab.faults.midway import crash_midway
 from lab.faults.rabbit import scenario
 from lab.faults.rabbit.clients import Pace, routes_of
 from lab.faults.rabbit.host import (
@@ -46,7 +47,7 @@ STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))  # se
 SLOW_DISK_CHANCE = 0.3
 SLOWNESS = 30.0
 LOW_DISK_BYTES = 10_000_000  # the free space during a disk alarm
-FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS)
+FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS, *scenario.MIDWAY)
 PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
 PROMISES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
 """For each kind of publishers: the probability that a session uses transactions, and that it asks for no guarantee."""
@@ -85,6 +86,10 @@ class SimulatedServer(SingleServer):
         else:
             disk = self.host(HOST).disk
             disk.options.capacity = disk.used() + LOW_DISK_BYTES if on else None
+
+    async def crash_midway(self, step: str, how: str) -> None:
+        crash = self.world.kill if how == "kill" else self.world.power_loss
+        await crash_midway(self.world, HOST, step, crash, self._random)
 
     async def _strike(self, crash: Callable[[str], None]) -> None:
         """Crash as every single server does, or sometimes while an fsync takes long."""
@@ -164,6 +169,8 @@ def draw_shape(world: World) -> Shape:
     for route in plan.routes:
         world.meet("route", route, among=ROUTES)
     faults = plan.faults + (alarms if world.draw("alarms", (False, True)) else ())
+    if world.draw("crashes midway", (False, False, True)):
+        faults += scenario.MIDWAY
     return Shape(setup, work, replace(plan, pace=pace, faults=faults, operators=1))
 
 

@@ -8,6 +8,7 @@ from random import Random
 
 from lab.faults.frame import DISK_FAULTS, Violated, wait_until
 from lab.faults.lost_disk import lose_disk
+from lab.faults.midway import crash_midway
 from lab.faults.rabbit.host import PORT
 from lab.faults.rabbit_cluster import scenario
 from lab.faults.rabbit_cluster.queues import SCRAPS
@@ -92,6 +93,20 @@ async def stop_and_start(cluster: Cluster, run: scenario.Run, kind: str, random:
         for node in random.sample(group, len(group)):
             await asyncio.sleep(random.uniform(0, 1.5))
             cluster.start(node)
+
+
+async def black_out(cluster: Cluster, step: str, random: Random) -> None:
+    """Cut the power of all nodes, and start them.  With the `step` "start" or "stop", crash them during such a step too."""
+    world = cluster.world
+    names = [cluster.host_name(node) for node in cluster.nodes]
+    await cluster.strike("power_loss", cluster.nodes)
+    if step == "stop":
+        await cluster.mend("power_loss", cluster.nodes)
+        await asyncio.sleep(ELECTION_S)
+    if step != "none":
+        crash = getattr(world, random.choice(CRASHES))
+        await asyncio.gather(*(crash_midway(world, name, step, crash, random) for name in names))
+    await cluster.mend("power_loss", cluster.nodes)
 
 
 async def sleep_together(cluster: Cluster, seconds: float) -> None:
