@@ -118,6 +118,10 @@ class History:
         """Return whether one of the stops between two incarnations was not clean."""
         return any(stop.how != "stop" for stop in self.strikes[since:until])
 
+    def surely_unclean(self, since: int, until: int) -> bool:
+        """Return whether the server must have taken one of the stops between two incarnations for a crash."""
+        return any(stop.how != "stop" and not stop.may_be_clean for stop in self.strikes[since:until])
+
     def outlasts(self, at: float, since: int, until: int) -> bool:
         """Return whether a change from the time `at` in incarnation `since` must survive until incarnation `until`.
 
@@ -222,7 +226,7 @@ class History:
                 raise Contradicted("it was delivered before, and does not say `redelivered`", again[-1])
             entered = message.life if direct else self._rejected_in(message, incarnation)
             is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
-            if entered is not None and self.unclean(entered, incarnation) and is_known:
+            if entered is not None and self.surely_unclean(entered, incarnation) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
         known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]

@@ -106,7 +106,11 @@ class Reader:
 
 @dataclass(frozen=True)
 class Strike:
-    """The fault that ended one incarnation of the server.  `how` is "kill", "power_failure" or "stop"."""
+    """The fault that ended one incarnation of the server.  `how` is "kill", "power_failure" or "stop".
+
+    may_be_clean   whether a crash came during a graceful shutdown, which may have written its last record by then
+    """
 
     how: str
     at: float
+    may_be_clean: bool = False

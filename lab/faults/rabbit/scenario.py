@@ -306,7 +306,7 @@ class Run(Workload):
             await self._end_server("kill")
         how = random.choice(("kill", "power_failure"))
         await cast(ManagedServer, self.server).crash_midway(step, how)
-        self.history.strikes.append(Strike(how, self.now()))
+        self.history.strikes.append(Strike(how, self.now(), may_be_clean=step == "stop"))
         await self.server.start()
         self.report.restarts += 1
 
