@@ -23,7 +23,7 @@ class Repairing(OneNode):
 
 
 class Pair(TwoNodes):
-    options = f"--n-val 2 --sync always {QUICK}"
+    options = f"--n-val 2 {QUICK}"
 
     def build(self, host, request_stop):
         self.http = f"{host.name}:{HTTP}"

@@ -14,12 +14,12 @@ FIRST = "data/bitcask/00000001"
 class SmallFiles(OneNode):
     """Three items fill a file."""
 
-    options = "--sync always --file-size 1kb --request-timeout 0.1"
+    options = "--file-size 1kb --request-timeout 0.1"
     item_bytes = 300
 
 
 class SmallCluster(ThreeNodes):
-    options = f"--sync always {QUICK}"
+    options = QUICK
 
 
 class Leaving(TwoNodes):
@@ -95,6 +95,7 @@ async def kill_in_a_write(subject):
     disk = subject.world.host("n1").disk
     disk.open("data/bitcask/00000002.data", "a").append(b"k1 and half a record")
     disk.unlink(f"{FIRST}.hint")
+    disk.open("data/bitcask/fsync-failed", "a").close()
 
 
 async def start_and_write(subject):

@@ -20,7 +20,7 @@ SETTLE_S = 4.0
 
 
 class OneNode(Subject):
-    options = "--sync always --file-size 2kb"
+    options = "--file-size 2kb"
     http = ""
 
     def build(self, host, request_stop):
@@ -87,12 +87,12 @@ class OneNode(Subject):
 class OneFile(OneNode):
     """With the default size of files, all data is in the active one."""
 
-    options = "--sync always"
+    options = ""
 
 
 class ThreeNodes(OneNode):
     hosts = ("n1", "n2", "n3")
-    options = f"--sync always --file-size 4kb {QUICK}"
+    options = f"--file-size 4kb {QUICK}"
 
     async def start(self, *names):
         """Start nodes, and give them time to repair each other.  Corruption that spreads shows only then."""
@@ -122,7 +122,7 @@ class TwoNodes(ThreeNodes):
     """Each key has one owner, so no other copy hides a loss."""
 
     hosts = ("n1", "n2")
-    options = f"--n-val 1 --sync always {QUICK}"
+    options = f"--n-val 1 {QUICK}"
 
 
 class Joining(TwoNodes):

@@ -5,7 +5,7 @@ from lab.faults.kv.invariants_of_replies import Promises
 from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
 
 
-@simulated(NO_TREES, nodes=3)
+@simulated(NO_TREES, "--sync everysec", nodes=3)  # otherwise the read itself would wait for the fsync
 async def test_a_node_counts_as_refilled_only_when_what_it_has_pulled_is_durable(rig):
     await rig.fill(10)
     await rig.do("wipe", "n3")
