@@ -106,4 +106,5 @@ class Pipeline:
             if oldest.is_changing:
                 self._changing.remove(oldest.name)
             self._reply(oldest.result)
+            oldest.result = None  # the traceback of an error leads back here, and that cycle would hold the request
         self._on_room()

@@ -21,6 +21,12 @@ class SmallFiles(OneNode):
     options = f"--file-size {FILE_BYTES} --request-timeout 0.3"
 
 
+class OneCommandAtATime(SmallFiles):
+    """Overlapping commands grow the tables of asyncio's tasks to a fixed size, which would blur the memory of few keys."""
+
+    options = f"{SmallFiles.options} --sync everysec"
+
+
 class LargeItems(SmallFiles):
     item_bytes = 2000
 
@@ -66,7 +72,7 @@ SHRINKING = {
         on_disk=True,
     ),
     "deleted keys in memory": Shrinking(
-        SmallFiles,
+        OneCommandAtATime,
         lambda subject: subject.put(neighbours()),
         lambda subject: subject.remove(neighbours()),
         REAP_S + MERGE_S,

@@ -8,13 +8,13 @@ from tests.contracts.servers.kv.subjects import OneNode, ThreeNodes
 
 
 class Lazy(OneNode):
-    """The default settings do not wait for the disk."""
+    """Its replies do not wait for the disk, so the shutdown must sync."""
 
-    options = ""
+    options = "--sync everysec"
 
 
 class ThreeLazy(ThreeNodes):
-    options = ""
+    options = "--sync everysec"
 
 
 async def a_tombstone_is_collected(subject):
