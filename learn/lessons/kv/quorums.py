@@ -80,4 +80,5 @@ async def quorums(cluster: SimulatedCluster) -> AsyncIterator[Part]:
 
 def lesson() -> Iterator[Part]:
     """Play `quorums` on five nodes."""
-    yield from perform(quorums, options=NO_ANTI_ENTROPY)
+    # As in Riak, a replica answers before its fsync.  Otherwise the other replicas would often catch up during that wait.
+    yield from perform(quorums, options=(*NO_ANTI_ENTROPY, "--sync", "everysec"))
