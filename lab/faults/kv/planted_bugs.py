@@ -68,7 +68,7 @@ BUGS = [
         verdict="is lost although only one disk", needs=scenes.lonely_write, seed=1),
     Bug("ack-before-fsync", "A write is acknowledged before it is durable, as with `--sync everysec`.",
         Change(Node.__init__, 'settings.sync == "always"', "False"),
-        verdict="lost Write", needs=under("blackout", sync="always"), seed=4),
+        verdict="lost Write", needs=under("blackout", sync="always"), seed=7),
     Bug("read-before-fsync", "A replica shows a copy that a power failure could still take back.",
         Change(Coordinator.when_readable, "if self._syncs_always and", "if False and"),
         verdict="answered get before", needs=under("crash", rounds=1, sync="always", hot_keys=1), seed=1),
