@@ -58,12 +58,14 @@ class Windows:
 
     deaths   whether dead-lettering is atomic in a crash.  RabbitMQ publishes dead letters without confirms, so after a
              crash a message can be in both queues or in neither
+    synced   whether a declaration, a deletion or a purge survives every stop as soon as it is answered
     """
 
     kill: float = 0.0
     power_failure: float = 3.5
     stop: float = 0.0
     deaths: bool = True
+    synced: bool = True
 
     @property
     def longest(self) -> float:
@@ -115,6 +117,10 @@ class History:
     def unclean(self, since: int, until: int) -> bool:
         """Return whether one of the stops between two incarnations was not clean."""
         return any(stop.how != "stop" for stop in self.strikes[since:until])
+
+    def surely_unclean(self, since: int, until: int) -> bool:
+        """Return whether the server must have taken one of the stops between two incarnations for a crash."""
+        return any(stop.how != "stop" and not stop.may_be_clean for stop in self.strikes[since:until])
 
     def outlasts(self, at: float, since: int, until: int) -> bool:
         """Return whether a change from the time `at` in incarnation `since` must survive until incarnation `until`.
@@ -220,7 +226,7 @@ class History:
                 raise Contradicted("it was delivered before, and does not say `redelivered`", again[-1])
             entered = message.life if direct else self._rejected_in(message, incarnation)
             is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
-            if entered is not None and self.unclean(entered, incarnation) and is_known:
+            if entered is not None and self.surely_unclean(entered, incarnation) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
         known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]
