@@ -15,7 +15,7 @@ from typing import Any
 from ..cluster.buckets import keeps_siblings, quorum_of
 from ..errors import NoQuorum, Unavailable
 from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
-from ..network.peers import result_of
+from ..network.peers import Reply, result_of
 from ..repair.transfer import batches
 from ..replica import Replica
 from ..storage.bitcask import KIND_AT
@@ -37,7 +37,7 @@ class Listing:
         self._peers = coordinator.peers
         self._view = coordinator.view
         self._replica = replica
-        self._peers.serve(LIST, self._on_list)
+        self._peers.serve_later(LIST, self._on_list)
 
     async def pages(self, prefix: bytes, local: bool, within: range = range(PARTITIONS)) -> AsyncIterator[list[bytes]]:
         """Yield the names below the prefix of a bucket or type, each once.  `local` asks this node alone.
@@ -60,7 +60,7 @@ class Listing:
             failed.update(asked - replies.keys())
             if not local:
                 self._check_owners(prefix, partitions, set(replies), complete)
-            elif not replies:  # this node has refused its own request, in `_on_list`
+            elif not replies:  # this node has refused its own request, in `_names`
                 raise NoQuorum("this node has lost records and withholds copies, so the list would be incomplete")
 
             names = await self._existing_names(prefix, properties, replies.values())
@@ -121,7 +121,11 @@ class Listing:
             return True
         return decode(self._replica.read(key)).last_write().exists
 
-    def _on_list(self, prefix: bytes, partitions: Sequence[int]) -> dict[bytes, bool]:
+    def _on_list(self, reply: Reply, prefix: bytes, partitions: Sequence[int]) -> None:
+        """Reply with our names when they are durable.  FLUSHDB skips a deleted key, so that delete must last."""
+        self._coordinator.when_written(partial(reply, self._names(prefix, partitions)))
+
+    def _names(self, prefix: bytes, partitions: Sequence[int]) -> dict[bytes, bool]:
         """Return each name below `prefix` in `partitions`, and whether it has a value.  Raises Unavailable."""
         store = self._replica.store
         if any(key.startswith(prefix) for key in store.withheld):

@@ -95,6 +95,20 @@ async def test_a_delete_that_finds_the_tombstone_of_another_one_waits_for_its_fs
 
 
 @simulated(nodes=1)
+async def test_flushdb_waits_for_the_fsync_of_a_delete_that_it_relies_on(rig):
+    await rig.call("n1", "SET", "k", "v")
+    await sleep(1)
+    for disk in disks_of(rig):
+        disk.options.fsync_s = (0.4, 0.4)
+    first = Client(await rig.open_connection("n1"))
+    first.send([(b"DEL", b"k")])
+    await sleep(0.1)
+    await rig.call("n1", "FLUSHDB")
+    await black_out(rig)
+    assert await rig.call("n1", "GET", "k") is None
+
+
+@simulated(nodes=1)
 async def test_a_read_does_not_wait_for_the_fsync_of_another_key(rig):
     await rig.call("n1", "SET", "old", "v")
     rig.world.slow_disk("n1", 1000)
