@@ -18,10 +18,17 @@ CHANGES_MAX = {"start": 24, "stop": 8}
 WITHIN_S = 1.0
 
 
-async def crash_midway(world: World, name: str, step: str, crash: Callable[[str], None], random: Random) -> None:
+async def crash_midway(
+    world: World,
+    name: str,
+    step: str,
+    crash: Callable[[str], None],
+    random: Random,
+    changes_max: dict[str, int] = CHANGES_MAX,
+) -> None:
     """Begin the `step` "start" or "stop" of the host `name`, and return when `crash` has ended its process."""
     host = world.host(name)
-    host.disk.strike_before(random.randint(1, CHANGES_MAX[step]), partial(crash, name))
+    host.disk.strike_before(random.randint(1, changes_max[step]), partial(crash, name))
     if step == "start":
         world.start(name)
     else:

@@ -170,7 +170,6 @@ class Redis(Servers):
 
     def _started(self, name: str, server: Any) -> None:
         self.running[name] = server
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: server.request_stop())
 
     def _write(self, name: str, path: str, lines: list[str]) -> None:
         replace_file(self.world.host(name).disk, path, "\n".join([*lines, ""]).encode())

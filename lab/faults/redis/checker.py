@@ -166,6 +166,11 @@ class History:
             for failed_at, last_reply_at in self.power_failures
         )
 
+    def forget_reads(self, since: float) -> None:
+        """Excuse what reads have shown after the time `since`.  A server whose log fails shows writes that got no reply."""
+        self.seen = [(value, at) for value, at in self.seen if at < since]
+        self.seen_counts = [(count, at) for count, at in self.seen_counts if at < since]
+
     def report(self, text: str, kind: stories.Kind, found: str, write: str = "", at: float | None = None) -> None:
         """Note a violation with its story: what is `found` now, and which `write` was acknowledged `at` what time."""
         acknowledged = [] if at is None else [Moment(at, f"redis acknowledges {write}")]

@@ -9,6 +9,7 @@ data is loading.  Servers often have bugs in both situations, so this module cau
 """
 
 import asyncio
+import signal
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -151,6 +152,7 @@ def _server_on(host: Host, settings: RedisSettings) -> Server:
 async def _serve(server: Server) -> None:
     """Start `server`, and end the process when it has stopped."""
     server.request_stop, stopping = stop_request()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
     await server.start()
     exit_code = await stopping
     await server.stop()

@@ -70,15 +70,13 @@ class ServerWithShutdown(Server, Protocol):
 
     shut_down       sends SHUTDOWN NOSAVE, and returns when the process has exited
     stop_in_order   sends SHUTDOWN, and cuts the power when the process has exited
-    crash_in_a_stop, crash_in_a_start
-                    begin a graceful shutdown or a start, and kill the process or cut the power before it is over
+    crash_midway    begins the step "stop" or "start", and kills the process or cuts the power before it is over
     back_up         returns the snapshot, and `restore` puts it back
     """
 
     async def shut_down(self) -> None: ...
     async def stop_in_order(self) -> None: ...
-    async def crash_in_a_stop(self, power_fails: bool) -> None: ...
-    async def crash_in_a_start(self, power_fails: bool) -> None: ...
+    async def crash_midway(self, step: str, power_fails: bool) -> None: ...
     def back_up(self) -> bytes: ...
     def restore(self, backup: bytes) -> None: ...
 
@@ -247,10 +245,10 @@ class Run:
         """Crash while the server exchanges its files: a stop saves a snapshot, and a start may begin a new log."""
         server = cast(ServerWithShutdown, self.server)
         began = self._now()
-        await server.crash_in_a_stop(power_fails)
+        await server.crash_midway("stop", power_fails)
         await self._close_gate()
         self._promise.crashed(began, power_fails)
-        await server.crash_in_a_start(power_fails)
+        await server.crash_midway("start", power_fails)
         await self._start_and_check()
 
     async def _restore_a_backup(self, random: Random) -> None:
@@ -321,6 +319,8 @@ class Run:
             if not may_exit and not is_killed:
                 raise Violated(f"the server ended because of {fault}, with appendfsync {self._promise.appendfsync}")
             self._promise.crashed(since, power_failed=False)
+            if is_killed:
+                self.history.forget_reads(since)
             await self.server.start()
             await self._until_ready()
             self._promise.started()

@@ -126,7 +126,6 @@ class SimulatedStage(Stage):
 
     def _started(self, name: str, server: RedisServer) -> None:
         self.servers.watch(name, server)
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: server.request_stop())
 
     def _write(self, name: str, path: str, port: int, lines: list[str]) -> None:
         replace_file(self.host(name).disk, path, "\n".join([f"port {port}", "bind *", *lines, ""]).encode())
