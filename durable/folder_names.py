@@ -13,11 +13,13 @@ import posixpath
 
 from durable.disk import Disk
 from durable.real_disk import RealDisk
+from durable.reserve import ReservingDisk
 
 
 def fsync_dir_soon(disk: Disk, folder: str) -> asyncio.Future[None]:
     """Begin to make all names that `folder` has now durable.  The future ends when they are, or raises OSError."""
-    executor = disk.executor() if isinstance(disk, RealDisk) else None
+    real_disk = disk.wrapped if isinstance(disk, ReservingDisk) else disk
+    executor = real_disk.executor() if isinstance(real_disk, RealDisk) else None
     return asyncio.get_running_loop().run_in_executor(executor, disk.fsync_dir, folder)
 
 

@@ -201,3 +201,12 @@ def test_a_few_views_are_always_mapped_and_a_dropped_one_makes_room(tmp_path, mo
     assert [mapped_file.mapping_of(view) is not None for view in views] == [True, True, False]
     del views[0]
     assert mapped_file.mapping_of(RealDisk().view(str(tmp_path / "file"), 0, 7)) is not None
+
+
+def test_dropping_the_cache_loses_no_bytes_that_are_still_to_be_written(tmp_path):
+    disk = RealDisk()
+    file = disk.open(str(tmp_path / "f"), "a")
+    file.append(b"not synced")
+    disk.drop_cache(file.path)
+    file.close()
+    assert disk.read(file.path) == b"not synced"
