@@ -1,4 +1,4 @@
-"""The fast path for the usual produce: one topic, one partition, no transaction, and no wait for replicas.
+"""The fast path for the usual produce: one topic, one partition, no transaction, and no wait for replicas or the disk.
 
 A reader may skip this file.  handlers/produce.py answers every request in the same way, and `mini.fast.paths=false` leaves
 all of them to it.  docs/benchmarks/README.md says what this path gains.
@@ -9,8 +9,8 @@ In Python, a batch of one record costs the broker as much as a batch of a thousa
 objects: request, topic, partition, and the same again for the response.  This path creates none of them.  It reads a few
 numbers straight from the frame, and packs four numbers into a fixed response.
 
-Everything else is left to the plain path: several partitions, errors, and records that wait for replicas.  A test
-compares the responses and the logs of both paths byte by byte.
+Everything else is left to the plain path: several partitions, errors, and records that wait for replicas or for the disk.
+A test compares the responses and the logs of both paths byte by byte.
 """
 
 from __future__ import annotations
@@ -80,7 +80,8 @@ def quick_produce(
     # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or not (acks == 1 or (acks == -1 and commits_at_once(partition))):
         return None
-    if partition.settings.flush_messages != FOREVER:  # the response may have to wait for an fsync
+    settings = partition.settings
+    if settings.flush_messages != FOREVER and settings.acks_one_awaits_flush:  # it may have to wait for an fsync
         return None
 
     error = 0
@@ -100,6 +101,8 @@ def quick_produce(
         log_start_offset = -1
         count = 0
 
+    if partition.flush_counts:
+        broker.flush_soon(partition)  # acks=1 does not wait for it, but the consumers do
     broker.records_in += count
     head = BEFORE_NAME.pack(FIXED + len(topic), correlation_id, ONE)
     outcome = OUTCOME.pack(ONE, index, error, base_offset, append_time_ms, log_start_offset)

@@ -7,6 +7,8 @@ own start with the fetch after that.  The response is the low watermark: the sma
 it has reached the client's offset, no live replica serves the older records.  Whole segments are deleted at the next
 retention check.
 
+By default, a replica counts its new start only when that is durable, so no crash brings the records back.
+
 Kafka Streams uses this to delete what it has read from its own topics.  User interfaces use it to empty a topic.
 
 Source: KIP-107; Kafka `ReplicaManager.deleteRecords`, `DelayedDeleteRecords`.
@@ -64,10 +66,17 @@ def delete_records(
             await asyncio.sleep(LOOK_S)
         reply(response)
 
-    if told(broker, waiting):
-        reply(response)
+    def wait_for_followers() -> None:
+        if told(broker, waiting):
+            reply(response)
+        else:
+            broker.background.start(wait(), "records deleted on the followers")
+
+    unflushed = [partition for partition, _, _ in waiting if partition.awaits_flush]
+    if unflushed:
+        broker.flush_then(unflushed, wait_for_followers)
     else:
-        broker.background.start(wait(), "records deleted on the followers")
+        wait_for_followers()
 
 
 def leader_of(broker: Broker, topic: str, index: int) -> Partition:
@@ -99,6 +108,10 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
     """Put the low watermark of each partition into its response.  Return whether nothing is left to wait for."""
     done = True
     for partition, response, start in waiting:
+        if partition.log.offline is not None:
+            response.low_watermark = -1
+            response.error_code = ErrorCode.KAFKA_STORAGE_ERROR
+            continue
         if not partition.leading:
             response.low_watermark = -1
             response.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -112,9 +125,13 @@ def told(broker: Broker, waiting: list[tuple[Partition, Answer, int]]) -> bool:
 
 def low_watermark(broker: Broker, partition: Partition) -> int:
     """Return the smallest log start among the live replicas, or -1 if one has not reported its start yet."""
-    starts = [partition.log.log_start_offset]
+    registration = broker.image.partition(partition.topic_id, partition.index)
+    # An eligible leader replica may be elected when it returns, so a durable deletion waits for it even if it is dead.
+    eligible = registration.elr if registration is not None and partition.flush_counts else ()
+    starts = [partition.start_of_own_log()]
     for replica, follower in partition.followers.items():
         registered = broker.image.brokers.get(replica)
-        if registered is not None and not registered.fenced:
+        is_alive = registered is not None and not registered.fenced
+        if is_alive or replica in eligible:
             starts.append(follower.log_start_offset)
     return min(starts)

@@ -4,8 +4,9 @@
     acks=1     the offset, at once
     acks=-1    the offset, when the high watermark has passed it; this is acks=all
 
-If `flush.messages` asks for an fsync, the response waits for it, as in Kafka.  That also slows down a producer that is
-faster than the disk.
+By default, each batch starts an fsync, and the high watermark passes only durable records.  So acks=all waits for the
+disk, and acks=1 does not.  If a user has set `flush.messages`, acks=1 waits for that fsync too, as in Kafka.  That also
+slows down a producer that is faster than the disk.
 
 Begin with `PendingProduce.append`.  Usually there is no transaction, and `verdicts` is None.
 
@@ -31,7 +32,7 @@ from minikafka.handlers.transactional_batches import check_verified, verify
 from minikafka.log.validation import refuse_zstd
 from minikafka.records.batch import Buffer, is_transactional
 from minikafka.replication.partition import Partition
-from minikafka.replication.rules import must_wait
+from minikafka.replication.rules import ACKS_ALL, must_wait
 from minikafka.replication.waiting import WaitingProduce
 from minikafka.transactions.verification import Errors
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -130,8 +131,12 @@ class PendingProduce:
             if self.waiting is None:
                 self.waiting = WaitingProduce(self.broker.deadlines, outcome, self._send)
             self.waiting.wait_for(answer, partition, last_offset + 1)
-        if partition.flush_asked:
+        if not partition.flush_asked:
+            return
+        if self.acks == ACKS_ALL or (self.acks != ACKS_NONE and partition.settings.acks_one_awaits_flush):
             self.unflushed.append((partition, answer))
+        else:
+            self.broker.flush_soon(partition)  # the producer does not wait for it, but the consumers do
 
     def respond(self, timeout_ms: int) -> None:
         """Answer now, later or never, as `acks` says."""
@@ -162,8 +167,6 @@ class PendingProduce:
         if self.any_refused:
             self.context.disconnect("a produce with acks=0 failed")  # the client notices this, and asks for metadata
         self.reply(None)
-        for partition, _ in self.unflushed:
-            self.broker.flush_soon(partition)
 
 
 def after_flush(broker: Broker, unflushed: list[tuple[Partition, Answer]], then: Callable[[], None]) -> None:

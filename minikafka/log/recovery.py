@@ -143,7 +143,7 @@ def _open_log(
 def _restore_first_epochs(log: PartitionLog) -> None:
     """Read the leader epochs of the batches before the first known epoch.
 
-    DeleteRecords drops epochs at once, but the log start offset is saved only now and then.  So a crash may bring back
+    DeleteRecords drops epochs at once, but the log start offset is saved later.  So a crash may bring back
     records without their epochs, and a follower could not find out where it diverges from them.
     """
     known = log.epochs.entries
@@ -278,6 +278,9 @@ def _recover(log: PartitionLog, segment: Segment, closed: ClosedLog | None) -> t
             log.epochs.note(batch.leader_epoch, batch.base_offset)
 
     log.recovered.add(segment.base_offset)
+    # After a failed fsync, the page cache has bytes that will never reach the disk.  If they passed this check, new
+    # records would follow a hole, and would be lost at the next reboot.
+    log.disk.drop_cache(segment.path)
     cut = segment.recover(on_batch, closed.end_offset if closed is not None else None)
     if cut:
         logger.warning("%s: cut %d bytes off the segment at %d", log.name, cut, segment.base_offset)

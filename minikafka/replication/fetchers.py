@@ -1,7 +1,7 @@
 """The connections that replicas are copied over: one to each leader, kept busy by callbacks alone.
 
     connected -> fetch -> response: records written -> next fetch, in the same callback
-                             | if only durable records count (flush.messages=1): after their fsync
+                             | if only durable records count, as by default: after their fsync
                              | nothing to ask for (all partitions back off): after a timer
 
 A task dials, and dials again when the connection is lost; no task waits for a response.
@@ -205,7 +205,6 @@ class Fetchers:
 
     address_of(leader)        returns the address to dial, or None if it is not known
     flush(partitions, then)   syncs their logs, then calls `then`
-    flush_counts              is not used, since each partition has its own; older programs pass it
 
     `Fetcher` explains the other callbacks.
     """
@@ -224,7 +223,6 @@ class Fetchers:
         failed: Callable[[Partition, KafkaError], None],
         truncated: Callable[[Partition], None],
         flush: Callable[[list[Partition], Callable[[], None]], None],
-        flush_counts: bool = False,
         dialler: Dialler = UNPROTECTED,
     ) -> None:
         self.me = me
@@ -239,7 +237,6 @@ class Fetchers:
         self.failed = failed
         self.truncated = truncated
         self.flush = flush
-        self.flush_counts = flush_counts
         self.throttle = Throttle()
         self.links: dict[int, LeaderLink] = {}
         self._leader_of: dict[tuple[bytes, int], int] = {}

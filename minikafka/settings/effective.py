@@ -9,6 +9,10 @@
 The first source that has a value wins.  A topic's setting falls back to a broker's setting of another name.
 Some have several fallbacks in different units: `retention.ms` has `log.retention.ms`, then minutes, then hours.
 
+One default depends on another setting.  `flush.messages` is 1, so that an acknowledged record is durable.  But a user who
+sets `flush.ms` wants to sync by time, and a sync after each record would leave that without effect.  The default is then
+Kafka's, which never syncs by count.
+
 DescribeConfigs lists these values in this order, as *synonyms*; the methods `told_of_...` build that list.  It leaves out
 all values before the first one with the requested name.  For a topic's `retention.ms`, that name is `log.retention.ms`.
 So if only `log.retention.hours` is set, it takes effect, but the list is empty.
@@ -32,6 +36,8 @@ from minikafka.settings.options import defaults, given
 from minikafka.settings.security_options import OF_LISTENERS
 from minikafka.settings.topic_options import TOGETHER, TOPIC_OPTIONS, WITHOUT_EFFECT, Source, TopicOption
 from minikafka.settings.typed_settings import KafkaSettings
+
+NEVER = str(2**63 - 1)
 
 
 class Said(NamedTuple):
@@ -71,10 +77,17 @@ def holding(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Said
         return Said(option.name, own[option.name], Source.TOPIC)
     fallbacks = {follows.name: follows for follows in option.follows}
     candidates = said(layers, *fallbacks)
-    if not candidates:
-        return Said(option.name, option.default, Source.DEFAULT)
-    name, value, source = candidates[0]
-    return Said(name, fallbacks[name].converted(value), source)
+    if candidates:
+        name, value, source = candidates[0]
+        return Said(name, fallbacks[name].converted(value), source)
+    if option.name == "flush.messages" and flushes_by_time(own, layers):
+        return Said(option.name, NEVER, Source.DEFAULT)
+    return Said(option.name, option.default, Source.DEFAULT)
+
+
+def flushes_by_time(own: Mapping[str, str], layers: Layers) -> bool:
+    """Return whether `flush.ms` is set for a topic whose own settings are `own`, by itself or by its broker."""
+    return holding(TOPIC_OPTIONS.options["flush.ms"], own, layers).source is not Source.DEFAULT
 
 
 class Effective:
@@ -93,6 +106,11 @@ class Effective:
     def of_topic(self, topic: str, option: TopicOption) -> Said:
         """Return the value in effect for a setting of a topic, as text and with its source."""
         return holding(option, self._dynamic_settings(ResourceType.TOPIC, topic), self.layers)
+
+    def has_flush_setting(self, topic: str) -> bool:
+        """Return whether the topic or this broker says when to sync the topic's logs."""
+        options = (TOPIC_OPTIONS.options[name] for name in ("flush.messages", "flush.ms"))
+        return any(self.of_topic(topic, option).source is not Source.DEFAULT for option in options)
 
     def of_group(self, group: str, option: TopicOption) -> Said:
         """Return the value in effect for a group: its own setting, or else a default, which brokers may set."""
@@ -138,6 +156,9 @@ class Effective:
             synonyms.append(Said(option.name, option.normal(own), Source.TOPIC))
         if option.follows:
             synonyms += self.told_of_broker(option.follows[0].name)
+        if option.name == "flush.messages" and synonyms[0].source is Source.DEFAULT:
+            # The topic's own flush.ms may have changed this default.
+            return [synonyms[0]._replace(value=self.of_topic(topic, option).value)]
         return synonyms
 
     def told_of_broker(self, name: str) -> list[Said]:
@@ -168,7 +189,10 @@ class Effective:
     @cached_property
     def with_defaults(self) -> Layers:
         """The layers, followed by the defaults."""
-        return (*self.layers, (Source.DEFAULT, defaults(self.settings.table)))
+        values = defaults(self.settings.table)
+        if flushes_by_time({}, self.layers):
+            values["log.flush.interval.messages"] = NEVER
+        return (*self.layers, (Source.DEFAULT, values))
 
     def _dynamic_settings(self, kind: ResourceType, name: str) -> Mapping[str, str]:
         return self.image.configs.get((kind, name), {})

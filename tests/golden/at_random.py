@@ -20,7 +20,7 @@ from minikafka.wire.messages.groups import DeleteGroupsRequest
 from minikafka.wire.messages.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
 from minikafka.wire.types import Struct
 from tests.golden.batches import TIME_MS, batch, produce
-from tests.golden.play import Harness, Theme
+from tests.golden.play import NO_FSYNC, Harness, Theme
 from tests.golden.replay import compared
 from tests.golden.stories.fetch import end_of, fetch, offsets_at
 from tests.golden.stories.groups import RANGE, ROBIN, beat, describe, entered, join, sync
@@ -164,7 +164,7 @@ def main() -> None:
     parser.add_argument("--seeds", type=int, default=50)
     parser.add_argument("--first", type=int, default=1, help="the first seed")
     given = parser.parse_args()
-    theme = Theme("at_random", "", SETTINGS)
+    theme = Theme("at_random", "", (*SETTINGS, NO_FSYNC))
     for seed in range(given.first, given.first + given.seeds):
         theme.story(story(given.kind, seed))
     scenes = []

@@ -41,6 +41,8 @@ CLOSED = "the connection is closed"
 
 Answer = Any  # a response; stories read its fields without a cast for each
 S = TypeVar("S", bound=Struct)
+NO_FSYNC = "log.flush.interval.messages=9223372036854775807"
+"""Kafka's default.  A theme needs it if it reads a record with acks=1 at once, which our default shows after an fsync."""
 
 
 @dataclass

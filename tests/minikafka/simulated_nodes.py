@@ -37,6 +37,8 @@ QUICK = {
     "group.initial.rebalance.delay.ms": 0,
     "auto.create.topics.enable": "false",
 }
+FAST = {"log_flush_interval_messages": 2**63 - 1}
+"""Kafka's default, with which no response waits for the disk."""
 
 
 class Client:

@@ -4,7 +4,7 @@ import pytest
 
 from minikafka.wire.messages.configs import IncrementalAlterConfigsRequest
 from minikafka.wire.messages.fetch import FetchRequest
-from tests.minikafka.simulated_nodes import Client, Nodes, in_world
+from tests.minikafka.simulated_nodes import FAST, Client, Nodes, in_world
 from tests.waiting import eventually
 
 TOPIC = 2, "orders", "flush.messages"
@@ -85,4 +85,4 @@ def test_a_change_to_1_makes_the_earlier_records_durable_on_all_replicas():
         await eventually(lambda: not any(each.log.unflushed for each in replicas(nodes)))
         return [each.log.recovery_point for each in replicas(nodes)]
 
-    assert in_world(story, nodes=3) == [1, 1, 1]
+    assert in_world(story, nodes=3, **FAST) == [1, 1, 1]

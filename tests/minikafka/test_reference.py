@@ -14,7 +14,7 @@ from minikafka.wire.messages.groups import FindCoordinatorRequest
 from tests.golden.transactional import Producer
 from tests.minikafka.compaction.logs import clean, end, new_log, roll, shown, write
 from tests.minikafka.log.fixtures import NOW
-from tests.minikafka.simulated_nodes import in_world
+from tests.minikafka.simulated_nodes import FAST, in_world
 
 REFERENCE = Path(__file__).parents[2] / "docs/minikafka.md"
 
@@ -62,8 +62,9 @@ def life_of_a_transaction():
         await ask(producer.produce("output", 0), 12, ", and then the program is killed")
         await ask(Producer("t").init(), 5, " of its successor")
 
+    # With FAST, a batch is committed by its append, so each line can show the last stable offset that results from it.
     with patch.object(Partition, "append", traced):
-        in_world(story, transaction_state_log_num_partitions=1, offsets_topic_num_partitions=1)
+        in_world(story, transaction_state_log_num_partitions=1, offsets_topic_num_partitions=1, **FAST)
     return "\n".join(lines)
 
 

@@ -9,9 +9,11 @@ from minikafka.wire.messages.fetch import FetchRequest
 from minikafka.wire.messages.produce import ProduceRequest
 from minikafka.wire.messages.transactions import InitProducerIdRequest
 from tests.golden.batches import TIME_MS, batch, changed, message_set, produce, records_of
-from tests.golden.play import Connection, Harness, Theme
+from tests.golden.play import NO_FSYNC, Connection, Harness, Theme
 
-theme = Theme("produce", "Produce: what a leader takes, and each way in which it refuses", ("log.retention.ms=-1",))
+theme = Theme(
+    "produce", "Produce: what a leader takes, and each way in which it refuses", ("log.retention.ms=-1", NO_FSYNC)
+)
 
 
 def read_all(connection: Connection, topic: str) -> None:

@@ -83,7 +83,7 @@ def test_the_answer_lists_every_setting_and_where_it_comes_from():
     assert settings["segment.bytes"] == ("3000000", 1)
     assert settings["min.insync.replicas"] == ("1", 3)
     assert settings["retention.ms"] == ("7200000", 4)
-    assert settings["flush.messages"] == ("9223372036854775807", 5)
+    assert settings["flush.messages"] == ("1", 5)
 
 
 def test_validate_only_goes_all_the_way_and_writes_nothing():

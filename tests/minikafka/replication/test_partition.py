@@ -330,3 +330,17 @@ def test_a_full_follower_joins_only_if_it_is_needed_and_lacks_nothing(isr, full,
     append(partition, acks=1)
     fetched(partition, 3, 1 - lacks)
     assert (partition.proposal is not None, partition.waits_for(3, 0)) == (joins, joins)
+
+
+async def test_a_follower_that_has_missed_a_durable_deletion_joins_only_when_it_reports_the_new_start():
+    partition = replica(min_isr=1, flush_counts=True)
+    partition.update(registration(isr=(1,)), now_ms=0)
+    append(partition, "a", "b")
+    await partition.log.flush()
+    partition.advance_high_watermark(0)
+    partition.log.advance_log_start(1)
+
+    partition.follower_fetched(2, 12, offset=2, log_start=0, now_ms=0)
+    assert partition.proposal is None
+    partition.follower_fetched(2, 12, offset=2, log_start=1, now_ms=0)
+    assert partition.proposal.isr == (1, 2)

@@ -19,6 +19,7 @@ OTHERWISE = {
     "broker.session.timeout.ms": "2500",
     "broker.heartbeat.interval.ms": "500",
     "controller.quorum.election.timeout.ms": "500",
+    "log.flush.interval.messages": "1",
 }
 """Defaults that are not Kafka's."""
 NOT_IN_ITS_TABLE = {

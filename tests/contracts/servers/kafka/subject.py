@@ -26,7 +26,6 @@ TOPIC = "items"
 PLACE = (TOPIC, 0)
 PORT = 9092
 SETTINGS = {
-    "log.flush.interval.messages": 1,  # otherwise Kafka does not call an acknowledged record durable
     "offsets.topic.num.partitions": 1,
     "broker.heartbeat.interval.ms": 100,
     "broker.session.timeout.ms": 300,
