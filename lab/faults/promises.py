@@ -32,6 +32,7 @@ PROMISES = {
     "kafka": (
         "Every acknowledged record was at its offset, in every replica.",
         "Where brokers were only shut down gracefully, that also held for acks=1.",
+        "Where brokers synced each write, as by default, no deleted record came back.",
         "Idempotent producers' records were stored once, and in order.",
         "Groups kept their committed offsets, and skipped no record.",
         "With KIP-848, a partition moved on only after its owner let go or was fenced.",

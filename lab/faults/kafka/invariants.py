@@ -5,6 +5,7 @@
     in sync        every replica in the controller's ISR has every record that was ever committed, which means below the
                    highest high watermark that any leader of the partition has had, unless its topic allows unclean elections
     watermark      a leader's high watermark never falls within its epoch, and never passes the end of its log
+    deleted        if the brokers sync each write, no later leader serves records whose deletion was acknowledged
     progress       a leader that is alone in sync, and has no follower to wait for, has committed its whole log
 
 If one of these is broken, clients see the loss only sometimes, and later.  Here it is reported at once.  The checks
@@ -38,7 +39,16 @@ class Invariants:
         self._epochs: dict[Key, int] = {}
         self._watermarks: dict[tuple[Key, int, bytes], int] = {}  # partition, epoch, life of the broker
         self._committed: dict[Key, int] = {}
+        self._deleted: dict[tuple[str, int], tuple[int, int]] = {}  # partition -> (leader epoch, log start)
         self._offset = -1
+
+    def demand_deleted(self, nodes: Mapping[int, Node], topic: str, index: int, start: int) -> None:
+        """Note an acknowledged DeleteRecords.  The present leader and all later ones must begin at `start` or above."""
+        brokers = [node.broker for node in nodes.values() if node.broker is not None]
+        registrations = [broker.registration_named(topic, index) for broker in brokers]
+        epochs = [each.leader_epoch for each in registrations if each is not None]
+        if epochs:
+            self._deleted[topic, index] = max(epochs), start
 
     def look(self, nodes: Mapping[int, Node]) -> None:
         """Check all running nodes.  Raises InvariantViolated."""
@@ -73,6 +83,11 @@ class Invariants:
         if waits_for_nothing(partition) and watermark < end:
             text = f"progress: {partition} on broker {number} ends at {end}"
             raise violated(text, "A leader does not commit its records, although it has no follower to wait for.")
+        since_epoch, deleted_below = self._deleted.get((partition.topic, partition.index), (0, 0))
+        start = partition.log.log_start_offset
+        if epoch >= since_epoch and start < deleted_below:
+            text = f"deleted: {partition} on broker {number} begins at {start}, and not at {deleted_below}"
+            raise violated(text, f"The deleted records from offset {start} to {deleted_below - 1} are back.")
         life = (key, epoch, node.incarnation)
         if watermark < self._watermarks.get(life, 0):
             text = f"watermark: {partition} on broker {number} had {self._watermarks[life]} before"

@@ -2,8 +2,8 @@
 
 A seed draws one of three kinds of settings:
 
-    defaults     those of Apache Kafka.  A session lasts nine seconds, and a follower may lag for thirty
-    unset        what minikafka uses if nothing is set; it finds a dead broker sooner than Kafka does
+    defaults     those of Apache Kafka.  A session lasts nine seconds, a follower may lag for thirty, and nothing is synced
+    unset        what minikafka uses if nothing is set; it finds a dead broker sooner than Kafka does, and syncs each write
     short        timeouts below a second, and drawn values for min.insync.replicas, flushing, codecs and segments
 
 Source: Kafka's documentation, "Broker Configs".  Next: simulated.py runs a scenario on the cluster.
@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from lab.faults.kafka.clients import Pace
 from lab.faults.kafka.compression import CODECS
 from lab.faults.kafka.nemesis import FAULTS, FLUSHED_FAULTS, LINK_FAULTS, NemesisSettings
-from lab.faults.kafka.simulated_cluster import Shape
+from lab.faults.kafka.simulated_cluster import FLUSH_SETTING, NEVER, Shape
 from simulation.world import World
 
 Settings = dict[str, object]
@@ -23,6 +23,7 @@ KAFKAS_DEFAULTS: Settings = {
     "broker.heartbeat.interval.ms": 2000,
     "broker.session.timeout.ms": 9000,
     "controller.quorum.election.timeout.ms": 1000,
+    FLUSH_SETTING: NEVER,
 }
 """The defaults of Apache Kafka that differ from ours."""
 SLOWNESS = {"defaults": 8, "unset": 5, "short": 1}
@@ -33,7 +34,7 @@ SEGMENTS: dict[str, Settings] = {
     "6 batches": {"log.index.size.max.bytes": 72, "log.index.interval.bytes": 0},
 }
 """`segment.bytes` cannot be below 1 MiB, so a small segment ends because its index is full."""
-FIRST_FLUSH_INTERVALS = {"from each write": 1, "from never": 2**63 - 1}
+FIRST_FLUSH_INTERVALS = {"from each write": 1, "from never": NEVER, "from unset": None}
 """The log.flush.interval.messages in the brokers' files, if an operator changes it later (simulated_flushing.py)."""
 QUICK_RETENTION: Settings = {"log.retention.check.interval.ms": 500, "log.segment.delete.delay.ms": 100}
 
@@ -44,6 +45,7 @@ class Layout:
 
     controllers   the first so many nodes are controllers as well as brokers
     flushed       each write gets an fsync
+    flush_unset   that is so by default, and not by log.flush.interval.messages=1
     compression   the `compression.type` of the brokers
     moves         partitions move during the faults (moves.py)
     spare         so many more brokers are started for them
@@ -66,6 +68,7 @@ class Layout:
     stops: str = "none"
     loses_disk: bool = False
     flush_changes: str = "none"
+    flush_unset: bool = False
 
     @property
     def slowness(self) -> int:
@@ -83,7 +86,7 @@ class Layout:
             shape.settings |= QUICK_RETENTION | {
                 "default.replication.factor": self.replicas,
                 "min.insync.replicas": self.min_isr,
-                "log.flush.interval.messages": 1 if self.flushed else 2**63 - 1,
+                FLUSH_SETTING: 1 if self.flushed else NEVER,
                 "compression.type": self.compression,
             }
         else:
@@ -92,7 +95,9 @@ class Layout:
                 shape.settings |= self._internal_topics(replicas=2, min_isr=1)
         if self.flush_changes != "none":
             shape.changes_flushing = True
-            shape.settings["log.flush.interval.messages"] = FIRST_FLUSH_INTERVALS[self.flush_changes]
+            shape.set_flush_interval(FIRST_FLUSH_INTERVALS[self.flush_changes])
+        elif self.flush_unset:
+            shape.set_flush_interval(None)
 
     @staticmethod
     def _internal_topics(replicas: int, min_isr: int) -> Settings:
@@ -152,13 +157,18 @@ def draw_layout(world: World, moves: bool = False) -> Layout:
     if moves:
         spare = world.draw("spare brokers", (1, 2) if nodes < 3 else (0, 1, 1, 2))
     if settings != "short":
-        return Layout(nodes, controllers, replicas, settings, moves=moves, spare=spare)
+        unset = settings == "unset"
+        return Layout(
+            nodes, controllers, replicas, settings, flushed=unset, flush_unset=unset, moves=moves, spare=spare
+        )
+    flush = world.draw("flush", ("never", "never", "each write", "unset", "unset"))
     return Layout(
         nodes,
         controllers,
         replicas,
         min_isr=world.draw("min.insync.replicas", [each for each in (1, 2, 2, 2, 3) if each <= replicas]),
-        flushed=world.draw("flush", ("never", "each write")) == "each write",
+        flushed=flush != "never",
+        flush_unset=flush == "unset",
         compression=world.draw("compression.type", ("producer", "producer", "uncompressed", *CODECS[1:])),
         segments=world.draw("segments", tuple(SEGMENTS)),
         moves=moves,

@@ -6,7 +6,8 @@ What a broker guarantees to survive depends on when it syncs, and the nemesis st
                  time loses power, and only when all replicas are in sync.  No broker is killed until it is in sync again.
                  The reason: both would come back without the mark of a clean stop, so the controller could trust neither.
                  With min.insync.replicas=1, no machine loses power: it may hold the only copy of a record.
-    flushed      (log.flush.interval.messages=1)  Anything is allowed; all machines may lose power at once.
+    flushed      (our default, or log.flush.interval.messages=1)  Anything is allowed: all machines may lose power at once,
+                 and a broker may crash in the middle of its start or of its stop.
 
 Source: Kafka's documentation, "Application vs. OS flush management"; KIP-966; Jepsen's nemeses.
 """
@@ -27,7 +28,7 @@ FAULTS = (
     "kill", "kill_all", "kill_controller", "restart_storm", "power_loss", "pause", "cut_off", "cut_one_way", "cut_pair",
     "isolate_controller", "slow_disk", "clock_rate", "rolling_restart", "stop",
 )  # fmt: skip
-FLUSHED_FAULTS = ("power_loss_of_all", "strike")
+FLUSHED_FAULTS = ("power_loss_of_all", "strike", "crash_in_start", "crash_in_stop")
 LINK_FAULTS = ("cut_off", "cut_one_way", "cut_pair", "isolate_controller")
 
 
@@ -35,8 +36,11 @@ class Cluster(BaseCluster, Protocol):
     """What a nemesis can do to brokers.  A broker is named by its node id, and is a leader if it leads some partition."""
 
     def nodes(self) -> list[int]: ...
-    def strike(self, node: int, steps: int) -> None:
-        """Cut the broker's power just before step number `steps` of its coming writes.  1 is the next step; 0 cancels."""
+    def strike(self, node: int, steps: int, only_kill: bool = False) -> None:
+        """Cut the broker's power just before step number `steps` of its coming writes.  1 is the next step; 0 cancels.
+
+        only_kill  kill the process instead, so that the page cache survives
+        """
 
     def controller(self) -> int | None:
         """Return the active controller, if the stage knows one."""
@@ -159,6 +163,29 @@ class Nemesis(BaseNemesis):
         await self._lasting()
         self.cluster.strike(node, 0)
         self._start(node)
+
+    async def crash_in_start(self) -> None:
+        """Kill a broker, and crash it again while it recovers its logs."""
+        node = self._victim()
+        self.cluster.kill(node)
+        self._start(node)
+        await self._crash_soon(node)
+        self._start(node)
+
+    async def crash_in_stop(self) -> None:
+        """Crash a broker during its graceful shutdown."""
+        node = self._victim()
+        if self.cluster.running(node):
+            self.cluster.terminate(node)
+            await self._crash_soon(node)
+            await self._until_ended(node)
+            self._start(node)
+
+    async def _crash_soon(self, node: int) -> None:
+        """Kill a broker or cut its power, between two of its next disk operations."""
+        self.cluster.strike(node, self.random.randint(1, 40), only_kill=self.random.random() < 0.5)
+        await self._lasting()
+        self.cluster.strike(node, 0)
 
     async def stop(self) -> None:
         """Stop a broker cleanly, and start it again later."""

@@ -182,7 +182,7 @@ class RealCluster(RealNodes[int]):
     def clock_rate(self, node: int, rate: float) -> None:
         """Do nothing.  Only the simulator can change clocks."""
 
-    def strike(self, node: int, steps: int) -> None:
+    def strike(self, node: int, steps: int, only_kill: bool = False) -> None:
         self.power_loss(node)
 
     # -- what it knows ------------------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ import asyncio
 
 from lab.faults.kafka import wire
 from lab.faults.kafka.cut_off_leader import PARTITION, TOPIC, Course, begin
-from lab.faults.kafka.simulated_cluster import NODES, Shape, name_of
+from lab.faults.kafka.simulated_cluster import FLUSH_SETTING, NEVER, NODES, Shape, name_of, watched
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -15,13 +15,16 @@ from simulation.world import World
 FAILOVER_S = 8.0  # enough for a new controller, the end of the old sessions, and an election
 
 
-async def begin_quietly(world: World) -> tuple[Course, tuple[int, ...]]:
-    """Start with the default timeouts, a good network and quick disks.  Return the course and the replicas, leader first."""
+async def begin_quietly(world: World, settings: dict[str, object] | None = None) -> tuple[Course, tuple[int, ...]]:
+    """Start with a good network and quick disks.  Return the course and the replicas, leader first.
+
+    Except for `settings`, the brokers have our default timeouts.  As in Kafka, no response waits for an fsync.
+    """
     world.network.options = NetworkOptions()
     for node in NODES:
         world.host(name_of(node)).disk.options = DiskOptions(stall=0.0)
     shape = Shape(world.random("shape"), flushed=False)
-    shape.settings.clear()
+    shape.settings = {FLUSH_SETTING: NEVER, **(settings or {})}
     course = await begin(world, shape)
     return course, course.cluster.replicas(TOPIC)[PARTITION]
 
@@ -85,6 +88,39 @@ async def follower_loses_power(world: World) -> None:
     cluster.start(outdated)
     await asyncio.sleep(FAILOVER_S)
     cluster.heal()
+    await verify(course)
+
+
+async def proposal_takes_long(world: World) -> None:
+    """Let a follower fall behind again while the controllers store that it is in sync.  Raises Violated."""
+    settings: dict[str, object] = {
+        "replica.lag.time.max.ms": 600,
+        "broker.session.timeout.ms": 30_000,
+        "controller.quorum.election.timeout.ms": 5000,
+    }
+    course, (leader, *followers) = await begin_quietly(world, settings)
+    cluster = course.cluster
+    follower = next(each for each in followers if each != cluster.controller())
+    broker = cluster.running_nodes[leader].broker
+    assert broker is not None
+    partition = broker.partition_named(TOPIC, PARTITION)
+    ann = await course.producer("ann")
+    cluster.cut(leader, follower)
+    await course.served(ann, 0)  # only after the follower has left the in-sync set
+
+    for node in NODES:
+        cluster.host(node).disk.options = DiskOptions(fsync_s=(2.0, 2.0), stall=0.0)
+    cluster.heal()
+    await course.until("a proposal", lambda: partition.proposal is not None)
+    cluster.cut(leader, follower)
+    await asyncio.sleep(1.0)  # now only the proposal makes the leader wait for this follower
+    await course.produce(leader, ann, 1)
+    await watched(cluster, asyncio.sleep(FAILOVER_S))
+
+    for node in NODES:
+        cluster.host(node).disk.options = DiskOptions(stall=0.0)
+    cluster.heal()
+    await course.served(ann, 1)
     await verify(course)
 
 

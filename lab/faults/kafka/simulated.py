@@ -182,7 +182,7 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
             return await judge_folders(world, layout)
         layout = replace(layout, clocks=draw_clocks(world), stops=world.draw("orderly stops", ("none", *STOPS)))
         layout = replace(layout, loses_disk=layout.min_isr > 1 and world.draw("lost disk", (False, True, True, True)))
-        flush_changes = world.draw("changes of flushing", ("none",) * 4 + tuple(FIRST_FLUSH_INTERVALS))
+        flush_changes = world.draw("changes of flushing", ("none",) * 6 + tuple(FIRST_FLUSH_INTERVALS))
         layout = replace(layout, flush_changes=flush_changes)
         if transactions:
             fault = world.random("dead connections").choice(DEAD_CONNECTIONS)

@@ -41,6 +41,8 @@ NODES = (1, 2, 3)
 DATA = "data"
 WATCH_S = 0.01
 REFILL_S = 60.0
+FLUSH_SETTING = "log.flush.interval.messages"
+NEVER = 2**63 - 1
 MIN_ISR_SETTINGS = {"__transaction_state": ("transaction.state.log.min.isr", 2)}
 """The topics whose min.insync.replicas comes from a setting of their own, with its default."""
 
@@ -83,10 +85,17 @@ class Shape:
             "min.insync.replicas": min_isr,
             "offsets.topic.num.partitions": 1,
             "leader.imbalance.check.interval.seconds": random.choice((2, 300)),
-            "log.flush.interval.messages": 1 if flushed else 2**63 - 1,
+            FLUSH_SETTING: 1 if flushed else NEVER,
             "group.initial.rebalance.delay.ms": random.choice((0, 200)),
             "group.min.session.timeout.ms": 100,
         }
+
+    def set_flush_interval(self, messages: int | None) -> None:
+        """Put log.flush.interval.messages into the brokers' files.  With None, leave it to the default."""
+        if messages is None:
+            self.settings.pop(FLUSH_SETTING, None)
+        else:
+            self.settings[FLUSH_SETTING] = messages
 
     def of(self, node: int) -> Any:
         """Return the settings of one node."""
@@ -116,6 +125,7 @@ class SimulatedCluster(Nodes):
             shape.settings["mini.fast.paths"] = "false"
         self.running_nodes: dict[int, Node] = {}  # the newest Node of each host, even if it is dead
         self.failed_nodes: list[int] = []  # those that have ended their own process because of an error
+        self.invariants = Invariants()
 
     def nodes(self) -> list[int]:
         return list(self.shape.nodes)
@@ -144,6 +154,12 @@ class SimulatedCluster(Nodes):
     def min_isr(self, topic: str) -> int:
         name, default = MIN_ISR_SETTINGS.get(topic, ("min.insync.replicas", 1))
         return int(str(self.shape.settings.get(name, default)))
+
+    def flushes_by_default(self) -> bool:
+        return FLUSH_SETTING not in self.shape.settings
+
+    def demand_deleted(self, topic: str, partition: int, offset: int) -> None:
+        self.invariants.demand_deleted(self.live(), topic, partition, offset)
 
     def met(self, kind: str, name: str) -> None:
         self.world.note(f"{kind}: {name}")
@@ -177,8 +193,8 @@ class SimulatedCluster(Nodes):
             self.failed_nodes.append(number)
         sys.exit(exit_code)
 
-    def strike(self, node: int, steps: int) -> None:
-        self._strike(node, steps, self.power_loss, DATA)
+    def strike(self, node: int, steps: int, only_kill: bool = False) -> None:
+        self._strike(node, steps, self.kill if only_kill else self.power_loss, DATA)
 
     def terminate(self, node: int) -> None:
         self.world.signal(name_of(node), signal.SIGTERM)
@@ -281,12 +297,11 @@ async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
 
     No fault may make a node end its own process.  The nemesis would start it again, and so hide that from the clients.
     """
-    invariants = Invariants()
     indexes = Indexes()
     while True:
         if cluster.failed_nodes:
             raise InvariantViolated(f"node {cluster.failed_nodes[0]} has ended by itself, because of an error")
-        invariants.look(cluster.live())
+        cluster.invariants.look(cluster.live())
         if cluster.shape.rebuilds_indexes:
             indexes.look(cluster.live())
         await asyncio.sleep(every_s * cluster.shape.slowness**2)  # such a cluster has many more partitions, too

@@ -6,7 +6,8 @@
 Each is set to 1, set to a larger value, or deleted.  After each change, the clients must still be served.  A broker that
 waits for an fsync by the old value, but starts one by the new value, would commit nothing.
 
-If the nemesis may cut the power of all machines afterwards, the last changes give all topics the value 1.  The faults
+If the nemesis may cut the power of all machines afterwards, the last changes give all topics the value 1.  If the
+brokers' files have no flush setting, they only delete the settings, so that the default holds again.  The faults
 begin only when all replicas have that value and have synced.  Otherwise the faults meet whichever values were drawn last.
 
 Source: Kafka's documentation, "Application vs. OS flush management" and "Updating Broker Configs".
@@ -110,7 +111,8 @@ class FlushChanges:
         """Give all topics the value 1, and wait until all replicas have synced what they hold.  Raises Violated."""
         for setting in list(self._values):
             await self._change(operator, setting, None)
-        await self._change(operator, DEFAULT_OF_BROKERS, "1")
+        if not self._cluster.flushes_by_default():
+            await self._change(operator, DEFAULT_OF_BROKERS, "1")
 
         def all_have_the_value() -> bool:
             return all(replica.settings.flush_messages == 1 for replica in self._replicas())
