@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import TypeVar
 
 from lab.faults.frame import wait_until
-from lab.faults.kafka.simulated_cluster import CLIENTS, Shape, SimulatedCluster, name_of
+from lab.faults.kafka.simulated_cluster import CLIENTS, FLUSH_SETTING, NEVER, Shape, SimulatedCluster, name_of
 from minikafka.client.cluster import Cluster
 from minikafka.client.consumer import Consumed, Consumer
 from minikafka.client.offsets import EARLIEST
@@ -18,12 +18,15 @@ LATENCY_S = 0.001  # one way
 
 
 class Fixed(Shape):
-    """Brokers with the default settings, except for `settings`.  The last one is also the only controller."""
+    """Brokers with the default settings, except for `settings`.  The last one is also the only controller.
+
+    The lessons are about Kafka, so these brokers have its flush setting: no response waits for the disk.
+    """
 
     def __init__(self, brokers: int, settings: Mapping[str, object]) -> None:
         self.nodes = tuple(range(1, brokers + 1))
         self.voters = (brokers,)
-        self.settings = dict(settings)
+        self.settings = {FLUSH_SETTING: NEVER, **settings}
 
 
 def run(scenario: Scenario[T]) -> T:
