@@ -29,7 +29,7 @@ DAY_MS = 86_400_000
 
 
 class Plain(OneNode):
-    """The default timeouts, and no fsync for each write.  The client's own clock stands still."""
+    """The default timeouts.  The client's own clock stands still."""
 
     common_settings: ClassVar = {
         "offsets.topic.num.partitions": 1,
@@ -69,9 +69,12 @@ class ThreePlain(Plain):
 
 
 class SmallFetches(ThreePlain):
-    """A follower that leaves the in-sync set stays eligible, and it needs a fetch for each batch."""
+    """A follower that leaves the in-sync set stays eligible, and it needs a fetch for each batch.
 
-    settings = "min.insync.replicas=3 replica.fetch.max.bytes=1"
+    It does not sync each batch too.  That would take longer than a stopping leader waits.
+    """
+
+    settings = "min.insync.replicas=3 replica.fetch.max.bytes=1 log.flush.interval.messages=9223372036854775807"
 
 
 class OneTransactionLog(ThreePlain):
