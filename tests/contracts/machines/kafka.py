@@ -50,7 +50,7 @@ def fill(connection, topic, partitions, value):
         """A new partition refuses records until the broker has become its leader."""
         batches = [ProduceRequest.Topic.Partition(index=index, records=batch) for index in unwritten]
         data = [ProduceRequest.Topic(name=topic, partition_data=batches)]
-        response = ask(connection, ProduceRequest(transactional_id=None, acks=1, timeout_ms=60_000, topic_data=data), 7)
+        response = ask(connection, ProduceRequest(acks=-1, timeout_ms=60_000, topic_data=data), 7)
         for each in response.responses[0].partition_responses:
             assert each.error_code != ErrorCode.KAFKA_STORAGE_ERROR, "a write fails"
             if not each.error_code:
