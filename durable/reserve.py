@@ -104,6 +104,7 @@ class ReservingDisk:
         self.listdir = disk.listdir
         self.rmdir = disk.rmdir
         self.fsync_dir = disk.fsync_dir
+        self.free_bytes = disk.free_bytes
         self.drop_cache = disk.drop_cache
         self.lock = disk.lock
         self.view = disk.view

@@ -88,8 +88,7 @@ class Option:
     secret     never shown in logs or help
     hidden     may appear in files and arguments only: no CONFIG GET, SET or REWRITE (Redis's loadmodule)
     listed     False: CONFIG GET answers to the full name alone, not to patterns
-    volatile   the value names a file whose content may change, such as a certificate: every `set` calls the listeners, even
-               if the name is still the same
+    volatile   every `set` calls the listeners, even with the same value, which may name a renewed certificate
     effect     False: accepted and answered, but changes nothing here; the log names those that a user changed
     lacking    the option protects something, and this server does not have it: a sentence that says so and what to do.
                Any value but the default refuses the start with this sentence, since a user who is told nothing would
@@ -454,7 +453,6 @@ class Settings:
             new[option.attribute] = option.kind.amend(before, value)
             as_given[option.attribute] = name, text
         self._apply(new, as_given)
-        self._set_while_running.update(self.table.named[name.lower()].name for name, _ in pairs)
 
     def _check_names(self, pairs: list[tuple[str, str]], protected: bool) -> None:
         """Raise SettingError unless each option may be set now, and occurs once.  An unknown one is reported first."""
@@ -480,6 +478,8 @@ class Settings:
         volatile = {option.attribute for option in self.table.options if option.volatile}
         changed = [attribute for attribute in new if new[attribute] != old[attribute] or attribute in volatile]
         self.__dict__.update(new)
+        set_before = self._set_while_running
+        self._set_while_running = set_before | {self.table.named[name.lower()].name for name, _ in as_given.values()}
 
         called = []
         for listener in self._listeners:
@@ -491,6 +491,7 @@ class Settings:
                 listener.function(self)
             except ValueError as error:
                 self.__dict__.update(old)
+                self._set_while_running = set_before
                 for earlier in called:  # the listeners that applied the new values apply the old ones again
                     earlier.function(self)
                 name, text = as_given[concerned[0]]

@@ -26,6 +26,6 @@ def test_all_that_a_package_exports_is_listed(package):
 def test_the_page_and_the_changelog_state_the_guarantee_in_the_same_words():
     def sentence_in(page):
         without_links = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", (ROOT / page).read_text())
-        return re.search(r"A program that was written[^.]*", without_links)[0].split()
+        return re.search(r"A program that follows[^.]*", without_links)[0].split()
 
     assert sentence_in("docs/surface.md") == sentence_in("CHANGELOG.md")

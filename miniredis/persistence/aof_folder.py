@@ -33,7 +33,7 @@ from posixpath import dirname, join
 from durable.disk import Disk, DiskError, File
 from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
 from miniredis.persistence._superseded import remove_mark
-from miniredis.persistence.aof_manifest import OUTDATED, LogFile, Manifest, ManifestError, Note, parse
+from miniredis.persistence.aof_manifest import NO_NOTE, LogFile, Manifest, ManifestError, Note, parse
 from miniredis.persistence.temporary_files import remove_temporary, set_aside
 
 logger = logging.getLogger("miniredis")
@@ -62,6 +62,7 @@ class LogFolder:
         self._orphans: dict[str, int] = {}  # the files with data that no manifest names, and their numbers
         self._unsure = False  # the manifest is in place, but an older one may be what the disk holds
         self._name = folder
+        self._waiting: File | None = None  # the last result of `open_waiting`
         self.is_written = False  # whether this process has written to the log in this folder
         self.is_unread = False  # the log has data that this process has not loaded, so a new log must not delete it
 
@@ -88,6 +89,11 @@ class LogFolder:
         """Whether there is a log to load."""
         return bool(self.manifest.files)
 
+    @property
+    def has_data_of_its_own(self) -> bool:
+        """Whether there is a log, and its data has not all gone into a snapshot."""
+        return self.exists and self.manifest.note.outdated is None
+
     def size(self) -> int:
         """Return the bytes of the base and the increments together.  Raises OSError if a file is missing."""
         return sum(self.disk.size(self.path_of(file)) for file in self.manifest.files)
@@ -101,6 +107,16 @@ class LogFolder:
             self.manifest = parse(self.disk.read(path).decode("utf-8", "surrogateescape"))
         if self.disk.exists(self.path):
             self._orphans = self._find_orphans()
+        if self._has_outgrown_its_note():
+            self.manifest = replace(self.manifest, note=NO_NOTE)
+
+    def _has_outgrown_its_note(self) -> bool:
+        """Return whether Redis, which skips the note, has appended to an outdated log.  Raises OSError."""
+        outdated = self.manifest.note.outdated
+        try:
+            return outdated is not None and self.size() > outdated
+        except FileNotFoundError:  # a crash has interrupted `delete`
+            return False
 
     def _find_orphans(self) -> dict[str, int]:
         """Return the bases and increments that have data but are not in the manifest, each with its sequence number."""
@@ -236,7 +252,8 @@ class LogFolder:
         # bring them back, and the next start would run them a second time.
         if self.disk.exists(path):
             self.disk.unlink(path)
-        return self.disk.open(path, "w")
+        self._waiting = self.disk.open(path, "w")
+        return self._waiting
 
     def _waiting_path(self) -> str:
         return join(self.path, WAITING_INCREMENT.format(prefix=self.prefix))
@@ -273,6 +290,8 @@ class LogFolder:
                 with suppress(OSError):
                     self.disk.unlink(path)
             raise
+        if waiting and self._waiting is not None:
+            self._waiting.path = increment_path  # for its error messages
         self.is_written = True
         self._delete_history()
         if not self._unsure:  # else a power failure could bring back a superseded log without its mark
@@ -295,6 +314,11 @@ class LogFolder:
         if not is_there and self.disk.exists(join(self.path, self.manifest_name)):
             self._replace(replace(self.manifest, note=note))
             self._ensure_manifest_durable()
+
+    def mark_outdated(self) -> None:
+        """Note that a snapshot has all the data of this log, and perhaps more.  Raises OSError."""
+        if self.has_data_of_its_own and not self.is_unread:
+            self.replace_note(Note(temporary=True, outdated=self.size()))
 
     def _replace(self, manifest: Manifest) -> None:
         """Put `manifest` in place.  Raises OSError, and then the previous manifest is still in place."""
@@ -320,7 +344,7 @@ class LogFolder:
         """
         self.clean()
         if self.exists and not self.is_unread:
-            self.replace_note(OUTDATED)
+            self.mark_outdated()
             self._unlink(self.manifest.files)
             self.disk.fsync_dir(self.path)
             self.disk.unlink(join(self.path, self.manifest_name))

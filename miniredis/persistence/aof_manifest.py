@@ -23,6 +23,7 @@ from miniredis.wire.quoting import quoted
 from miniredis.wire.requests import split_words
 
 LINE_MAX = 1024  # bytes, newline included
+SIZE_DIGITS_MAX = 20
 
 
 class ManifestError(Exception):
@@ -55,10 +56,12 @@ class Note(NamedTuple):
 
     snapshots  those that the log continues: one, or two while the snapshot is being replaced
     temporary  the log counts only beside these snapshots, even under `appendonly yes`
+    outdated   the log's size when all its data had gone into a snapshot.  No start loads it again, unless it has grown
     """
 
     snapshots: tuple[Snapshot, ...] = ()
     temporary: bool = False
+    outdated: int | None = None
 
     def mentions(self, name: str) -> bool:
         """Return whether the log continues any snapshot that is called `name`."""
@@ -68,12 +71,12 @@ class Note(NamedTuple):
         lines = [f"# continues {as_word(snapshot.name)} {snapshot.fingerprint}\n" for snapshot in self.snapshots]
         if self.temporary:
             lines.append("# temporary\n")
+        if self.outdated is not None:
+            lines.append(f"# outdated {self.outdated}\n")
         return "".join(lines)
 
 
 NO_NOTE = Note()
-OUTDATED = Note(temporary=True)
-"""The note of a log that was loaded, and whose data has since gone into a snapshot.  No start loads it again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,13 +176,16 @@ def parse_note(lines: list[str]) -> Note:
     """Return the note that the comments of a manifest hold.  Other lines are skipped."""
     snapshots = []
     temporary = False
+    outdated = None
     for line in lines:
         match words_of(line):
             case ["#", "continues", name, fingerprint]:
                 snapshots.append(Snapshot(name, fingerprint))
             case ["#", "temporary"]:
                 temporary = True
-    return Note(tuple(snapshots), temporary)
+            case ["#", "outdated", size] if size.isascii() and size.isdecimal() and len(size) < SIZE_DIGITS_MAX:
+                outdated = int(size)
+    return Note(tuple(snapshots), temporary, outdated)
 
 
 INVALID = "Invalid AOF manifest file format"

@@ -1,5 +1,6 @@
-"""CONFIG SET dir: the log moves to the new folder before the reply, and the old one gets a mark (_superseded.py).
+"""Moving the log while the server runs: to another folder, or to its usual name.
 
+At CONFIG SET dir, the log moves before the reply, and the old one gets a mark (_superseded.py).
 Redis moves its log only with the next rewrite.  Until then, a start in the new folder would lack all the data.
 """
 
@@ -31,6 +32,7 @@ class Mover:
         self._rewriter = rewriter
         self._child = child
         self._on_moved = on_moved
+        self._first_dir: Hashable = None
         self._logs_left: dict[Hashable, tuple[Manifest, int]] = {}  # our log and its size in each earlier `dir`
 
     def follow_dir(self, settings: RedisSettings) -> None:
@@ -40,14 +42,22 @@ class Mover:
             if data_folder.is_at(settings.dir):
                 data_folder.refresh_name()
                 return
+            if self._first_dir is None:
+                self._first_dir = data_folder.identity
             self._prepare_to_leave()
             old_folder = self.pairing.folder
             old_dir = data_folder.whole_path()
+            # No start expects a temporary log in a folder that the server has only visited, perhaps to save a backup there.
+            was_a_visit = self.pairing.log_is_temporary and data_folder.identity != self._first_dir
             with data_folder.entering() as identity:
                 self._take_log_along(identity)
                 # Within this block, the old folder is still claimed.  So no other server can start there before the mark.
                 if self.log.is_open and old_folder.is_written and old_dir is not None:
-                    self._mark_superseded(old_folder, old_dir)
+                    old_folder.reach_through(old_dir)
+                    if was_a_visit:
+                        _delete(old_folder)
+                    else:
+                        self._mark_superseded(old_folder, old_dir)
         except OSError as error:
             raise ValueError(error.strerror) from None
 
@@ -90,13 +100,12 @@ class Mover:
         if self.log.is_on:
             if folder.is_unread:
                 raise ValueError("that folder has an append-only file which this server did not write")
-            self._rewriter.rewrite_into(pairing)
+            self._rewriter.rewrite_into(folder, pairing.note())
             self.engine.keep_pending_from_log()
         self.pairing.move_to(pairing)
 
     def _mark_superseded(self, old_folder: LogFolder, old_dir: str) -> None:
         """Keep a later start from loading the log in `old_dir`.  The new log is durable.  A failure is only logged."""
-        old_folder.reach_through(old_dir)
         try:
             # The mark sends the next start to the new folder.  A node without its nodes.conf there would lose its id.
             self.engine.data_folder.store_node_state()
@@ -105,3 +114,34 @@ class Mover:
             logger.warning(
                 "cannot mark the log in %s as superseded, so a start there would lose writes: %s", old_dir, error
             )
+
+    def take_usual_name(self) -> None:
+        """Move a log from its second name (pairing.py) to the usual one, now that `appendonly yes` asks for it.
+
+        Redis looks only there, and our next start would prefer an older log of that name.  Raises ValueError.
+        """
+        pairing = self.pairing
+        old_folder = pairing.folder
+        try:
+            usual = pairing.free_usual_log()
+            if usual is None or not self.engine.data_folder.claim(usual.claim):
+                return
+            self._child.cancel("aof")
+            self._rewriter.rewrite_into(usual, pairing.note())
+        except (ManifestError, OSError) as error:
+            raise ValueError(f"cannot move the append-only file to its usual name: {error}") from None
+
+        self.engine.keep_pending_from_log()
+        pairing.folder = usual
+        self.engine.settings.appendfilename = usual.prefix
+        _delete(old_folder)
+        with suppress(OSError):
+            self._on_moved(usual.size())
+
+
+def _delete(folder: LogFolder) -> None:
+    """Delete a log that has moved.  A failure is only logged."""
+    try:
+        folder.delete()
+    except OSError as error:
+        logger.warning("cannot delete the old append-only file: %s", error)

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from posixpath import join
 from typing import TYPE_CHECKING
 
@@ -24,7 +24,7 @@ from xxhash import xxh64_hexdigest
 
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.persistence.aof_manifest import OUTDATED, Note, Snapshot
+from miniredis.persistence.aof_manifest import Note, Snapshot
 from miniredis.persistence.temporary_files import set_aside
 
 if TYPE_CHECKING:
@@ -57,10 +57,11 @@ class Pairing:
         self.settings = engine.settings
         self.engine = engine
         self.disk = disk
-        self.folder = LogFolder(
-            disk, engine.data_folder.path, self.settings.appenddirname, self.settings.appendfilename
-        )
+        self._usual_name = self.settings.appendfilename
+        self._first_dbfilename = self.settings.dbfilename
+        self.folder = LogFolder(disk, engine.data_folder.path, self.settings.appenddirname, self._usual_name)
         self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
+        self._has_saved = False  # whether this process, or an earlier one with this log, has saved a snapshot
         self._log_was_asked_for = False  # by an earlier start
 
     @property
@@ -90,7 +91,9 @@ class Pairing:
 
     def note(self) -> Note:
         """Return the note for a log that has all the data in memory."""
-        return Note(tuple(self._continued), self.log_is_temporary)
+        # If this server saves no snapshots, `dbfilename` may be that of another server, which must not load our log.
+        owns_snapshot = self.settings.save or self._has_saved or self.log_is_temporary
+        return Note(tuple(self._continued) if owns_snapshot else (), self.log_is_temporary)
 
     def move_to(self, other: Pairing) -> None:
         """Go on with the files of `other`, which are in a new `dir`."""
@@ -120,8 +123,8 @@ class Pairing:
                 return True
 
         self.folder = second if self._is_taken(usual) else usual
-        self.folder.is_unread = self.folder.exists and self.folder.manifest.note != OUTDATED
-        if usual.exists and usual.manifest.note != OUTDATED and not self._is_of_another_server(usual):
+        self.folder.is_unread = self.folder.has_data_of_its_own
+        if usual.has_data_of_its_own and not self._is_of_another_server(usual):
             logger.warning("the log in %s is not read: %s", usual.path, self._why_unread())
         return False
 
@@ -150,6 +153,7 @@ class Pairing:
         note = log.manifest.note
         self.folder = log
         self._log_was_asked_for = not note.temporary
+        self._has_saved = note.mentions(self.settings.dbfilename)
         snapshot = self._present_snapshot()
         if snapshot.fingerprint == NO_FILE or snapshot in note.snapshots:
             self.accept_snapshot()
@@ -158,15 +162,20 @@ class Pairing:
 
     def accept_snapshot(self) -> None:
         """Let the data in memory continue the snapshot that is in the folder now.  Raises OSError."""
-        snapshot = self._present_snapshot()
-        # If this server saves no snapshots, the name is free for another server, which must not load our log.
-        if snapshot.fingerprint == NO_FILE and not self.settings.save and not self.log_is_temporary:
-            return
-        self._continued = [*self._of_other_names(), snapshot]
+        self._continue_only(self._present_snapshot())
 
-    def _of_other_names(self) -> list[Snapshot]:
-        """Return the snapshots from before a CONFIG SET dbfilename.  The next start may be given their names again."""
-        return [snapshot for snapshot in self._continued if snapshot.name != self.settings.dbfilename]
+    def _continue_only(self, snapshot: Snapshot) -> None:
+        """Let all earlier snapshots count as backups.
+
+        After CONFIG SET dbfilename, one of them stays: the next start may be given the same name as this one was.
+        """
+        kept = [each for each in self._continued if each.name == self._first_dbfilename and each.name != snapshot.name]
+        self._continued = [*kept, snapshot]
+
+    def has_unread_snapshot(self) -> bool:
+        """Return whether the folder has a snapshot that this server has neither loaded nor written.  Raises OSError."""
+        snapshot = self._present_snapshot()
+        return snapshot.fingerprint != NO_FILE and snapshot not in self._continued
 
     # -- servers that share a folder ------------------------------------------------------------------------------
 
@@ -180,6 +189,15 @@ class Pairing:
         # A later start with `appendonly yes` must find its log as it has left it.
         was_asked_for = usual.has_one_file_log or (usual.exists and not usual.manifest.note.temporary)
         return may_share or was_asked_for or self._is_of_another_server(usual)
+
+    def free_usual_log(self) -> LogFolder | None:
+        """Return the log with the usual name, if ours has another and may take that.  Raises ManifestError, OSError."""
+        if self.folder.prefix == self._usual_name:
+            return None
+        usual = LogFolder(self.disk, self.folder.directory, self.settings.appenddirname, self._usual_name)
+        usual.read()
+        usual.is_unread = usual.has_data_of_its_own
+        return None if self._is_of_another_server(usual) else usual
 
     def _is_of_another_server(self, log: LogFolder) -> bool:
         note = log.manifest.note
@@ -205,7 +223,8 @@ class Pairing:
 
         A crash during the block leaves the old snapshot or the new one.  So the note must first be right for both.
         """
-        self._set_unread_snapshot_aside()
+        if not self._keeps_nothing and self.has_unread_snapshot():  # servers that keep nothing may share one name
+            set_aside(self.disk, self._snapshot_path)
         new = Snapshot(self.settings.dbfilename, fingerprint(self.disk, written))
         note = self.folder.manifest.note
         if is_in_log:
@@ -213,19 +232,16 @@ class Pairing:
         elif not note.temporary:  # from now on, even `appendonly yes` loads this log only beside the old snapshot
             self.try_to_write_note(Note(note.snapshots or (Snapshot(new.name, NO_FILE),), temporary=True))
         self._continued.append(new)
+        self._has_saved = True
 
         yield
 
-        self._continued = [*self._of_other_names(), new]  # the old snapshot is a backup now
-        self.try_to_write_note(self.note() if is_in_log else OUTDATED)
-
-    def _set_unread_snapshot_aside(self) -> None:
-        """Rename the snapshot if this server has neither loaded nor written it.  Raises OSError."""
-        if self._keeps_nothing:  # such servers may share one `dbfilename`
-            return
-        snapshot = self._present_snapshot()
-        if snapshot.fingerprint != NO_FILE and snapshot not in self._continued:
-            set_aside(self.disk, self._snapshot_path)
+        self._continue_only(new)
+        if is_in_log:
+            self.try_to_write_note(self.note())
+        else:
+            with suppress(OSError):  # a later start then sets the log aside, and does not replace it
+                self.folder.mark_outdated()
 
     def write_note(self, note: Note) -> None:
         """Replace the note of our log, if the folder has one.  Raises OSError."""

@@ -44,7 +44,7 @@ class Saver:
         self.state = child.state
         self._child = child
         self._on_result = on_result
-        self.has_failed = False  # unlike `state.last_save_ok`, this also shows a failed SAVE
+        self.is_behind = False  # the snapshot lacks more than clients' writes: a save has failed, or a full resync came
         self._dirty_before = 0  # engine.dirty when the last background save began
         # Timers use the monotonic clock.  A wall clock that is set back would stop them.
         self._tried_ms = 0  # when the last background save began
@@ -93,7 +93,7 @@ class Saver:
             self._sync_log()
             self._put_in_place(temporary, self.log.is_whole)
         except OSError as error:
-            self.has_failed = True
+            self.is_behind = True
             logger.error("cannot save: %s", error)
             remove_temporary(self.disk, temporary)
             return False
@@ -119,7 +119,7 @@ class Saver:
         with self.pairing.replacing_snapshot(written, is_in_log):
             self.disk.rename(written, join(self._folder, self.settings.dbfilename))
             self.disk.fsync_dir(self._folder)
-        self.has_failed = False
+        self.is_behind = False
 
     def adopt(self, path: str) -> None:
         """Make the durable file at `path`, which holds all data, the snapshot.  Raises OSError."""

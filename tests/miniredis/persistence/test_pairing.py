@@ -226,9 +226,70 @@ async def test_shutdown_nosave_keeps_the_log_if_it_is_the_only_way_to_stop(reaso
         server.engine.interrupted = True
     else:
         server.disk.fail_next("append", errno.ENOSPC, "temp-")
-        assert not server.persistence.prepare_stop(ShutdownOptions())
+        assert not server.persistence.prepare_stop(ShutdownOptions(save=True))
     stop(server, save=False)
     assert await value_at_a_start(server.disk) == "v"
+
+
+async def test_a_shutdown_whose_snapshot_finds_no_room_ends_and_keeps_the_default_log():
+    server = await start(new_disk())
+    server("SET", "k", "v")
+    server.disk.options.capacity = server.disk.used()
+    stop(server)
+    assert await value_at_a_start(server.disk) == "v"
+
+
+@pytest.mark.parametrize("has_time_to_save", [False, True])
+async def test_shutdown_nosave_does_not_drop_a_full_resync(has_time_to_save):
+    _, of_master = await server_with_a_backup()
+    replica = await start(new_disk())
+    replica.disk.restore({"received": of_master["dump.rdb"]})
+    replica.persistence.start_over_from("received")
+    replica.engine.databases[0].store(b"k", b"backed up")
+    if has_time_to_save:
+        await replica.later(100)
+        await replica.child_ends()
+    stop(replica, save=False)
+    assert replica.disk.exists("dump.rdb") == has_time_to_save
+    assert await value_at_a_start(replica.disk) == "backed up"
+
+
+async def test_a_backup_under_another_dbfilename_is_loaded_by_that_name():
+    server = await start(new_disk(), "--enable-protected-configs yes")
+    for line in ("SET k good", "CONFIG SET dbfilename b.rdb", "SAVE", "CONFIG SET dbfilename dump.rdb", "SET k bad"):
+        assert server.ask(line) == "OK"
+    assert await value_at_a_start(server.disk, "--dbfilename b.rdb") == "good"
+
+
+async def test_a_backup_in_another_dir_is_loaded_there():
+    disk = new_disk()
+    for folder in ("/a", "/b"):
+        disk.mkdir(folder)
+    server = await start(disk, "--enable-protected-configs yes --dir /a")
+    for line in ("SET k good", "CONFIG SET dir /b", "SAVE", "CONFIG SET dir /a", "SET k later"):
+        assert server.ask(line) == "OK"
+    assert (await value_at_a_start(disk, "--dir /b"), await value_at_a_start(disk, "--dir /a")) == ("good", "later")
+
+
+async def test_a_kill_does_not_undo_debug_reload_nosave():
+    server, _ = await server_with_a_backup("--enable-debug-command yes")
+    server("SET", "k", "later")
+    assert server.ask("DEBUG RELOAD NOSAVE") == "OK"
+    assert await value_at_a_start(server.disk) == "backed up"
+
+
+@pytest.mark.parametrize(("is_written_afterwards", "loaded"), [(False, "backed up"), (True, "afterwards")])
+async def test_a_snapshot_that_is_replaced_under_a_running_server_hides_no_later_write(is_written_afterwards, loaded):
+    server, backup = await server_with_a_backup()
+    server("FLUSHALL")
+    server.disk.restore(backup)
+    await server.later(300)
+    if is_written_afterwards:
+        server("SET", "k", "afterwards")
+    await server.later(300)
+    await server.child_ends()
+    assert await value_at_a_start(server.disk) == loaded
+    assert backup["dump.rdb"] in files(server.disk).values()
 
 
 # -- logs of Redis, of earlier releases and of other servers -----------------------------------------------------------------
@@ -265,6 +326,31 @@ async def test_a_new_log_does_not_delete_one_that_was_not_loaded(command):
     assert await value_at_a_start(disk, YES) == "logged"
 
 
+async def test_config_set_appendonly_yes_gives_the_default_log_the_usual_name():
+    """That is how Redis's manual restores a backup."""
+    disk = await disk_with_a_log_of_redis()
+    server = await start(disk)
+    assert server.ask("CONFIG SET appendonly yes") == "OK"
+    server("APPEND", "k", " and later")
+    assert [name for name in files(disk) if "manifest" in name] == [MANIFEST, f"{MANIFEST}.unread-1"]
+    assert await value_at_a_start(disk, YES) == "old and later"
+
+
+async def test_appendonly_yes_gives_the_default_log_of_a_killed_server_the_usual_name():
+    disk = new_disk()
+    (await start(disk, "--dbfilename b.rdb"))("SET", "k", "v")
+    assert await value_at_a_start(disk, f"--dbfilename b.rdb {YES}") == "v"
+    assert [name for name in files(disk) if "manifest" in name] == [MANIFEST]
+
+
+async def test_an_outdated_log_counts_again_if_redis_has_appended_to_it():
+    disk = new_disk()
+    for arguments in (YES, NO):
+        stop(await start(disk, arguments))
+    disk.open("appendonlydir/appendonly.aof.1.incr.aof", "a").append(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n")
+    assert await value_at_a_start(disk, YES) == "v"
+
+
 @pytest.mark.parametrize("other", ["--dbfilename b.rdb", "--dbfilename b.rdb --appendonly yes"])
 async def test_servers_with_their_own_snapshots_keep_their_own_logs(other):
     disk = new_disk()
@@ -275,8 +361,11 @@ async def test_servers_with_their_own_snapshots_keep_their_own_logs(other):
         assert await value_at_a_start(disk, arguments) == f"of {arguments}"
 
 
-async def test_the_log_of_a_server_without_snapshots_is_not_taken_by_one_that_has_only_snapshots():
+@pytest.mark.parametrize("has_a_snapshot", [False, True])
+async def test_the_log_of_a_server_without_snapshots_is_not_taken_by_one_that_has_only_snapshots(has_a_snapshot):
     disk = new_disk()
+    if has_a_snapshot:
+        stop(await start(disk, NO))
     only_a_log = f"{YES} --save ''"
     (await start(disk, only_a_log))("SET", "k", "logged")
     other = await start(disk, NO)
@@ -346,6 +435,16 @@ async def test_a_start_on_a_full_disk_serves_reads_and_takes_writes_when_there_i
     await server.later(6000)
     assert server.ask("SET k later") == "OK"
     assert await value_at_a_start(disk, arguments) == "later"
+
+
+async def test_the_default_log_does_not_fill_a_disk_that_is_large_enough_for_the_data():
+    disk = new_disk()
+    disk.options.capacity = 100_000
+    server = await start(disk)
+    for _ in range(200):
+        assert server.ask("SET k", "x" * 1000) == "OK"
+        await server.later(100)
+        await server.child_ends()
 
 
 async def test_a_start_on_a_full_disk_goes_on_with_its_log():
