@@ -99,8 +99,7 @@ def move_start(partition: Partition, offset: int) -> int:
     if start < 0:
         raise KafkaError(ErrorCode.OFFSET_OUT_OF_RANGE)
     if partition.log.advance_log_start(start):
-        for watcher in list(partition.watchers):
-            watcher.committed(partition)  # so that the next response to each follower carries the new start
+        partition.announce_start()
     return start
 
 

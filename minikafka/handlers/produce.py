@@ -5,8 +5,8 @@
     acks=-1    the offset, when the high watermark has passed it; this is acks=all
 
 By default, each batch starts an fsync, and the high watermark passes only durable records.  So acks=all waits for the
-disk, and acks=1 does not.  If a user has set `flush.messages`, acks=1 waits for that fsync too, as in Kafka.  That also
-slows down a producer that is faster than the disk.
+disk.  acks=1 waits for it only if the partition has no followers, or if a user has set `flush.messages`, as in Kafka.
+That also slows down a producer that is faster than the disk.
 
 Begin with `PendingProduce.append`.  Usually there is no transaction, and `verdicts` is None.
 
@@ -133,7 +133,7 @@ class PendingProduce:
             self.waiting.wait_for(answer, partition, last_offset + 1)
         if not partition.flush_asked:
             return
-        if self.acks == ACKS_ALL or (self.acks != ACKS_NONE and partition.settings.acks_one_awaits_flush):
+        if self.acks == ACKS_ALL or (self.acks != ACKS_NONE and partition.acks_one_awaits_flush):
             self.unflushed.append((partition, answer))
         else:
             self.broker.flush_soon(partition)  # the producer does not wait for it, but the consumers do

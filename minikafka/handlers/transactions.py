@@ -286,7 +286,8 @@ def end_txn(
             reply(EndTxnResponse(error_code=known_error(outcome, context)))
         else:
             producer_id, epoch = outcome.next_producer
-            reply(EndTxnResponse(producer_id=producer_id, producer_epoch=epoch))
+            response = EndTxnResponse(producer_id=producer_id, producer_epoch=epoch)
+            broker.transactions.after_local_markers(request.transactional_id, partial(reply, response))
 
     broker.transactions.request(request.transactional_id, rule, respond)
 

@@ -39,6 +39,7 @@ class LeaderEpochs:
         self.entries: list[tuple[int, int]] = []
         self.latest = UNKNOWN
         self.dirty = False  # the file may not be durable
+        self.is_abandoned = False  # the log's directory was renamed or is lost
         self._flushes = 0  # numbers the temporary files, because two flushes may run at once
 
     def load(self) -> bool:
@@ -158,6 +159,8 @@ class LeaderEpochs:
             await file.fsync()
         finally:
             file.close()
+        if self.is_abandoned:  # the paths may belong to a new log by now
+            return
         if entries == self.entries:
             self._disk.rename(aside, self.path)
             self.dirty = False

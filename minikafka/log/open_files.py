@@ -7,8 +7,10 @@ is reopened on demand.  One cache serves all logs of a broker.
 from collections import OrderedDict
 
 from durable.disk import Disk, File
+from durable.real_disk import FSYNC_THREADS
 
-LIMIT = 512  # leaves room for sockets among the 1024 descriptors that a process has by default
+LIMIT = 512 - FSYNC_THREADS
+"""Each running fsync may hold one more file.  The rest of a process's usual 1024 descriptors is for sockets."""
 
 
 class OpenFiles:

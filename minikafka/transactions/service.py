@@ -87,6 +87,25 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         log.coordinator.request(transactional_id, rule, log.moment(), answer)
         log.append_records()
 
+    def after_local_markers(self, transactional_id: str, then: Callable[[], None]) -> None:
+        """Call `then` now, unless a single broker has yet to sync the markers of the transaction that it has just decided.
+
+        So a consumer of a single broker finds a transaction as soon as its producer has the response.  The wait is short:
+        it is that of any request for a busy id, and the producer's next request would have to wait as long.
+        """
+        syncs_markers = any(log.partition.flush_counts for log in self.led.values())
+        if len(self.broker.image.brokers) > 1 or not syncs_markers:
+            then()
+            return
+
+        def unchanged(current: Transaction | None) -> Transaction:
+            if current is None:
+                raise KafkaError(ErrorCode.INVALID_PRODUCER_ID_MAPPING)
+            return current
+
+        # In the next turn, because the coordinator is in the middle of its work.  Whatever the outcome, the decision stands.
+        self.broker.loop.call_soon(self.request, transactional_id, unchanged, lambda outcome: then())
+
     def add_partitions(
         self,
         transactional_id: str,

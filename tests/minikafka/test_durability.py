@@ -70,6 +70,15 @@ async def consume(nodes: Nodes) -> list[bytes]:
     return [record.value for position, _ in walk(data) for record in read_records(data, position)]
 
 
+async def begin(client: Client) -> Producer:
+    """Begin a transaction, and send one record in it."""
+    while (answer := await client.ask(Producer("t").init(), 5)).error_code:  # noqa: ASYNC110 — as a client retries
+        await asyncio.sleep(0.1)
+    producer = Producer("t").after(answer)
+    assert (await client.ask(producer.produce("orders", 0), 12)).responses[0].partition_responses[0].error_code == 0
+    return producer
+
+
 def cut_power(nodes: Nodes, *ids: int, written_back: Callable[[str], bool] = lambda path: False) -> None:
     """Cut the power.  Of the bytes that were not synced, only those of the files in `written_back` survive."""
     for id in ids or nodes.ids:
@@ -130,11 +139,34 @@ def test_acks_of_one_is_answered_before_the_fsync_and_is_delivered_after_it(fast
         client = await create(nodes)
         slow_disks(nodes)
         assert (await client.produce("orders", b"the order", acks=1)).error_code == 0
-        unflushed = replicas(nodes)[0].log.unflushed
+        unflushed = (await leader(nodes)).log.unflushed
         answer = await client.ask(fetch("orders", 0, min_bytes=1, max_wait_ms=500), 12)
         return unflushed, b"the order" in bytes(answer.responses[0].partitions[0].records)
 
-    assert in_world(story, mini_fast_paths=fast_paths) == (1, True)
+    assert in_world(story, nodes=2, mini_fast_paths=fast_paths) == (1, True)
+
+
+@pytest.mark.parametrize("fast_paths", ["true", "false"])
+def test_without_followers_a_record_can_be_read_as_soon_as_acks_of_one_is_answered(fast_paths):
+    async def story(nodes: Nodes) -> int:
+        client = await create(nodes)
+        slow_disks(nodes)
+        await client.produce("orders", b"the order", acks=1)
+        return replicas(nodes)[0].log.high_watermark
+
+    assert in_world(story, mini_fast_paths=fast_paths) == 1
+
+
+def test_on_a_single_broker_a_transaction_can_be_read_as_soon_as_its_commit_is_answered():
+    async def story(nodes: Nodes) -> int:
+        client = await create(nodes)
+        await client.ask(FindCoordinatorRequest(key="t", key_type=1), 3)
+        producer = await begin(client)
+        slow_disks(nodes)
+        assert (await client.ask(producer.end(True), 5)).error_code == 0
+        return replicas(nodes)[0].log.last_stable_offset
+
+    assert in_world(story, **SMALL) == 2
 
 
 def test_acks_of_zero_is_delivered():
@@ -303,13 +335,6 @@ def test_no_record_is_lost_if_all_replicas_crash_and_any_one_of_them_loses_power
 
 @pytest.mark.parametrize("is_aborted", [False, True], ids=["open", "aborted"])
 def test_a_later_commit_does_not_show_the_records_of_a_transaction_from_before_a_power_failure(is_aborted):
-    async def begin(client: Client) -> Producer:
-        while (answer := await client.ask(Producer("t").init(), 5)).error_code:  # noqa: ASYNC110 — as a client retries
-            await asyncio.sleep(0.1)
-        producer = Producer("t").after(answer)
-        assert (await client.ask(producer.produce("orders", 0), 12)).responses[0].partition_responses[0].error_code == 0
-        return producer
-
     async def story(nodes: Nodes) -> tuple[list[int], int]:
         client = await create(nodes)
         await client.ask(FindCoordinatorRequest(key="t", key_type=1), 3)
@@ -424,3 +449,33 @@ def test_a_deletion_is_not_acknowledged_while_a_replica_that_may_be_elected_is_d
         return (await delete_records(client, 6)).error_code
 
     assert in_world(story, nodes=3) == ErrorCode.REQUEST_TIMED_OUT
+
+
+def test_a_follower_of_an_idle_partition_rejoins_after_retention_has_moved_the_start():
+    async def story(nodes: Nodes) -> None:
+        await produce(await create(nodes))
+        partition = await leader(nodes)
+        await eventually(lambda: [each.log.high_watermark for each in replicas(nodes)] == [len(VALUES)] * 3)
+        await asyncio.sleep(2)
+        for each in replicas(nodes):  # as retention does on each replica, without a word to the others
+            each.log.advance_log_start(len(VALUES))
+        partition._propose(tuple(each for each in partition.isr if each != min(partition.followers)))
+        await eventually(lambda: len(partition.isr) == 2)
+        await eventually(lambda: len(partition.isr) == 3)
+
+    in_world(story, nodes=3)
+
+
+def test_a_topic_that_is_deleted_during_its_first_fsync_logs_no_error(caplog):
+    async def story(nodes: Nodes) -> None:
+        client = await create(nodes)
+        nodes.disk().options.fsync_s = 0.2, 0.2
+        deleting = await nodes.connect()
+        deleting.send(DeleteTopicsRequest(topic_names=["orders"], timeout_ms=5000), 3)
+        await asyncio.sleep(0.1)
+        client.send(to_each_partition("orders", 1, acks=0), 9)
+        await eventually(lambda: not replicas(nodes))
+        await asyncio.sleep(2)
+
+    in_world(story)
+    assert [record.message for record in caplog.records if record.levelname == "ERROR"] == []
