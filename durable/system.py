@@ -46,6 +46,13 @@ def full_fsync(fd: int) -> None:
 force_out = full_fsync if hasattr(fcntl, "F_FULLFSYNC") else getattr(os, "fdatasync", os.fsync)
 """Makes the data of a file durable.  fdatasync skips the timestamps of the inode, which reading does not need."""
 
+
+def drop_clean_pages(fd: int) -> None:
+    """Remove the clean pages of a file from the page cache.  macOS has no such call."""
+    if sys.platform == "linux" and hasattr(os, "posix_fadvise"):
+        os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 # Limits
 
 

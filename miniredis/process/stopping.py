@@ -1,4 +1,6 @@
-"""How a server ends: by a graceful shutdown at SHUTDOWN or a signal, or at once if its log fails under `appendfsync always`.
+"""How a server ends: by a graceful shutdown at SHUTDOWN or a signal, or at once if its log fails.
+
+The second happens only if the user has given `appendfsync always`.
 
 Both must make sure that no write is acknowledged after the data was last saved.  `Server.stop` then closes the sockets.
 

@@ -19,7 +19,7 @@ from tests.waiting import until
 
 FOLDER = "Acme, Inc [a=b] #1 {x} 50% 'y'"
 """The lab pastes this path into settings that have a syntax of their own."""
-NAMED = {"cache": "redis", "broker": "kafka"}  # a named Redis has no append-only file
+NAMED = {"cache": "redis", "broker": "kafka"}
 SERVERS = [*(row.name for row in TABLE), *NAMED]
 KEYS = {f"key {number}": b"value" for number in range(100)}
 DEADLINE_S = 120
@@ -113,6 +113,8 @@ def check_shutdown(source, parent, servers):
             file.write(f"[{name}]\nport = 0\n")
             if name in NAMED:
                 file.write(f"kind = '{NAMED[name]}'\n")
+            if name == "cache":  # so that only a graceful shutdown keeps its data
+                file.write("lines = ['appendonly no']\n")
 
     with chdir(folder), running_lab(source) as supervisor:
         before = rows()

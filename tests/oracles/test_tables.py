@@ -96,7 +96,10 @@ def test_every_directive_is_known_with_the_same_default(real):
     ours = dict(OPTIONS.load().get("*"))
     foreign = {name for name in ours if OPTIONS.named[name].ours}
     assert set(ours) - set(theirs) - foreign == DIRECTIVES_OF_7_2 | DIRECTIVES_OF_7_4
-    assert {name: text for name, text in theirs.items() if ours.get(name) != text and name not in ELSEWHERE} == {}
+    differing = {
+        name: ours.get(name) for name, text in theirs.items() if ours.get(name) != text and name not in ELSEWHERE
+    }
+    assert differing == {"appendonly": "yes", "appendfsync": "always"}  # so that no acknowledged write is lost
 
 
 def test_every_directive_takes_and_refuses_the_same(real):

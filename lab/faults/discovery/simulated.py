@@ -48,7 +48,8 @@ class SimulatedStage(Stage):
             self.registry_nodes = [f"kv{number}" for number in range(plan.kv_nodes)]
             self.port = RESP_PORT
             self._url = "kv://" + ",".join(f"{node}:{self.port}" for node in self.registry_nodes)
-            SimulatedCluster(world, self.registry_nodes)
+            # As for Redis below: the checker times the balancer, and a stalled disk would look like a dead registry.
+            SimulatedCluster(world, self.registry_nodes, ["--sync", "everysec"])
         else:
             self.registry_nodes = [STORE]
             self.port = PORT

@@ -18,11 +18,10 @@ GENERATORS = (
     "bitmaps dump expiry functions geo hash_expiry hashes hyperloglog keys lists sets sorted_sets sorting strings"
 )
 NOT_PROMISED = re.compile(
-    rb"(?i)\b(spop|[shz]?random\w*|[shz]rand\w+|object|debug|config|[shz]?scan|dump|memory|pfdebug|dbsize|overflow fail)\b"
+    rb"(?i)\b(spop|[shz]?random\w*|[shz]rand\w+|object|debug|config|[shz]?scan|dump|memory|pfdebug|dbsize)\b"
 )
 """Requests whose answers depend on the encoding of a value or on the order in a hash table, which a load chooses anew.
-DBSIZE also counts expired keys, which a load leaves out.  As in Redis, a BITFIELD whose writes all fail is not logged,
-although it has padded the string.
+DBSIZE also counts expired keys, which a load leaves out.
 """
 
 
