@@ -327,7 +327,7 @@ async def test_a_new_log_does_not_delete_one_that_was_not_loaded(command):
 
 
 async def test_config_set_appendonly_yes_gives_the_default_log_the_usual_name():
-    """That is how Redis's manual restores a backup."""
+    """Otherwise the next start with `appendonly yes` would load the older log."""
     disk = await disk_with_a_log_of_redis()
     server = await start(disk)
     assert server.ask("CONFIG SET appendonly yes") == "OK"
