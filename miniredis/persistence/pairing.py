@@ -197,7 +197,8 @@ class Pairing:
         usual = LogFolder(self.disk, self.folder.directory, self.settings.appenddirname, self._usual_name)
         usual.read()
         usual.is_unread = usual.has_data_of_its_own
-        return None if self._is_of_another_server(usual) else usual
+        is_left_by_a_crash = usual.is_unread and usual.manifest.note.temporary  # of a server that will start again
+        return None if is_left_by_a_crash or self._is_of_another_server(usual) else usual
 
     def _is_of_another_server(self, log: LogFolder) -> bool:
         note = log.manifest.note

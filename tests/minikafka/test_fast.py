@@ -17,7 +17,7 @@ from minikafka.wire.compile import decode
 from minikafka.wire.frame import request_frame, request_header, response_frame
 from minikafka.wire.messages.produce import ProduceRequest
 from tests.minikafka.replication.replicas import TOPIC_ID, WALL, batch, registration, replica
-from tests.minikafka.simulated_nodes import in_world
+from tests.minikafka.simulated_nodes import FAST, in_world
 
 Topic = ProduceRequest.Topic
 Part = ProduceRequest.Topic.Partition
@@ -189,8 +189,9 @@ def responses_and_logs(replicas, **settings):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("replicas", [1, 2])
-def test_a_broker_without_fast_paths_sends_and_stores_the_same_bytes(replicas, monkeypatch):
+@pytest.mark.parametrize(("replicas", "flushing"), [(1, FAST), (2, {})])
+def test_a_broker_without_fast_paths_sends_and_stores_the_same_bytes(replicas, flushing, monkeypatch):
+    """By default, a partition without followers answers only after the fsync, and so never on the fast path."""
     answered = Counter()
 
     def counted(*arguments):
@@ -199,8 +200,8 @@ def test_a_broker_without_fast_paths_sends_and_stores_the_same_bytes(replicas, m
         return encoded
 
     monkeypatch.setattr(fast, "quick_produce", counted)
-    plain = responses_and_logs(replicas, mini_fast_paths="false")
+    plain = responses_and_logs(replicas, mini_fast_paths="false", **flushing)
     assert not answered
-    assert responses_and_logs(replicas) == plain
+    assert responses_and_logs(replicas, **flushing) == plain
     assert answered[True] > 5 and answered[False] > 5
     assert len(plain[0]) > 350 * 40 and plain[1]["plain-0"]
