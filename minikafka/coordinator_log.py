@@ -203,9 +203,11 @@ class CoordinatorLogs(Generic[LogType]):
         self.topic = topic
         self._begin = begin
         self.led: dict[int, LogType] = {}
+        self._applied_offset = -1  # of the metadata that `led` follows
 
     def partitions_moved(self, partitions: Iterable[Partition]) -> None:
         """Start and stop coordinators to match the leadership of `partitions`."""
+        self._applied_offset = self.broker.image.offset
         for partition in partitions:
             if partition.topic != self.topic:
                 continue
@@ -229,14 +231,23 @@ class CoordinatorLogs(Generic[LogType]):
             self._end(log)
 
     def responsible_for(self, key: str) -> LogType:
-        """Return the coordinator of a group id or a transactional id.  Raises NOT_COORDINATOR if it is elsewhere."""
-        topic = self.broker.image.topic(self.topic)
+        """Return the coordinator of a group id or a transactional id.
+
+        Raises NOT_COORDINATOR if it is elsewhere, and COORDINATOR_LOAD_IN_PROGRESS if it is about to begin here.
+        """
+        image = self.broker.image
+        topic = image.topic(self.topic)
         if topic is None or not topic.partitions:
             raise KafkaError(ErrorCode.NOT_COORDINATOR)
-        log = self.led.get(partition_for(key, len(topic.partitions)))
-        if log is None or not log.current:
-            raise KafkaError(ErrorCode.NOT_COORDINATOR)
-        return log
+        index = partition_for(key, len(topic.partitions))
+        log = self.led.get(index)
+        if log is not None and log.current:
+            return log
+
+        # FindCoordinator names this broker as soon as the metadata does, but it takes many turns to create the logs.
+        if topic.partitions[index].leader == self.broker.me and image.offset != self._applied_offset:
+            raise KafkaError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+        raise KafkaError(ErrorCode.NOT_COORDINATOR)
 
     def stop(self) -> None:
         """Let all coordinators resign because this broker stops.  Their clients then look for new ones."""

@@ -39,6 +39,7 @@ class Broker:
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.settings = OPTIONS.load(read_arguments(["--node.id", "1"]).given)
+        self.me = 1
         self.random = Random(1)
         self.background = Background()
         self.deadlines = Deadlines(lambda at_ms: self.loop.call_at(at_ms / 1000 + 0.001, self.expire))
@@ -78,6 +79,7 @@ class Shop:
         self.broker = Broker()
         self.broker.know_topic()
         self.coordination = Coordination(self.broker)  # type: ignore[arg-type]
+        self.coordination.partitions_moved([])
         self.partition = offsets_partition(partition_for("g", PARTITIONS))
         self.epoch = 0
 
@@ -221,6 +223,18 @@ def test_before_the_log_is_read_it_says_that_it_loads():
 
     loading = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     assert in_time(story) == (([loading], loading), [ErrorCode.NONE])
+
+
+def test_it_says_that_it_loads_from_the_moment_that_the_metadata_names_this_broker():
+    """FindCoordinator names it already, and librdkafka's `committed` fails at NOT_COORDINATOR."""
+
+    async def story(shop: Shop) -> Any:
+        shop.broker.image.offset += 1
+        while_applied = shop.offsets()
+        shop.coordination.partitions_moved([])  # the log could not be created
+        return while_applied, shop.offsets()
+
+    assert in_time(story) == (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR)
 
 
 # -- answers wait for the replicas --------------------------------------------------------------------------------------
