@@ -194,6 +194,9 @@ class FrameConnection(Link, asyncio.BufferedProtocol):
         grown[: self._large_filled] = self._large
         self._large = grown
 
+    def _has_room_for_input(self) -> bool:
+        return super()._has_room_for_input() and len(self.get_buffer(0)) > 0
+
     def _make_room(self) -> None:
         """Make sure that `get_buffer` has free space to return, or else stop reading."""
         if self._large is not None:

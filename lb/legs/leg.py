@@ -16,7 +16,7 @@ broken, and may be skipped at a first reading.
 
 The base class (serving/connection.py) has the socket, and these names:
 
-    hold(reason, deaf=True)   pauses reading, until `resume` has been called for every reason
+    hold(reason, deaf=True)   pauses reading, until `resume` has been called for every such reason
     is_crowded                too much output waits, so the partner must not be read (backpressure)
     peer_ended, eof_written   the peer has sent its FIN; we have sent ours
     is_delivering()           counts the output that waits, as `_unsent`, and returns whether that count has changed

@@ -140,6 +140,29 @@ async def test_a_hold_that_pauses_reading_leaves_input_in_the_kernel():
         assert await within(reader.readexactly(7)) == b">later\n"
 
 
+@pytest.mark.parametrize("first_is_deaf", [False, True])
+@pytest.mark.parametrize("second_is_deaf", [False, True])
+@pytest.mark.parametrize("ended", ["first", "second"])
+async def test_reading_is_paused_exactly_while_a_deaf_hold_remains(first_is_deaf, second_is_deaf, ended):
+    async with Service(OpenConnections()) as service:
+        _, _writer, served = await service.dial()
+        served.hold("first", deaf=first_is_deaf)
+        served.hold("second", deaf=second_is_deaf)
+        served.resume(ended)
+        remains_deaf = second_is_deaf if ended == "first" else first_is_deaf
+        assert (served.held, served.transport.is_reading()) == (True, not remains_deaf)
+
+
+async def test_a_client_that_blocks_right_after_a_deaf_hold_is_still_seen_to_hang_up():
+    async with Service(OpenConnections()) as service:
+        _, writer, served = await service.dial()
+        served.kept = b"BLOCK\n"
+        served.hold("alarm", deaf=True)
+        served.resume("alarm")
+        writer.close()
+        assert await within(served.over) is None
+
+
 async def test_past_the_hard_limit_of_output_the_connection_is_dropped():
     connections = OpenConnections(limits=Limits(output_hard_bytes=1000_000, slow_reader_bytes=0))
     async with Service(connections) as service:

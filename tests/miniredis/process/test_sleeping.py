@@ -70,3 +70,15 @@ async def test_a_sleep_leaves_a_pause_of_writes_as_it_was(cluster):
     node = await cluster.node("a")
     await node("CLIENT PAUSE 60000 WRITE", "DEBUG SLEEP 0.1")
     assert await asyncio.wait_for(node("PING"), 1) == b"PONG"
+
+
+@simulated
+async def test_a_worker_that_dies_after_a_sleep_takes_no_job(cluster):
+    node = await cluster.node("a")
+    _, worker = await asyncio.open_connection(node.name, 6379)
+    worker.write(b"BRPOP jobs 0\r\n")
+    await asyncio.sleep(0.1)
+    await node("DEBUG SLEEP 0.02")
+    worker.close()
+    await asyncio.sleep(0.1)
+    assert await node("RPUSH jobs job", "LLEN jobs") == 1
