@@ -46,6 +46,7 @@ from serving.config import Given, SettingError, Settings, SettingsType, Table
 from serving.encodings import decode_bytes
 from serving.listener import AddressInUse, ListenError, shown
 from serving.logs import LEVELS, Syslog, start_logging
+from serving.process_title import hide_secret_arguments
 from serving.readers import Arguments, Include, read_arguments, read_environment
 from serving.signals import SUPERVISED_VARIABLE, Handlers, handling_signals
 
@@ -199,6 +200,7 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
         return OK
     try:
         given = read_arguments(arguments)
+        hide_secret_arguments(given.given, program.table)
         settings = load(program, given, os.environ if environment is None else environment)
         syslog = program.syslog(settings)
         start_logging(program.log_level(settings), settings.log_format, program.log_file(settings), syslog)
