@@ -14,7 +14,7 @@ from ratelimit.config.watched_file import read_text, signature
 from serving.clock import SystemClock, steady_clock
 from serving.dialling import dialling_context
 from serving.listener import ListenError, tls_context
-from serving.open_files import allow_many_files
+from serving.open_files import allow_many_files, open_private
 from serving.resolver import look_up
 
 from .config.configuration import ConfigError, Files
@@ -101,7 +101,11 @@ def _writer(path: str) -> Callable[[bytes], None] | None:
 
     def write(lines: bytes) -> None:
         is_stdout = path == "-"
-        with open(sys.stdout.fileno(), "wb", closefd=False) if is_stdout else open(path, "ab") as file:
+        with (
+            open(sys.stdout.fileno(), "wb", closefd=False)
+            if is_stdout
+            else open(path, "ab", opener=open_private) as file
+        ):
             file.write(lines)
 
     try:

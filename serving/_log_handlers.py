@@ -16,6 +16,8 @@ from io import FileIO
 from pathlib import Path
 from typing import TextIO
 
+from serving.open_files import open_private
+
 STANDARD_ERROR = 2
 
 
@@ -49,7 +51,7 @@ class LogFile(_LossyHandler):
         """Create the file if it is missing.  Raises OSError."""
         self.destination = os.path.abspath(path)  # the process may change its working directory
         self._encoding = locale.getpreferredencoding(do_setlocale=False)
-        self._held = FileIO(self.destination, "a")
+        self._held = FileIO(self.destination, "a", opener=open_private)
         self._swap_for_spare()
         super().__init__()
 
@@ -68,7 +70,7 @@ class LogFile(_LossyHandler):
         try:
             if not self._holds_destination():
                 self._held.close()
-                self._held = FileIO(self.destination, "a")
+                self._held = FileIO(self.destination, "a", opener=open_private)
             while data:
                 written = os.write(self._held.fileno(), data)
                 data = data[written:]

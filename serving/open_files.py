@@ -1,5 +1,7 @@
 """The limit of open files.  Every client and every data file takes one, and the usual soft limit is 1,024 or only 256."""
 
+import os
+
 from serving.system import UNLIMITED, file_limits, set_file_limits
 
 OPEN_MAX = 10240
@@ -15,3 +17,8 @@ def allow_many_files() -> int:
         if (soft == UNLIMITED or soft < wanted) and set_file_limits(wanted, hard):
             return wanted
     return FILES_MAX if soft == UNLIMITED else soft
+
+
+def open_private(path: str, flags: int) -> int:
+    """The `opener` with which Python's `open` creates a file that only its owner can read."""
+    return os.open(path, flags, 0o600)

@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 
 import click
 
-from durable.real_disk import RealDisk
+from durable.real_disk import PRIVATE_FOLDER, RealDisk
 from lab.terminal import mini, table
 from minirabbit.cluster.rescue import CannotRescue, Rescued, rescue
 from minirabbit.starting import MEMBER_FILE
@@ -76,7 +76,7 @@ def _rescue_a_copy(survivor: Path, new: Path, accept_data_loss: bool) -> Rescued
 
 def _copy(folder: Path, to: Path) -> None:
     """Copy a folder without its permissions, and without the file of its lock: closing that file would end the lock."""
-    to.mkdir()
+    to.mkdir(PRIVATE_FOLDER)
     for path in folder.iterdir():
         if path.name not in ("lock", "lost+found"):
             (_copy if path.is_dir() else shutil.copyfile)(path, to / path.name)

@@ -30,6 +30,7 @@ from lab.processes._private_options import hide_options
 from lab.processes.lifeline import Lifeline
 from mini_former import keep_former_names
 from mini_infra import REAL_SERVERS_VARIABLES
+from serving.open_files import open_private
 from serving.signals import SUPERVISED_VARIABLE
 from serving.system import CAN_RESERVE_PORTS
 from serving.taken_ports import is_answered
@@ -79,7 +80,7 @@ class Child:
         self._let_go()
         self._paused = False
         self.log.parent.mkdir(parents=True, exist_ok=True)
-        with self.log.open("ab") as log:
+        with open(self.log, "ab", opener=open_private) as log:
             self._log_start = log.tell()
             self._process = self._spawn(log)
 

@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER
 from durable.system import flock
 from lab.processes._whole_files import naming
 from lab.terminal import mini
@@ -67,8 +68,8 @@ def needing(what: str, data: Path) -> Iterator[None]:
 
 def hold(data: Path) -> int:
     """Take the folder for this process, until it ends.  Raises AlreadyRunning, naming the other's pid."""
-    data.mkdir(parents=True, exist_ok=True)
-    lock = os.open(data / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    data.mkdir(PRIVATE_FOLDER, parents=True, exist_ok=True)
+    lock = os.open(data / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, PRIVATE_FILE)
     for _ in range(5):  # `is_held` in another process takes the lock for a moment
         with contextlib.suppress(BlockingIOError), needing("a lock", data):
             flock(lock)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER
 from lab.processes.child import POLL_S, our_program, python_path
 from lab.terminal import TYPED_AS, mini
 from lab.up import control
@@ -19,10 +20,10 @@ def start(data: Path, arguments: list[str], show: Callable[[str], None], command
     """
     os.close(control.hold(data))  # so that the log of a running `mini up` is not overwritten
     log = data / "logs" / "up.log"
-    log.parent.mkdir(exist_ok=True)
+    log.parent.mkdir(PRIVATE_FOLDER, exist_ok=True)
     log.write_text("")
     with control.needing("a private file", data):
-        log.chmod(0o600)  # an error may quote a line of the settings
+        log.chmod(PRIVATE_FILE)  # an error may quote a line of the settings
     with log.open("a") as output, log.open(errors="replace") as progress:
         supervisor = subprocess.Popen(
             our_program("cli.main", command, f"--data={data}", *arguments),

@@ -8,7 +8,7 @@ from dataclasses import replace
 from random import Random
 from typing import Any, cast
 
-from durable.real_disk import RealDisk, RealFile
+from durable.real_disk import RealDisk
 from durable.system import full_fsync
 from miniredis import main as redis
 from miniredis.sentinel.options import OPTIONS
@@ -38,18 +38,6 @@ class UptimeClock(SystemClock):
 
     def monotonic_us(self) -> int:
         return int(uptime_s() * 1_000_000)
-
-
-class PrivateDisk(RealDisk):
-    """A disk whose new files only their owner can read, since sentinel.conf may hold passwords."""
-
-    def open(self, path: str, mode: str = "r") -> RealFile:
-        """Open a file.  A new one can be read only by its owner, since it may hold passwords."""
-        umask = os.umask(0o077)
-        try:
-            return super().open(path, mode)
-        finally:
-            os.umask(umask)
 
 
 def _overwrite(path: str, content: bytes) -> None:
@@ -110,7 +98,7 @@ def build(process: Process[SentinelSettings]) -> Server:
         path,
         clock=UptimeClock(),
         random=Random(),
-        disk=PrivateDisk(),
+        disk=RealDisk(),
         resolve=resolve,
         background=process.background,
         request_stop=process.request_stop,

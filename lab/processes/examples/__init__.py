@@ -16,6 +16,7 @@ from os import pathsep
 from pathlib import Path
 from typing import NamedTuple
 
+from durable.real_disk import PRIVATE_FOLDER
 from lab.processes._whole_files import read_whole, write_whole
 from lab.processes.child import our_program, python_path
 from lab.processes.lb import http_status
@@ -83,7 +84,7 @@ class Example:
         self, service: Service, node: str, port: int, data: Path, addresses: Mapping[str, str], sources: Path = SOURCES
     ) -> list[str]:
         """Return the command of one node.  `addresses` has a value for each of `needs`, and `data` is the lab's folder."""
-        (folder := data / f"{self.name}-data").mkdir(parents=True, exist_ok=True)
+        (folder := data / f"{self.name}-data").mkdir(PRIVATE_FOLDER, parents=True, exist_ok=True)
         variables = {NEEDS[server].variable: addresses[server] for server in self.needs}
         variables |= {"PORT": str(port), "NODE": node, "DATA_DIR": str(folder)}
         variables["PYTHONPATH"] = pathsep.join([str(sources), python_path()])
