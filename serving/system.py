@@ -153,6 +153,16 @@ def file_limits() -> tuple[int, int]:
     return resource.getrlimit(resource.RLIMIT_NOFILE)
 
 
+def lowest_free_descriptor() -> int | None:
+    """Return the number that the next open file would get, or None if no file can be opened."""
+    try:
+        number = os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        return None
+    os.close(number)
+    return number
+
+
 def set_file_limits(soft: int, hard: int) -> bool:
     """Set the limits of open files, and return whether the system has allowed that."""
     with suppress(ValueError, OSError):

@@ -114,7 +114,7 @@ HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 HANDED_DOWN |= {"serving.absent_peers", "serving.advancing", "serving.patterns", "serving.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
-HANDED_DOWN |= {"serving._bounded_search", "serving._cpu_limit"}
+HANDED_DOWN |= {"serving._bounded_search", "serving._cpu_limit", "serving.reserved_files"}
 ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
@@ -146,6 +146,8 @@ MEETS_THE_MACHINE = {
     "serving/listener.py",  # certificates, permissions of a Unix socket
     "serving/_log_handlers.py",  # the log file
     "serving/program.py",  # the configuration file, the environment, signals
+    "serving/open_files.py",  # the mode of a new log file
+    "serving/reserved_files.py",  # the pause between two warnings
     "serving/resolver.py",  # a thread for each lookup
     "serving/taken_ports.py",  # a probe of a real port
     "serving/system.py",  # a netlink socket, to ask Linux about a connection

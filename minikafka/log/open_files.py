@@ -4,13 +4,18 @@ A segment asks for its file at each use and does not keep it.  At the limit, the
 is reopened on demand.  One cache serves all logs of a broker.
 """
 
-from collections import OrderedDict
+from collections import OrderedDict, deque
 
 from durable.disk import Disk, File
 from durable.real_disk import FSYNC_THREADS
+from serving.reserved_files import reserve
 
-LIMIT = 512 - FSYNC_THREADS
-"""Each running fsync may hold one more file.  The rest of a process's usual 1024 descriptors is for sockets."""
+LIMIT = 448
+"""With RESERVED_FILES, this leaves as many of a process's usual 1024 descriptors for sockets."""
+RESERVED_FILES = 2 * FSYNC_THREADS
+"""The descriptors that no client gets.  Each running fsync may hold a file that the cache has closed already."""
+IN_RESERVE_MAX = 8
+"""How many of those the cache takes, if sockets have all the others."""
 
 
 class OpenFiles:
@@ -18,8 +23,9 @@ class OpenFiles:
 
     def __init__(self, disk: Disk, limit: int = LIMIT) -> None:
         self.disk = disk
-        self.limit = limit
+        self.limit = min(limit, (reserve.limit - reserve.size) // 2) if reserve.size else limit
         self._open: OrderedDict[str, File] = OrderedDict()
+        self._in_reserve: deque[str] = deque()
 
     def __len__(self) -> int:
         return len(self._open)
@@ -28,6 +34,8 @@ class OpenFiles:
         """Return the file at `path`, and create it if needed.  It is valid until the next call.  Raises OSError."""
         file = self._open.get(path)
         if file is None:
+            if reserve.is_reached():
+                self._make_room_in_reserve(path)
             file = self.disk.open(path, "a")
             self._open[path] = file
             if len(self._open) > self.limit:
@@ -36,6 +44,12 @@ class OpenFiles:
         else:
             self._open.move_to_end(path)
         return file
+
+    def _make_room_in_reserve(self, path: str) -> None:
+        """Close an older file of the reserve.  If any other were closed, the next client would take its descriptor."""
+        self._in_reserve.append(path)
+        if len(self._in_reserve) > IN_RESERVE_MAX:
+            self.close(self._in_reserve.popleft())
 
     def close(self, path: str) -> None:
         """Close the file at `path`, because it is about to be renamed or replaced, or is no longer needed."""

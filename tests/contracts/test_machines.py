@@ -7,10 +7,13 @@ machines/NAME.py has these names.  Each one in capitals may be an `Exempt` inste
     LOG_FILE        the setting that names a file for the log
     FOLDER          like `use`, and makes the server write to its folder
     DESCRIPTORS     takes a `Machine`, and lets clients press the server against a hard limit of open files
+    IDLE_SOCKETS    takes the fixture and `flood`.  It connects, calls `flood`, and then makes the server open many files
     PLANTED_BUGS    rows of a check's name, words of the complaint, and a change; a server need not have any
 """
 
 import os
+import socket
+from contextlib import ExitStack, suppress
 
 import psutil
 import pytest
@@ -18,8 +21,11 @@ import pytest
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.machines.machine import Machine
+from tests.waiting import until
 
 LINES_ARE_LOST = "The log loses lines while {} cannot be written: {}\n"
+FILES_MAX = 256
+SOCKETS_ARE_REFUSED = "New connections are closed"
 LOOKS = 200
 """The log is open while a line is written, so one look at the open files is not enough."""
 
@@ -70,12 +76,37 @@ def few_descriptors(machine):
     case_of(machine.row, "DESCRIPTORS")(machine)
 
 
+def idle_sockets(machine):
+    """Sockets that send nothing fill each port.  A client that came before is served, and a new one after they close."""
+    with machine.running(files_max=FILES_MAX) as server:
+        process = psutil.Process(machine.process.pid)
+        ports = {each.laddr for each in process.net_connections() if each.status == psutil.CONN_LISTEN}
+        files_before = process.num_fds()
+        with ExitStack() as sockets:
+
+            def flood():
+                for address in sorted(
+                    ports, key=lambda address: address.port != server.port
+                ):  # the clients' port first
+                    for _ in range(FILES_MAX):
+                        with suppress(ConnectionError):
+                            sockets.enter_context(socket.create_connection(address))
+                until(lambda: SOCKETS_ARE_REFUSED in machine.output.read_text() or process.num_fds() == FILES_MAX)
+                assert process.num_fds() < FILES_MAX, "the sockets have taken all descriptors"
+
+            case_of(machine.row, "IDLE_SOCKETS")(server, flood)
+        until(lambda: len(process.net_connections()) < files_before)
+        case_of(machine.row, "use")(server)
+    assert "Too many open files" not in machine.output.read_text()
+
+
 CHECKS = {
     "closed output": (closed_output, "use"),
     "deleted log": (deleted_log, "LOG_FILE"),
     "no log folder": (no_log_folder, "LOG_FILE"),
     "no folder fsync": (no_folder_fsync, "FOLDER"),
     "few descriptors": (few_descriptors, "DESCRIPTORS"),
+    "idle sockets": (idle_sockets, "IDLE_SOCKETS"),
 }
 """Each check, with the name of the case that it needs."""
 

@@ -12,6 +12,7 @@ import pytest
 from durable import mapped_file, real_disk
 from durable.disk import FsyncFailed
 from durable.real_disk import RealDisk
+from durable.replace_file import replace_file
 from tests.systems import only_linux
 
 
@@ -192,15 +193,31 @@ def test_a_view_is_a_copy_if_descriptors_are_scarce(tmp_path, monkeypatch, files
     assert (bytes(view), mapped_file.mapping_of(view) is not None) == (b"6789", is_mapped)
 
 
-def test_a_few_views_are_always_mapped_and_a_dropped_one_makes_room(tmp_path, monkeypatch):
+def test_a_few_views_are_mapped_anyway_and_a_dropped_one_makes_room(tmp_path, monkeypatch):
     monkeypatch.setattr(mapped_file, "_mappings", set())
     monkeypatch.setattr(mapped_file, "_FEW_MAPPINGS", 2)
     monkeypatch.setattr(mapped_file, "open_files_max", lambda: 8)
+    monkeypatch.setattr(mapped_file, "_LAST_DESCRIPTORS", -1_000_000)
     (tmp_path / "file").write_bytes(b"content")
     views = [RealDisk().view(str(tmp_path / "file"), 0, 7) for _ in range(3)]
     assert [mapped_file.mapping_of(view) is not None for view in views] == [True, True, False]
     del views[0]
     assert mapped_file.mapping_of(RealDisk().view(str(tmp_path / "file"), 0, 7)) is not None
+
+
+def test_no_view_takes_one_of_the_last_descriptors(tmp_path, monkeypatch):
+    monkeypatch.setattr(mapped_file, "open_files_max", lambda: mapped_file._LAST_DESCRIPTORS)
+    (tmp_path / "file").write_bytes(b"content")
+    assert mapped_file.mapping_of(RealDisk().view(str(tmp_path / "file"), 0, 7)) is None
+
+
+@pytest.mark.parametrize(("before", "after"), [(0o600, 0o600), (0o640, 0o640), (0o440, 0o640), (0o644, 0o600)])
+def test_a_replacement_is_private_unless_the_file_was_opened_to_its_group_alone(tmp_path, before, after):
+    file = tmp_path / "dump.rdb"
+    file.touch()
+    file.chmod(before)
+    replace_file(RealDisk(), str(file), b"new")
+    assert file.stat().st_mode & 0o777 == after
 
 
 def test_dropping_the_cache_loses_no_bytes_that_are_still_to_be_written(tmp_path):

@@ -11,6 +11,7 @@ from minikafka.wire.frame import read_response, request_frame
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from minikafka.wire.messages.produce import ProduceRequest
 from minikafka.wire.messages.topics import CreateTopicsRequest
+from serving.listener import Listener
 from tests.contracts.cases import Exempt
 from tests.contracts.forgetting.kafka import ask, create
 from tests.waiting import until
@@ -76,7 +77,7 @@ def waiting_fetches(machine):
     fetch = FetchRequest(max_wait_ms=0, min_bytes=1, topics=[FetchRequest.Topic(topic="read", partitions=partitions)])
 
     def check_log():
-        assert "Too many open files" not in machine.output.read_text(), "the broker runs out of descriptors"
+        assert "open files" not in machine.output.read_text(), "the broker runs out of descriptors"
 
     with machine.running(files_max=FILES_MAX) as server, ExitStack() as stack:
         stack.callback(check_log)  # it also names the cause if the broker has hung up
@@ -92,14 +93,24 @@ def waiting_fetches(machine):
             check_log()
 
         fill(writer, "later", LATER_PARTITIONS, b"record")
+        use(server)  # a new client still gets in
         assert [fetched_values(*each) for each in waiting] == [PARTITIONS] * READERS
+
+
+def write_many_partitions(server, flood):
+    with connect(server) as writer:
+        fill(writer, "before", 1, b"record")
+        flood()
+        fill(writer, "later", 200, b"record")
 
 
 LOG_FILE = Exempt("it logs only to the standard output")
 FOLDER = use
 DESCRIPTORS = waiting_fetches
+IDLE_SOCKETS = write_many_partitions
 
 PLANTED_BUGS = [
+    ("idle sockets", "have taken all", Change(Listener._accept, "reserve.admits_socket(self.for_peers)", "True")),
     ("few descriptors", "runs out", Change(mapped_file.view_of, "_descriptors_are_scarce(fd)", "False")),
     (
         "few descriptors",

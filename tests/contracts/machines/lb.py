@@ -13,3 +13,4 @@ def use(server):
 LOG_FILE = Exempt("it logs only to the standard output; its access log has its own writer and tests")
 FOLDER = Exempt("it syncs no folder")
 DESCRIPTORS = Exempt("it has no data files, and derives its default limit of connections from its limit of open files")
+IDLE_SOCKETS = Exempt("it keeps no data, and limits its connections")

@@ -61,9 +61,19 @@ def leaked_connections(machine):
         until(lambda: not first_segment.exists())
 
 
+def fill_several_segments(server, flood):
+    body = bytes(1024 * 1024)
+    with connect(server) as connection:
+        channel = connection.channel()
+        flood()
+        publish(channel, body, count=20)
+        assert drain(channel) == [body] * 20
+
+
 LOG_FILE = "log.file"
 FOLDER = use
 DESCRIPTORS = leaked_connections
+IDLE_SOCKETS = fill_several_segments
 
 PLANTED_BUGS = [
     ("few descriptors", "has no reason", Change(main._limit_connections, "settings.connection_max = possible", "pass")),

@@ -12,3 +12,4 @@ def use(server):
 LOG_FILE = Exempt("it logs only to the standard output")
 FOLDER = Exempt("it syncs no folder")
 DESCRIPTORS = Exempt("it has no data files")
+IDLE_SOCKETS = Exempt("it keeps no data in files")

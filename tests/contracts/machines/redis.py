@@ -18,6 +18,7 @@ def use(server):
 LOG_FILE = "logfile"
 FOLDER = use
 DESCRIPTORS = Exempt("it lowers maxclients to its limit, which tests/miniredis/process/test_machine.py checks")
+IDLE_SOCKETS = Exempt("it lowers maxclients to its limit, and goes on if it cannot open a file")
 
 PLANTED_BUGS = [
     ("closed output", "Traceback", Change(start_logging, "StandardOutput()", "logging.StreamHandler(os.sys.stdout)")),
