@@ -89,7 +89,7 @@ def example(
         click.echo(answer["text"] or f"{name} runs already in {data}.", err=True)
     elif detach:
         os.environ.update({variable_of(option): address for option, address in given.items()})
-        answer = start_detached(data, [name, "--no-browser", *(f"--port={port}" for port in ports)], "example")
+        answer = start_detached(data, servers, [name, "--no-browser", *(f"--port={port}" for port in ports)], "example")
     else:
 
         async def show_page(own_ports: Mapping[str, int]) -> None:

@@ -24,6 +24,7 @@ Next: driver.py says when to save what, and what must wait for it.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import deque
 from collections.abc import Callable, Iterable
 from posixpath import basename, join
@@ -41,6 +42,7 @@ from raft.messages import Entry, HardState, SavedState, Snapshot
 
 ENTRIES, STATE, SNAPSHOT = range(3)
 SUFFIX = ".snapshot"
+TEMPORARY = re.compile(r"\d+-\d{20}-\d{20}\.snapshot\.new")
 SLICE_BYTES = 4 << 20
 """The bytes of a snapshot that one turn of the loop checksums or writes.  A long turn would delay heartbeats."""
 
@@ -88,7 +90,7 @@ class Store:
             if name.endswith(SUFFIX):
                 group_id, _, _ = name.partition("-")
                 self.group(int(group_id)).found_snapshot(join(self.snapshots, name))
-            else:
+            elif TEMPORARY.fullmatch(name):
                 disk.unlink(join(self.snapshots, name))  # the temporary file of a snapshot, left by a crash
         for group in self._groups.values():
             group.finish_loading()

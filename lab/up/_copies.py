@@ -1,25 +1,62 @@
-"""The lab's copies of a named server's files.  They may hold passwords, so only their owner can read them."""
+"""The lab's copies of a named server's files.
+
+They may hold passwords, so only their owner can read them.  They never replace a file of the user's.
+"""
 
 import hashlib
+import os
+import stat
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from durable.real_disk import RealDisk
+from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER, RealDisk
 from durable.replace_file import replace_file
+from lab.processes._whole_files import write_whole
+from lab.processes.child import ChildError
 
-PRIVATE = 0o600
 ACL_FILE = "users.acl"
 ACL_DIGEST_FILE = "users.acl.copied"
 """Holds the SHA-256 that the user's own ACL file had at the last start."""
+MARK = ".lab"
+"""This file says that a lab has made the copies in its folder."""
+IN_THE_WAY = "the lab would overwrite this file, which it has not made"
 
 
-def write_private(file: Path, content: bytes) -> None:
-    """Replace a file by a private one, atomically and durably.  Raises OSError."""
-    aside = file.with_name(f"{file.name}.new")
-    aside.unlink(missing_ok=True)  # a file that exists would keep its mode
-    aside.touch(PRIVATE)
-    replace_file(RealDisk(), str(file), content, temporary=aside.name)
+def claim_folder(folder: Path, copies: Sequence[str]) -> None:
+    """Create the folder of a named server, or take one in which no file has the name of a copy.
+
+    Raises ChildError, OSError.
+    """
+    folder.mkdir(PRIVATE_FOLDER, exist_ok=True)
+    if (folder / MARK).exists():
+        return
+
+    for file in (folder / name for name in copies):
+        if os.path.lexists(file) and not _is_of_an_earlier_lab(file):
+            raise ChildError(f"{folder.name}: {file}: {IN_THE_WAY}; move it, rename the server, or use --data")
+
+    if not (folder / ".gitignore").exists():
+        write_whole(folder / ".gitignore", "*\n")
+    write_whole(folder / MARK, "This folder belongs to `mini up`.\n")
+
+
+def _is_of_an_earlier_lab(file: Path) -> bool:
+    """Return whether a lab has written `file` without leaving MARK: one up to 0.16.0, or redis-ha without a password.
+
+    A user's folder may have the old mark too, so that is not enough.
+    """
+    folder = file.parent
+    has_run = (folder.parent / "logs" / f"{folder.name}.log").exists()
+    is_private = stat.S_IMODE(file.lstat().st_mode) == PRIVATE_FILE
+    return (_has_old_mark(folder) and (has_run or is_private)) or (
+        has_run and folder.name.startswith(("ha-", "sentinel-"))
+    )
+
+
+def _has_old_mark(folder: Path) -> bool:
+    ignore = folder / ".gitignore"
+    return ignore.exists() and ignore.read_bytes() == b"*\n"
 
 
 def copy_acl_file(original: Path, folder: Path) -> Path:
@@ -40,9 +77,9 @@ def copy_acl_file(original: Path, folder: Path) -> Path:
         is_outdated = original.stat().st_ctime >= copy.stat().st_mtime
 
     if is_outdated:
-        write_private(copy, content)
-    copy.chmod(PRIVATE)
-    write_private(digest_file, digest)
+        replace_file(RealDisk(), str(copy), content)
+    copy.chmod(PRIVATE_FILE)
+    replace_file(RealDisk(), str(digest_file), digest)
     return copy
 
 
@@ -51,9 +88,8 @@ def make_older_copies_private(data: Path, config_files: Sequence[str]) -> None:
     for log in data.glob("logs/*.log"):
         folder = data / log.stem
         with suppress(OSError):
-            # The user may keep files of these names in `data` too.  A named server's folder has this mark.
-            if (folder / ".gitignore").read_bytes() != b"*\n":
+            if not _has_old_mark(folder):  # the user may keep files of these names in `data` too
                 continue
             for file in folder.iterdir():
                 if file.name in (ACL_FILE, *config_files) and not file.is_symlink():
-                    file.chmod(PRIVATE)
+                    file.chmod(PRIVATE_FILE)

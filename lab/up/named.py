@@ -10,10 +10,11 @@ each other are *peers*.  They get their ports together, and dial each other thro
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from durable.real_disk import PRIVATE_FILE
 from lab.processes import kafka_nodes, redis_cluster
 from lab.processes.child import ChildError, our_program
 from lab.up import _copies
@@ -33,12 +34,13 @@ Ports = Mapping[str, Mapping[str, int]]
 
 @dataclass(frozen=True)
 class Named:
-    """One named server.  `text` is its configuration file, and `settings` win over that."""
+    """One named server.  `text` is its configuration, taken from `sources`, and `settings` win over that."""
 
     name: str
     kind: str
     text: str
     settings: Mapping[str, Sequence[str]]
+    sources: Sequence[Path] = ()
 
     def references(self) -> set[tuple[str, str]]:
         """Return the server and the name of the port for each reference."""
@@ -52,7 +54,7 @@ class Named:
             return REFERENCE.sub(lambda found: str(ports[found[1]][found[2] or "port"]), text)
 
         settings = {key: [fill(word) for word in words] for key, words in self.settings.items()}
-        return Named(self.name, self.kind, fill(self.text), settings)
+        return replace(self, text=fill(self.text), settings=settings)
 
     def given(self) -> list[Given]:
         """Return all that the server is told, in order.  Raises SettingError if its file cannot be parsed."""
@@ -109,15 +111,22 @@ def command_of(
     others = {peer.name: peer.filled_in(ports) for peer in peers}
     server = others.pop(name)
     relays = {port: dial(other, purpose) for other in others for purpose, port in ports[other].items()}
+    kind = KINDS[server.kind]
+    file = folder / kind.file
+    if file.resolve() in server.sources:
+        raise ChildError(
+            f"{name}: `config` names {file}, which the lab writes at each start; move your file out of there"
+        )
+    acl_files = [_copies.ACL_FILE] if server.values().get("aclfile") else []
+    _copies.claim_folder(folder, [kind.file, READY_FILE, *acl_files])
+
     if server.has_bus():
         nodes = {folder.with_name(peer.name): ports[peer.name] for peer in peers if peer.has_bus()}
         redis_cluster.update_addresses(folder, nodes)
     # After a power failure, an old ready file may be empty, or have the pid that the new process gets.
     (folder / READY_FILE).unlink(missing_ok=True)
-    kind = KINDS[server.kind]
-    file = folder / kind.file
-    file.touch(_copies.PRIVATE)
-    file.chmod(_copies.PRIVATE)  # a restored file may have lost its mode
+    file.touch(PRIVATE_FILE)
+    file.chmod(PRIVATE_FILE)  # a restored file may have lost its mode
     fast_lines = kind.fast_lines if is_throwaway else ()
     file.write_text("\n".join([*fast_lines, server.text]), errors="surrogateescape")
     settings = [

@@ -355,8 +355,9 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
     decode = decode_properties if kind == "kafka" else decode_bytes
     try:
-        files = [decode(Path(reading.path(word)).read_bytes()) for word in found.get("config", ())]
-        node = Named(name, kind, "\n".join([*KINDS[kind].first_lines, *files, *found.get("lines", ()), ""]), settings)
+        files = [Path(reading.path(word)) for word in found.get("config", ())]
+        lines = [*KINDS[kind].first_lines, *(decode(file.read_bytes()) for file in files), *found.get("lines", ()), ""]
+        node = Named(name, kind, "\n".join(lines), settings, tuple(file.resolve() for file in files))
         given = node.given()
     except (OSError, ValueError, SettingError) as error:
         reading.error((name, "config" if "config" in found else "lines"), str(error))

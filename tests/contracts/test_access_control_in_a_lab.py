@@ -169,6 +169,7 @@ def test_a_secret_setting_still_wins_over_the_file_after_a_restart(mini):
 def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini):
     write_project({"cache": WITH_USERS})
     older = dict.fromkeys(("cache/users.acl", "removed/users.acl", "logs/up.log", "logs/up.log.1"), USERS)
+    older |= {"lab.lock": "", "cache/.gitignore": "*\n", "logs/cache.log": ""}
     older |= {"removed/.gitignore": "*\n", "logs/removed.log": "", "mine/users.acl": "", "logs/mine.log": ""}
     for name, text in older.items():
         Path("data", name).parent.mkdir(parents=True, exist_ok=True)
@@ -248,10 +249,11 @@ def test_a_trace_shows_no_password_of_an_acl_file(mini):
 @pytest.mark.slow
 def test_the_contract_notices_each_leak_of_a_lab(mini):
     write_project({"cache": WITH_USERS})
+    Path("data/cache").mkdir(parents=True)  # a folder that the lab makes is private
     with planting("leaks"):
         mini(UP)
     mini("restart cache")
-    assert leaks(mini, Path.cwd()) == {"users.acl", "arguments of cache", "mini logs"}
+    assert leaks(mini, Path.cwd()) == {"users.acl", "mini logs"}
 
 
 @pytest.mark.slow

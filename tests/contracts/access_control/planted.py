@@ -5,14 +5,13 @@ import sys
 from contextlib import ExitStack, contextmanager
 
 from lab.faults.planted import Change
-from lab.processes.child import LAUNCHER, Child
+from lab.processes.child import LAUNCHER
 from lab.up._copies import copy_acl_file
 from lab.up.supervisor import Supervisor
 
 BUGS = {
     "leaks": [
-        Change(copy_acl_file, "copy.chmod(PRIVATE)", "copy.chmod(0o644)"),
-        Change(Child._spawn, "self._is_in_a_lab", "False"),
+        Change(copy_acl_file, "copy.chmod(PRIVATE_FILE)", "copy.chmod(0o644)"),
         Change(Supervisor.run, "self._prints_to_its_log()", "False"),
     ],
     "copies-at-each-start": [Change(copy_acl_file, "if is_outdated", "if True")],
