@@ -71,4 +71,4 @@ class Reserve:
 
 
 reserve = Reserve()
-"""That of this process.  The `main` of a server calls `keep`."""
+"""The reserve of this process.  The `main` of a server calls `keep`."""
