@@ -160,6 +160,13 @@ class View:
         """Make this node's claim newer than all that it knows of.  No other node is asked, so two may take the same."""
         self.current_epoch = self.myself.config_epoch = self.highest_epoch + 1
 
+    def bump_epoch(self) -> bool:
+        """Take a new epoch, unless this node has the highest one already.  Return whether it has taken one."""
+        if self.myself.config_epoch >= max(self.highest_epoch, 1):
+            return False
+        self.take_new_epoch()
+        return True
+
     @property
     def highest_epoch(self) -> int:
         return max(self.current_epoch, *(node.config_epoch for node in self.nodes.values()))

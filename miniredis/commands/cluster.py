@@ -399,10 +399,11 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Status:
 def bumpepoch(cluster: Cluster) -> Status:
     """Give this node the highest config epoch, without a vote.  O(N) in the nodes."""
     view = cluster.view
-    if view.myself.config_epoch >= max(view.highest_epoch, 1):
-        return Status(f"STILL {view.myself.config_epoch}")
-    view.take_new_epoch()
-    return Status(f"BUMPED {view.myself.config_epoch}")
+    # `redis-cli --cluster fix` claims a slot for this node, and only then takes it from its old owner.  If that one heard
+    # the claim first, it might delete its keys.  So the claim waits for the next PING, as in Redis.
+    cluster.holds_back_news = True
+    outcome = "BUMPED" if view.bump_epoch() else "STILL"
+    return Status(f"{outcome} {view.myself.config_epoch}")
 
 
 @subcommand("SAVECONFIG", CHANGING)
@@ -529,6 +530,7 @@ def setslot(cluster: Cluster, text: bytes, action: bytes, *rest: bytes) -> Statu
             if not is_mine:
                 raise RedisError(f"ERR I'm not the owner of hash slot {slot}")
             view.migrating[slot] = _master(cluster, target, "ERR I don't know about node")
+            cluster.gossip.imports.pop(slot, None)  # the slot may be going back to its source
         case b"IMPORTING", [source]:
             if is_mine:
                 raise RedisError(f"ERR I'm already the owner of hash slot {slot}")
@@ -562,9 +564,11 @@ def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
         )
 
     view.assign(1 << slot, owner)
+    if owner is not myself:
+        cluster.gossip.imports.pop(slot, None)
     if owner is myself and slot in view.importing:
-        del view.importing[slot]
-        bumpepoch(cluster)
+        cluster.gossip.note_import(slot, source=view.importing.pop(slot))
+        view.bump_epoch()
     elif was_mine and not myself.slots and cluster.settings.cluster_allow_replica_migration:
         cluster.follow(owner)  # a master that has given away its last slot becomes a replica
 

@@ -104,9 +104,10 @@ def test_redis_cli_adds_rebalances_fixes_and_removes():
         wait_for_agreement([*nodes, new])
         assert (first.owner_of(tag_in(0)), len(keys_of(new))) == (new.port, 6)
 
-        # A resharding that was given up half way.
+        # A resharding that was given up.  The target has most keys, so `fix` makes it the owner before it moves the rest.
         second(f"CLUSTER SETSLOT 1000 IMPORTING {first.id}"), first(f"CLUSTER SETSLOT 1000 MIGRATING {second.id}")
-        assert first(f"MIGRATE 127.0.0.1 {second.port} {tag_in(1000)}s 0 20000") == b"OK"
+        for key in first("CLUSTER GETKEYSINSLOT 1000 4"):
+            assert first(f"MIGRATE 127.0.0.1 {second.port} {key.decode()} 0 20000") == b"OK"
         redis_cli("fix", first.address)
         wait_for_agreement([*nodes, new])
 
