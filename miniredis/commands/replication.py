@@ -38,7 +38,9 @@ def replicaof(session: Session, host: bytes, port: bytes) -> Status:
     name = checked_host(host)
     present = replication.replica
     if present is not None and (present.host.lower(), present.port) == (name.lower(), number):
-        return Status("OK Already connected to specified master")
+        is_confirmation = present.refused_origin != ""  # the operator wants a copy of a master that has restarted empty
+        if not is_confirmation:
+            return Status("OK Already connected to specified master")
     replication.follow(name, number)
     return OK
 

@@ -23,6 +23,7 @@ from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, Position, Rdb
 from miniredis.persistence.rdb_reader import Aux, Entry, LibraryCode, Notice, RdbReader, Strings, TableSizes
 from miniredis.persistence.rdb_writer import Encoding, Keyspace, aux_fields, write
 from miniredis.persistence.snapshotter import Progress
+from miniredis.replication.origin import Origin, origin_in
 from miniredis.values.indexing import index_in_steps
 
 if TYPE_CHECKING:
@@ -61,6 +62,7 @@ def snapshot(
         version = VERSION_FIELD_EXPIRY
 
     aux = aux_fields(engine.version, engine.now_ms, engine.eviction.used(), aof_base=aof_base)
+    aux |= engine.replication.origin.aux_fields()
     if position is not None:
         aux |= {"repl-stream-db": position.database, "repl-id": position.id, "repl-offset": position.offset}
 
@@ -146,6 +148,11 @@ class Loading:
     def history(self) -> Position | None:
         """The replication id and offset at which the snapshot was taken, or None if the file does not have them."""
         return _replication_position(self._replication_fields, len(self._databases))
+
+    @property
+    def origin(self) -> Origin:
+        """Where the file's data comes from."""
+        return origin_in(self._replication_fields)
 
     @property
     def position(self) -> int:
@@ -245,7 +252,7 @@ class Loading:
 
     def _note_aux(self, field: Aux) -> None:
         """Keep an auxiliary field of the file, if it is about replication."""
-        if field.name.startswith(b"repl-"):
+        if field.name.startswith((b"repl-", b"mini-")):
             self._replication_fields[field.name] = field.value
             if self.history is not None:
                 self.keep_expired = True  # the master deletes such keys, and tells its replicas

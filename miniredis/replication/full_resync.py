@@ -22,6 +22,7 @@ from miniredis.persistence.contract import ReplicaStorage
 from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, VERSION_NEWEST
 from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
+from miniredis.replication.origin import Origin
 from miniredis.scripting.functions import Functions
 
 if TYPE_CHECKING:
@@ -42,6 +43,7 @@ class FullResync:
         self.announced = -1  # bytes, if the master has named the length
         self.received = 0
         self.loading = False
+        self.origin = Origin()  # of the snapshot, once it is loaded
         self._reader: RdbReader | None = None
         self.stream_database = 0  # the database that is selected where the stream continues
         folder = engine.data_folder.refresh_name()  # by its name, since the transfer goes on if `dir` changes
@@ -69,6 +71,7 @@ class FullResync:
         self._reader = reader = RdbReader.of_file(self._file, self.engine.settings)
         loading = rdb.Loading(self.engine, reader, keep_expired=True, beside=(self._databases, self._functions))
         yield from loading.steps()
+        self.origin = loading.origin
         for notice in loading.notices:
             logger.warning("the master's snapshot: %s", notice)
         if loading.history is not None:
@@ -84,6 +87,7 @@ class FullResync:
         for database, loaded in zip(engine.databases, self._databases, strict=True):
             database.swap_data(loaded)
         engine.replication.own_keys.clear()
+        engine.replication.origin = Origin(self.origin.id, began_empty=False)
         engine.functions = self._functions
         engine.tracking.invalidate_all()
         old_keys = sum(map(len, self._databases))

@@ -27,6 +27,7 @@ from durable.disk import File
 from miniredis.clients.blocking import Wait
 from miniredis.persistence.aof import EXEC, MULTI, NO_DATABASE, Unit, encode, select
 from miniredis.replication.history import History
+from miniredis.replication.origin import Origin
 from miniredis.session import OUTPUT_LIMIT, Session
 
 if TYPE_CHECKING:
@@ -167,6 +168,9 @@ class Master:
 
         # A partial resync sends only the missing bytes, from the backlog.
         if history.can_continue(replication_id, offset):
+            # This replica has our data, but perhaps not our origin.  It must not refuse a later full resync for that.
+            replication = self.engine.replication
+            replication.origin = Origin(replication.origin.id, began_empty=False)
             stats.partial_copies += 1
             lacking = history.offset - offset
             self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)

@@ -23,6 +23,7 @@ from miniredis.persistence.aof import NO_DATABASE
 from miniredis.persistence.rdb_format import Position
 from miniredis.replication.history import History
 from miniredis.replication.master import Master
+from miniredis.replication.origin import Origin
 from miniredis.replication.replica import CONNECTED, Replica
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ class Replication:
         # The clock for a peer's silence.  The server replaces it by one that leaves out its own pauses.
         self.running_s: Callable[[], float] = lambda: engine.clock.monotonic_us() / 1e6
         self.history = History(engine.random)
+        self.origin = Origin()
         self.master = Master(engine, self.history)
         self.replica: Replica | None = None
         self.may_refuse = False  # whether `check` is needed at all
@@ -127,7 +129,16 @@ class Replication:
         if self.replica is not None:
             self.replica.hang_up()
 
-    # -- the position in a snapshot -------------------------------------------------------------------------------
+    # -- the origin and the position in a snapshot ----------------------------------------------------------------
+
+    def take_origin(self, origin_id: str, *, found_data: bool) -> None:
+        """Take the origin of the data that the start has loaded.  A master that misses its files draws a new one."""
+        settings = self.settings
+        keeps_data = settings.appendonly or bool(settings.save)
+        if not found_data and keeps_data and self.is_master and not settings.cluster_enabled:
+            self.origin = Origin(self.history.id, began_empty=True)  # the first replication id is random, and unused
+        else:
+            self.origin = Origin(origin_id)
 
     def position(self) -> Position | None:
         """Return the replication id and offset for a snapshot of this moment.

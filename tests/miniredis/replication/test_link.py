@@ -475,7 +475,8 @@ def test_a_broken_link_leaves_nothing_behind_but_its_times_and_its_reason(receiv
         session = harness.replica.session
         harness.replica.lose("reset")
         left = vars(harness.replica)
-        assert {name for name in new if left[name] != new[name] and not name.endswith("_s")} == {"_failure"}
+        changed = {name for name in new if left[name] != new[name] and not name.endswith("_s")}
+        assert changed == {"_failure", "_has_followed"}
         assert (session.closing, harness.files.disk.listdir(".")) == ("the link to the master has ended", [])
         assert harness.shake_hands()[-1] == f"PSYNC {A} 101"
     harness.replica.receive(b"+CONTINUE\r\n")

@@ -1,0 +1,167 @@
+"""A replica refuses a master that has restarted empty, and no other."""
+
+import asyncio
+
+import pytest
+
+from lab.faults.lost_disk import replace_disk
+from lab.faults.redis.host import PORT
+from miniredis.replication.origin import Origin
+from tests.miniredis.replication.cluster import simulated
+from tests.waiting import eventually
+
+LOG = "appendonly yes"
+SNAPSHOTS = "save 3600 1"
+
+
+async def pair_with_a_key(cluster, *lines):
+    master, replica = await cluster.pair(*lines)
+    await master("SET k v")
+    await replica.catches_up_with(master)
+    return master, replica
+
+
+def files_of(node):
+    return node.disk.image(lambda change: True)
+
+
+async def restart(node, files=None):
+    """Kill a server, and start it again.  With `files`, it finds those beside its settings."""
+    node.world.kill(node.name)
+    if files is not None:
+        settings = node.disk.read("redis.conf")
+        replace_disk(node.world, node.name)
+        node.disk = node.world.host(node.name).disk
+        node.disk.restore(files | {"redis.conf": settings})
+    await node.start()
+
+
+async def restart_empty(node):
+    await restart(node, files={})
+
+
+async def refusal_by(replica):
+    await eventually(lambda: replica.replication.replica.refusal)
+
+
+@pytest.mark.parametrize("keeping", [LOG, SNAPSHOTS])
+@simulated
+async def test_a_replica_keeps_its_keys_until_an_operator_repeats_replicaof(cluster, keeping, caplog):
+    master, replica = await pair_with_a_key(cluster, keeping)
+    await restart_empty(master)
+    await master("SET other 1")
+    await refusal_by(replica)
+    assert await replica.info("master_link_refused_origin") == await master.info("data_origin")
+    assert "the master has restarted without its data" in caplog.text
+
+    # At its next start, the master finds its new files.
+    await master("SAVE")
+    await restart(master)
+    await asyncio.sleep(30)
+    assert await replica("KEYS *") == [b"k"]
+
+    assert await replica(f"REPLICAOF a {PORT}") == b"OK"
+    await replica.catches_up_with(master)
+    assert await replica("KEYS *") == [b"other"]
+
+
+@simulated
+async def test_a_replica_follows_again_when_the_master_returns_with_its_files(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    files = files_of(master)
+    await restart_empty(master)
+    await refusal_by(replica)
+    await restart(master, files)
+    await asyncio.sleep(11)
+    assert replica.is_linked
+    assert await replica.info("master_link_refusal", "master_link_refused_origin") == [None, None]
+    assert await replica("GET k") == b"v"
+
+
+@simulated
+async def test_data_without_an_origin_is_kept_too(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    replica.replication.origin = Origin()
+    await restart_empty(master)
+    await refusal_by(replica)
+    assert await replica("GET k") == b"v"
+
+
+@pytest.mark.parametrize("keeping", [LOG, SNAPSHOTS])
+@simulated
+async def test_the_origin_outlives_a_restart_and_a_promotion(cluster, keeping):
+    master, replica = await pair_with_a_key(cluster, keeping)
+    origin = await master.info("data_origin")
+    await replica("REPLICAOF NO ONE")
+    for node in (master, replica):
+        await node("SAVE")
+        await restart(node)
+        assert node.replication.origin == Origin(origin, began_empty=False)
+
+
+@simulated
+async def test_a_cache_without_files_is_copied(cluster):
+    master, replica = await pair_with_a_key(cluster)
+    await restart_empty(master)
+    await replica.catches_up_with(master)
+    assert await replica("DBSIZE") == 0
+
+
+@simulated
+async def test_a_replica_without_keys_copies_an_empty_master(cluster):
+    master, replica = await cluster.pair(LOG)
+    await restart_empty(master)
+    await replica.catches_up_with(master)
+    assert await replica.info("data_origin") == await master.info("data_origin")
+
+
+@simulated
+async def test_a_node_of_a_cluster_has_no_origin(cluster):
+    node = await cluster.node("a", LOG, "cluster-enabled yes")
+    assert await node.info("data_origin") is None
+
+
+@simulated
+async def test_a_flushall_that_the_replica_has_missed_is_copied(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    replica.replication.history.end()  # so it needs a full resync
+    await master("CLIENT KILL TYPE replica", "FLUSHALL")
+    await replica.catches_up_with(master)
+    assert await replica("DBSIZE") == 0
+
+
+@simulated
+async def test_a_restored_backup_of_another_deployment_is_copied(cluster):
+    master, replica = await pair_with_a_key(cluster, SNAPSHOTS)
+    other = await cluster.node("c", SNAPSHOTS)
+    await other("SET restored 1", "SAVE")
+    await restart(master, files_of(other))
+    await replica.catches_up_with(master)
+    assert await replica("KEYS *") == [b"restored"]
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+@simulated
+async def test_a_master_that_has_copied_another_server_is_copied(cluster, is_promoted):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    other = await cluster.node("c", LOG)
+    await other("SET migrated 1")
+    await master(f"REPLICAOF c {PORT}")
+    await master.catches_up_with(other)
+    if is_promoted:
+        await master("REPLICAOF NO ONE")
+    await replica.catches_up_with(master)
+    assert await replica("KEYS *") == [b"migrated"]
+
+
+@simulated
+async def test_a_replica_that_has_the_data_without_its_origin_does_not_refuse_a_healthy_master(cluster):
+    """An earlier release drops the origin.  After the replica's upgrade, a partial resync does not bring it back."""
+    master, replica = await pair_with_a_key(cluster, LOG)
+    replica.replication.origin = Origin()
+    await master("CLIENT KILL TYPE replica", "SET second 2")
+    await replica.catches_up_with(master)
+    replica.replication.history.end()
+    await master("CLIENT KILL TYPE replica", "SET third 3")
+    await replica.catches_up_with(master)
+    assert await master.copies() == (2, 1)
