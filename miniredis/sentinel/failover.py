@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from miniredis.sentinel import election, rules
+from miniredis.sentinel import election, holdings, rules
 from miniredis.sentinel.group import MASTER, REPLICA, Address, Failover, Group, Instance
 from miniredis.sentinel.link import NEVER
 
@@ -102,7 +102,10 @@ def _has_reported(server: Instance) -> bool:
 
 
 def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
-    """Return the replica with the lowest priority number, and among equals the one that has received the most."""
+    """Return the replica with the lowest priority number, and among equals the one that has received the most.
+
+    If the master has restarted empty, the replicas that have kept the data come first.
+    """
     now = sentinel.now
     periods = sentinel.periods
     down_since = group.master.down_since
@@ -122,9 +125,12 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
         and replica.is_reachable
         and now - replica.alive_at <= 5 * periods.ping_period
         and now - replica.info_at <= info_age_max
-        and replica.link_down_ms <= link_down_max
+        and holdings.data_age_ms(group, replica, now) <= link_down_max
+        and not holdings.is_blank(replica)
     ]
-    return min(fit, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+    refusing = [replica for replica in fit if holdings.refuses_master(group, replica)]
+    candidates = refusing or fit
+    return min(candidates, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
 
 
 def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
@@ -154,7 +160,10 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
     untold = [
         replica
         for replica in group.replicas.values()
-        if not _is_the_master(group, replica) and not replica.is_down and replica not in failover.told_at
+        if not _is_the_master(group, replica)
+        and not replica.is_down
+        and not holdings.refuses_master(group, replica)
+        and replica not in failover.told_at
     ]
 
     # A replica may serve nothing while it loads its master's snapshot, so they take turns until the timeout.
@@ -243,6 +252,7 @@ def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int
         new.kind = MASTER
         new.role = MASTER
         old.kind = REPLICA
+        old.replaced_at = now
 
         group.agreed_down_since = None
         group.attempt_at = NEVER
@@ -267,6 +277,9 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
     """
     now = sentinel.now
     master = group.master
+    if holdings.is_stranger(group, replica) or holdings.refuses_master(group, replica):
+        return  # a full resync would destroy data that the master has never had, or has lost
+
     if replica.role == MASTER:
         event = "+convert-to-slave"
         wrong_since = replica.role_since

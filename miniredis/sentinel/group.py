@@ -74,6 +74,7 @@ class Instance:
 
         # INFO, from a master or a replica
         self.info_at = NEVER
+        self.started_at = now  # of its process; perhaps a second too early
         self.role = kind
         self.role_since = now
         self.follows: Address | None = None  # the master that it names
@@ -83,6 +84,15 @@ class Instance:
         self.priority = 100  # `replica-priority`: the lowest is promoted first, but 0 never
         self.offset = 0
         self.announced = True  # `replica-announced`: whether clients are told of it
+
+        # Its data, also from INFO (holdings.py)
+        self.has_keys = False
+        self.is_loading = False
+        self.has_followed = False  # whether it has been linked to a master since its start
+        self.origin = ""
+        self.refused_origin = ""  # that of a master which has restarted empty
+        self.member_origin: str | None = None  # the origin when the server at this address last belonged to the group
+        self.replaced_at = NEVER  # when a failover last replaced it as the master
 
         # REPLICAOF
         self.unconfirmed_since: int | None = None  # when the last one was sent, until the server has accepted it

@@ -3,6 +3,7 @@
     watching.py   PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
     election.py   a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
     failover.py   that sentinel promotes a replica, and tells the other replicas to follow it
+    holdings.py   an empty server must not replace one with data, and a stranger must be left alone
 
 The sentinels agree only on who the master is.  They do not wait for any data to be copied, so a failover can lose writes.
 

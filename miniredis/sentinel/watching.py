@@ -15,7 +15,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from miniredis.sentinel import election, failover
+from miniredis.sentinel import election, failover, holdings
 from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Address, Group, Instance
 from miniredis.sentinel.link import NEVER, Link
 
@@ -27,6 +27,7 @@ HELLO = re.compile(r"([^,]+),(\d+),(\w{40}),(\d{1,18}),([^,]+),([^,]+),(\d+),(\d
 """The sender's host, port, id and current epoch; the group's name; the master's host and port; the config epoch."""
 INFO_LINE = re.compile(r"^(\w+):([ -~]*)", re.MULTILINE)  # a name and printable ASCII, as in role:master
 REPLICA_IN_INFO = re.compile(r"^slave\d+:ip=([^,]+),port=(\d+)", re.MULTILINE)  # slave0:ip=10.0.0.2,port=6379
+DATABASE_IN_INFO = re.compile(r"^db\d+:keys=", re.MULTILINE)  # INFO names only the databases that have keys
 SIGNS_OF_LIFE = ("PONG", "LOADING", "MASTERDOWN")
 KNOWN_MAX = 256  # the most replicas that a group may have, and the most sentinels
 LOOK_AGAIN_MS = 200  # until the next INFO, if the name of a new replica is still being looked up
@@ -149,6 +150,8 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
             setting = "sentinel-pass" if instance.kind == SENTINEL else "auth-pass"
             return f"it answers NOAUTH, so `sentinel {setting}` or its user is wrong or missing"
         return f"no valid reply to PING for {down_after / 1000:g} s"
+    if instance.kind == REPLICA and holdings.is_stranger(group, instance):
+        return "the server there has other data than the group, so it is left alone.  REPLICAOF makes it a replica"
     if instance.kind != MASTER:
         return ""
 
@@ -159,6 +162,10 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
     loading_ms_max = group.settings.master_reboot_down_after_period
     if loading_ms_max and instance.rebooted_at is not None and now - instance.rebooted_at > loading_ms_max:
         return "it is still loading after a restart"
+    # Without a replica that could take over, the suspicion would only leave the clients without any master.
+    successor = failover.best_replica(sentinel, group)
+    if successor is not None and holdings.refuses_master(group, successor):
+        return f"it has restarted without the data that {successor.address} has"
     return ""
 
 
@@ -177,10 +184,12 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
 
     # Who is the server?
     run_id = fields.get("run_id", "")
-    if instance.run_id and instance.run_id != run_id:  # each start gives a server a new run id
+    has_restarted = instance.run_id not in ("", run_id)  # each start gives a server a new run id
+    if has_restarted:
         instance.rebooted_at = now
         sentinel.publish_about("+reboot", group, instance)
     instance.run_id = run_id
+    instance.started_at = now - 1000 * (number("uptime_in_seconds", 0) + 1)  # INFO rounds down
     role = REPLICA if fields.get("role") == REPLICA else MASTER
     if role != instance.role:
         instance.role = role
@@ -203,6 +212,18 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     instance.priority = number("slave_priority", instance.priority)
     instance.offset = number("slave_repl_offset", instance.offset)
     instance.announced = fields.get("replica_announced") != "0"
+
+    # Which data does it hold?
+    instance.has_keys = DATABASE_IN_INFO.search(reply) is not None
+    instance.is_loading = "1" in (fields.get("loading"), fields.get("async_loading"))
+    # Both fields are -1 until a server has had a master.  The second one is the offset of its promotion.
+    sign_of_master = "master_link_down_since_seconds" if role == REPLICA else "second_repl_offset"
+    instance.has_followed = number(sign_of_master, 0) != -1
+    instance.origin = fields.get("data_origin", "")
+    is_just_promoted = role == MASTER and instance.kind == REPLICA and not has_restarted
+    if not is_just_promoted:  # a promotion ends the refusal, but another leader may have to finish that failover
+        instance.refused_origin = fields.get("master_link_refused_origin", "")
+    holdings.note_member(group, instance)
 
     if instance.kind == MASTER:
         _add_replicas(sentinel, group, reply)

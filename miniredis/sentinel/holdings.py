@@ -1,0 +1,46 @@
+"""Which data the servers of a group hold, so that a sentinel never lets a server overwrite data that it lacks.
+
+    a master has restarted empty           its replicas refuse it.  It counts as down, and one of them is promoted
+    a replica has restarted empty          it is not promoted until it has copied a master
+    a stranger has a replica's address     it counts as down, so it is neither promoted nor told to follow
+
+A *stranger* is a server of another deployment.  The *origin* tells one deployment's data from another's
+(replication/origin.py).  A server without an origin, such as a redis-server, is never taken for a stranger.
+
+Redis's sentinel looks only at roles and offsets, and loses the data in all three cases.
+"""
+
+from miniredis.sentinel.group import MASTER, Group, Instance
+
+
+def refuses_master(group: Group, replica: Instance) -> bool:
+    """Return whether `replica` keeps data that the present master has lost."""
+    return replica.refused_origin != "" and replica.refused_origin == group.master.origin
+
+
+def data_age_ms(group: Group, replica: Instance, now: int) -> int:
+    """Return for how long the master may have taken writes that `replica` lacks.  Its promotion would lose them."""
+    if refuses_master(group, replica):  # what the master took before its restart is lost anyway
+        return min(replica.link_down_ms, now - group.master.started_at)
+    return replica.link_down_ms
+
+
+def is_blank(replica: Instance) -> bool:
+    """Return whether `replica` has no keys, and no master has told it since its start that there are none."""
+    return not replica.has_keys and not replica.has_followed and not replica.is_loading
+
+
+def note_member(group: Group, server: Instance) -> None:
+    """Remember the origin of `server` if its last INFO shows that it belongs to the group."""
+    # Clients were sent to a process that ran before the failover.  So its keys are the group's, whatever their origin.
+    was_master = server.kind == MASTER or server.started_at <= server.replaced_at
+    if was_master or group.has_master_at(server.follows):
+        server.member_origin = server.origin
+
+
+def is_stranger(group: Group, replica: Instance) -> bool:
+    """Return whether the server at a replica's address has keys that cannot be the group's."""
+    if not replica.has_keys or replica.origin in ("", group.master.origin, replica.member_origin):
+        return False
+    # A master that is a redis-server drops the group's origin.  Then only an earlier INFO from this address is evidence.
+    return group.master.origin != "" or replica.member_origin is not None
