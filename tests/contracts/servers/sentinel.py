@@ -14,7 +14,8 @@ from lab.faults.redis_ha.clients import NAME, Cluster
 from lab.faults.redis_ha.simulated import SHORT_PERIODS
 from miniredis import server as redis
 from miniredis.persistence.snapshotter import StepSnapshotter
-from miniredis.sentinel import failover, options, rules
+from miniredis.replication.replica import Replica
+from miniredis.sentinel import failover, options
 from miniredis.sentinel.group import Group
 from miniredis.sentinel.main import UptimeClock
 from miniredis.sentinel.sentinel import Sentinel
@@ -239,13 +240,14 @@ async def a_replica_with_data_is_preferred(subject):
 
 
 async def the_master_returns_empty_before_a_failover(subject):
-    """Its replica copies it, and all data is lost.  Redis does the same, and docs/durability.md says so."""
-    await started_with_items(subject)
+    """Its replica refuses to copy it, and is promoted."""
+    traffic = await started_with_items(subject)
     await subject.stop("n1")
     assert await subject.ask("n2", "DBSIZE") == len(subject.owed)
     await start_empty(subject, "n1")
-    await asyncio.sleep(3)
-    assert await subject.ask("n2", "DBSIZE") == 0
+    await wait_until("the promotion", lambda: subject.said("has promoted n2"), RECOVERY_S)
+    await wait_until("all links", subject.is_whole, RECOVERY_S)
+    await traffic.check()
 
 
 LOST_DISK = {
@@ -273,7 +275,7 @@ READY = {
 }
 # fmt: off
 PLANTED_BUGS = {
-    "LOST_DISK": ("an empty replica", Change(rules.promotion_rank, "-offset", "offset")),
+    "LOST_DISK": ("an empty master", Change(Replica._full_resync, "self._master_has_lost_data(copy.origin)", "False")),
     "STOPS, sentinels": ("a replica restarts during the failover",
                          Change(failover._reconfigure_replicas, "not replica.is_down", "replica.is_reachable")),
     "CLOCKS, sentinels": ("a sentinel sleeps",
