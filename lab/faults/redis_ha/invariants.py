@@ -91,6 +91,11 @@ class Servers:
         after(server.persistence, "flush", look)
         after(server.engine.replication, "promote", look)
 
+    def data_deleted(self, name: str) -> None:
+        """Note that a stopped server has lost its files, so that its next start owes no write."""
+        self.masters.discard(name)
+        self.promised[name].clear()
+
     def _look(self, name: str, engine: Engine) -> None:
         if (position := engine.replication.position()) is not None:
             data = [

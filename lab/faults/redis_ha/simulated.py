@@ -223,7 +223,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         world.start(name, stage.sentinel)
     run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
     if shape.episode != "none":
-        run.opening = partial(Episodes(world, run, stage.servers.newest, stage.groups).play, shape.episode)
+        episodes = Episodes(world, run, stage.servers.newest, stage.groups, stage.servers.data_deleted)
+        run.opening = partial(episodes.play, shape.episode)
 
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
     clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()

@@ -1,6 +1,7 @@
 """Ordinary events in a stable cluster, in the simulator.  A run may open with one of EPISODES, while the clients write.
 
 An outage may lose the last writes of the master.  A graceful shutdown may lose nothing at all.
+A master that restarts empty must not take away what its replicas have.
 """
 
 import asyncio
@@ -25,16 +26,25 @@ FOLLOW_S = 25.0  # for a replica that has returned; others may be before it in t
 class Episodes:
     """Plays episodes.  Each raises Violated.
 
-    servers   the newest process of each server
-    groups    what the newest process of each sentinel knows
+    servers           the newest process of each server
+    groups            what the newest process of each sentinel knows
+    on_data_deleted   is called with each server whose files an episode deletes
     """
 
-    def __init__(self, world: World, run: Run, servers: Mapping[str, Server], groups: Mapping[str, Group]) -> None:
+    def __init__(
+        self,
+        world: World,
+        run: Run,
+        servers: Mapping[str, Server],
+        groups: Mapping[str, Group],
+        on_data_deleted: Callable[[str], None],
+    ) -> None:
         self.world = world
         self.run = run
         self.cluster = run.cluster
         self.servers = servers
         self.groups = groups
+        self.on_data_deleted = on_data_deleted
         self.random = world.random("episodes")
 
     async def play(self, name: str) -> None:
@@ -101,11 +111,8 @@ class Episodes:
         await asyncio.sleep(2 * PATIENCE_S)  # the other replicas get these writes too
         name = self.random.choice(replicas)
         old = self.servers[name]
-        disk = self.world.host(name).disk
         await self._stop([name])
-        for path, content in sorted(disk.image(lambda change: True).items(), reverse=True):
-            if path not in ("", ".", "redis.conf"):
-                (disk.rmdir if content is None else disk.unlink)(path)
+        self._delete_data(name)
         self.world.start(name)
         await self._until(f"the start of {name}", lambda: self.servers[name] is not old)
         replication = self.servers[name].engine.replication
@@ -115,6 +122,26 @@ class Episodes:
         await self._until_replaced(master)
         self.world.start(master)
         await self._check_kept(owed, f"the death of the master, although {name} had its whole snapshot")
+
+    async def restart_master_empty(self) -> None:
+        """The master returns without its files, and so soon that no sentinel has missed it."""
+        master, _ = await self.run.until_stable()
+        owed = self._acknowledged()
+        await asyncio.sleep(2 * PATIENCE_S)  # the replicas get these writes too
+        old = self.servers[master]
+        self.world.kill(master)
+        self._delete_data(master)
+        self.world.start(master)
+        await self._until(f"the start of {master}", lambda: self.servers[master] is not old)
+        await self._check_kept(owed, f"an empty restart of {master}")
+
+    def _delete_data(self, name: str) -> None:
+        """Leave a stopped server only its settings."""
+        disk = self.world.host(name).disk
+        for path, content in sorted(disk.image(lambda change: True).items(), reverse=True):
+            if path not in ("", ".", "redis.conf"):
+                (disk.rmdir if content is None else disk.unlink)(path)
+        self.on_data_deleted(name)
 
     async def restart_replica_during_failover(self) -> None:
         """The replica is away for less than `down-after-milliseconds`.  It must not wait for `failover-timeout`."""
@@ -197,6 +224,7 @@ EPISODES: dict[str, Callable[[Episodes], Awaitable[None]]] = {
     "all nodes restart": Episodes.restart_all,
     "the master dies while a replica loads": Episodes.kill_master_during_load,
     "a replica restarts during a failover": Episodes.restart_replica_during_failover,
+    "the master restarts empty": Episodes.restart_master_empty,
 }
 
 
@@ -206,5 +234,6 @@ def is_possible(episode: str, replicas: int, keeps_files: bool) -> bool:
         "all nodes restart": keeps_files,
         "the master dies while a replica loads": replicas >= 1,
         "a replica restarts during a failover": replicas >= 2,
+        "the master restarts empty": keeps_files and replicas >= 1,
     }
     return needs.get(episode, keeps_files or replicas >= 1)

@@ -9,7 +9,6 @@ from lab.faults.redis_ha import nemesis
 from lab.faults.redis_ha.planted_bugs import under
 from lab.faults.redis_ha.scenario import Plan
 from lab.faults.redis_ha.simulated import UNTIL_S, Shape, draw_shape, judge_shape
-from lab.faults.redis_ha.simulated_episodes import EPISODES
 from simulation.world import World
 
 
@@ -45,7 +44,7 @@ def test_only_a_master_that_is_alone_is_stopped_by_min_replicas(outage, min_repl
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("episode", [name for name in EPISODES if "failover" not in name and "dies" not in name])
+@pytest.mark.parametrize("episode", ["the master restarts", "each node restarts in turn", "all nodes restart"])
 def test_graceful_shutdowns_lose_nothing_while_the_clocks_are_wrong(episode):
     shape = Shape(Plan((), think_s=0.25), clocks="offset", episode=episode)
     report = World(seed=1).run(partial(judge_shape, shape=shape), until=UNTIL_S)
