@@ -5,6 +5,7 @@ Each step raises one of FAILURES if a node refuses it or does not answer.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -17,6 +18,7 @@ SLOTS = 16384
 BATCH = 3  # keys in one MIGRATE
 MIGRATE_MS = 4000  # longer than a simulated fsync may stall
 POLL_S = 0.3
+PATIENCE_S = 5  # for one reply
 
 
 @dataclass
@@ -44,9 +46,10 @@ class Admin:
         self.cluster = Cluster(addresses, {})
         self.members: list[str] = []
         self.ids: dict[str, str] = {}
+        self.on_new_owner: Callable[[int], None] = lambda slot: None  # `fix` is about to take this slot from its owner
 
     async def ask(self, node: str, *words: Any) -> Any:
-        return await self.cluster.ask(node, *words, patience_s=5)
+        return await self.cluster.ask(node, *words, patience_s=PATIENCE_S)
 
     # -- check ------------------------------------------------------------------------------------------------------
 
@@ -121,8 +124,7 @@ class Admin:
 
     async def move(self, slot: int, source: str, target: str, *options: str) -> None:
         """Move a slot.  `options` are those of MIGRATE."""
-        await self.ask(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", self.ids[source])
-        await self.ask(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", self.ids[target])
+        await self._open(slot, source, target)
         while keys := await self.ask(source, "CLUSTER", "GETKEYSINSLOT", slot, BATCH):
             await self._migrate(source, target, *options, "KEYS", *keys)
         for node in dict.fromkeys([target, source, *self.members]):
@@ -132,11 +134,25 @@ class Admin:
                 if node == target or "only with masters" not in str(error):
                     raise
 
+    async def _open(self, slot: int, source: str, target: str) -> None:
+        await self.ask(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", self.ids[source])
+        await self.ask(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", self.ids[target])
+
     async def _migrate(self, source: str, target: str, *options: Any) -> None:
         await self.ask(source, "MIGRATE", *self.addresses[target], "", 0, MIGRATE_MS, *options)
 
-    async def fix(self, slots: Collection[int]) -> None:
-        """Close those of `slots` that are open, and bring their keys together.  Of two copies, the owner's is kept."""
+    async def move_most(self, slot: int, source: str, target: str) -> None:
+        """Begin to move a slot, and break off when the target has more of its keys than the source."""
+        await self._open(slot, source, target)
+        keys = await self.ask(source, "CLUSTER", "GETKEYSINSLOT", slot, 10**6)
+        await self._migrate(source, target, "KEYS", *keys[: len(keys) // 2 + 1])
+
+    async def fix(self, slots: Collection[int], stall_s: float = 0) -> None:
+        """Close those of `slots` that are open, and bring their keys together.  Of two copies, the owner's is kept.
+
+        As in redis-cli, the master with the most keys becomes the owner, unless only one has the slot or any of its keys.
+        The operator stalls for `stall_s` between giving a slot to that master and taking it from the others.
+        """
         own = await self._own_lines()
         masters = [node for node, line in own.items() if not line.master]
         for slot in slots:
@@ -144,24 +160,52 @@ class Admin:
             owners = [node for node in masters if own[node].owns(slot)]
             if len(owners) > 1:
                 raise ValueError(f"{owners} claim slot {slot}")
-            owner = owners[0] if owners else max(masters, key=counts.__getitem__)
-            if not owners:
+            opened = [node for node in masters if any(word.startswith(f"[{slot}-") for word in own[node].open_slots)]
+            holders = [node for node in masters if node in owners or counts[node]]
+
+            # Choose the owner.  redis-cli does not look for stray keys in a slot that has an owner and is not open.
+            if owners and (holders == owners or not opened):
+                owner = owners[0]
+            else:
                 # If a failover came between two questions, both its nodes may have answered as replicas.  Giving their
                 # slot away would delete its keys.
                 if await self._own_lines() != own:
                     raise ValueError("the roles or the slots have changed meanwhile")
-                await self.ask(owner, "CLUSTER", "SETSLOT", slot, "NODE", self.ids[owner])
-                await self.ask(owner, "CLUSTER", "BUMPEPOCH")
+                owner = max(masters, key=counts.__getitem__)
+                if owners and owners != [owner]:
+                    self.on_new_owner(slot)
+                await self._claim(slot, owner)
+                await asyncio.sleep(stall_s)
+                for node in holders:
+                    if node != owner:
+                        await self._give_up(slot, node, owner)
+
+            # A move that has not brought any key to its target is carried out.  Otherwise all keys go to the owner.
             for node in masters:
-                if node != owner and f"[{slot}->-{self.ids[node]}]" in own[owner].open_slots:
+                if holders == [owner] and f"[{slot}->-{self.ids[node]}]" in own[owner].open_slots:
                     await self.move(slot, owner, node, "REPLACE")
                     raise ValueError(f"slot {slot} has just moved")
             for node in masters:
-                if any(word.startswith(f"[{slot}-") for word in own[node].open_slots):
-                    await self.ask(node, "CLUSTER", "SETSLOT", slot, "STABLE")
-            for node in masters:
                 if node != owner and counts[node]:
                     await self._return_keys(slot, node, owner)
+            for node in opened:
+                await self.ask(node, "CLUSTER", "SETSLOT", slot, "STABLE")
+            if len(holders) > 1 or not owners:
+                own = await self._own_lines()
+
+    async def _claim(self, slot: int, owner: str) -> None:
+        """Let a master take a slot under a new epoch, in one transaction.  No other node is asked."""
+        await self.ask(owner, "CLUSTER", "SETSLOT", slot, "STABLE")
+        steps: list[list[Any]] = [["DELSLOTS", slot], ["ADDSLOTS", slot], ["BUMPEPOCH"]]
+        requests = [["MULTI"], *(["CLUSTER", *step] for step in steps), ["EXEC"]]
+        async with asyncio.timeout(PATIENCE_S), self.cluster.connected(owner) as client:
+            await client.pipeline(map(as_bytes, requests))
+
+    async def _give_up(self, slot: int, node: str, owner: str) -> None:
+        """Tell a master that has a slot, or some of its keys, who the owner is now."""
+        with suppress(ReplyError):  # the slot may have no owner in its view
+            await self.ask(node, "CLUSTER", "DELSLOTS", slot)
+        await self.ask(node, "CLUSTER", "SETSLOT", slot, "NODE", self.ids[owner])
 
     async def _own_lines(self) -> Layout:
         """Ask each node in turn what it says of itself."""

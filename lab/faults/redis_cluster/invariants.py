@@ -7,7 +7,7 @@ writes   In the end, each key is on its slot's master and on the replicas of tha
     failover     the promoted replica lacked it, or a master acknowledged it although another had a newer claim
     restart      a master held it, and started again without it
     open slot    its slot was moving, and either the move broke off, or one of its two masters was replaced or restarted,
-                 or the target's epoch did not beat the source's
+                 or the target's epoch did not beat the source's, or `fix` gave it to another master while clients wrote
 """
 
 from collections import Counter
@@ -113,6 +113,11 @@ class Checker:
         """Note that the operator has moved a slot without an error."""
         source, target = (self.nodes[name].view.myself for name in self.moving.pop(slot))
         if target.config_epoch <= source.config_epoch:
+            self.broken.add(slot)
+
+    def reassigned(self, slot: int) -> None:
+        """Note that `fix` gives a slot to a master that lacks some of its keys.  Clients may create those a second time."""
+        if self.allows_losses:
             self.broken.add(slot)
 
     def fixed(self) -> None:

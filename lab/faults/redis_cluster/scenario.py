@@ -1,6 +1,6 @@
 """One run, while clients write all the time.  It has three phases, and the checker examines the data after each.
 
-calm     the operator moves slots, replaces masters, and adds and removes nodes.  Nothing may be lost
+calm     the operator moves slots, fixes a broken move, replaces masters, and adds and removes nodes.  Nothing may be lost
 outage   one master fails.  A minority must stop serving, and a majority must go on if the settings allow that
 storm    faults overlap, and the operator goes on.  Then all is healed, and the open slots are fixed
 """
@@ -22,7 +22,7 @@ from lab.faults.redis_ha.clients import FAILURES
 if TYPE_CHECKING:
     from lab.faults.redis_cluster.simulated import SimulatedStage
 
-OPERATIONS = ("reshard", "manual failover", "add a master", "add a replica", "remove a node")
+OPERATIONS = ("reshard", "manual failover", "add a master", "add a replica", "remove a node", "fix a move")
 OUTAGES = ("kill", "power_loss", "pause", "partition", "bus partition")
 FAULTS = (*OUTAGES, "one-way partition", "reset", "forced failovers")
 RUSH_WRITES = 25  # of each client that writes without a rest, so that writes meet the short steps of an operation
@@ -64,11 +64,18 @@ class Run:
         for slot in TAGS:
             await self.clients.run([slot], think_s=0, count=5)
         for phase in (self._calm, self._outage, self._storm):
-            self.tasks = [asyncio.create_task(self.clients.run(list(TAGS), self.timeout_s / 4)) for _ in range(2)]
+            self._start_clients()
             await phase()
             await self._examine()
             self.checker.allows_losses = True
         return self.report
+
+    def _start_clients(self) -> None:
+        self.tasks = [asyncio.create_task(self.clients.run(list(TAGS), self.timeout_s / 4)) for _ in range(2)]
+
+    async def _stop_clients(self) -> None:
+        if errors := await cancel(self.tasks):
+            raise errors[0]
 
     async def _agreed(self) -> Layout:
         layout: Layout = await self.admin.insist(self.admin.check, self.patience_s)
@@ -86,8 +93,7 @@ class Run:
             self.checker.fixed()
         for slot in TAGS:
             await self._demand_write(slot, "after the faults")
-        if errors := await cancel(self.tasks):
-            raise errors[0]
+        await self._stop_clients()
         await asyncio.sleep(self.stage.lag_s)
         self.report.lost = self.checker.examine(await self._agreed())
         self.report.acknowledged = sum(write.outcome == "acknowledged" for write in self.clients.writes)
@@ -118,6 +124,8 @@ class Run:
         replicas = [name for name in layout if name not in masters]
         if operation == "reshard" and len(masters) > 1:
             await self._move(choice(list(TAGS)), layout, masters)
+        elif operation in ("fix a move", "fix a forgotten move") and len(masters) > 1:
+            await self._fix_move(choice(list(TAGS)), layout, masters, is_forgotten="forgotten" in operation)
         elif operation == "manual failover" and replicas:
             master = layout[replica := choice(replicas)].master
             if master in self.replaced:  # the masters vote against the same one only once in this time
@@ -148,6 +156,27 @@ class Run:
         self._rush([slot])
         await self.admin.move(slot, source, target)
         self.checker.moved(slot)
+
+    async def _fix_move(self, slot: int, layout: Layout, masters: list[str], *, is_forgotten: bool) -> None:
+        """Break a move off, and fix the slot.  The clients rest, because `fix` serves the slot before it has all keys.
+
+        If the source has forgotten the move, a PING between two steps of `fix` makes it delete its keys, as in Redis.
+        So no seed draws that case, and the operator does not stall in it.
+        """
+        admin = self.admin
+        source = next(name for name, line in layout.items() if line.owns(slot))
+        target = self.random.choice([name for name in masters if name != source])
+        await self._stop_clients()
+        await asyncio.sleep(self.stage.lag_s)  # their last writes arrive
+        self.note(f"operator: move most keys of slot {slot} from {source} to {target}, and fix it")
+        await admin.move_most(slot, source, target)
+        if is_forgotten:
+            await admin.ask(source, "CLUSTER", "SETSLOT", slot, "STABLE")
+            await admin.fix([slot])
+        else:
+            await admin.fix([slot], stall_s=self.random.choice((0, self.timeout_s)))
+        await self._agreed()
+        self._start_clients()
 
     async def _remove(self, node: str, layout: Layout, masters: list[str]) -> None:
         """Remove a replica, or a master that has only single slots and no replica."""

@@ -57,7 +57,7 @@ def draw_shape(world: World) -> Shape:
     replicas = tuple(map(int, world.draw("replicas of each master", REPLICAS).split("+")))
     world.meet("nodes", len(replicas) + sum(replicas))
     random = world.random("plan")
-    operations = random.choices(OPERATIONS, (5, 3, 1, 1, 2), k=3)
+    operations = random.choices(OPERATIONS, (5, 3, 1, 1, 2, 2), k=3)
     storm = random.choices(FAULTS, k=random.randint(1, 4))
     plan = Plan(tuple(operations), world.draw("outage", OUTAGES), tuple(storm))
     shape = Shape(plan, replicas, draw_clocks(world), world.draw("fast paths", (True, True, False)))
@@ -82,6 +82,7 @@ class SimulatedStage(Stage):
         self.clients = Clients(self.admin.cluster, self.admin.members, world.random("clients"))
         self.checker = Checker(self.clients.writes)
         self.clients.on_acknowledged = self.checker.acknowledged
+        self.admin.on_new_owner = self.checker.reassigned
         self.lag_s = 1 if shape.tuned else 5  # until the replicas have the last write
         self._unused = iter(ADDRESSES)
         self._firewalled: set[tuple[str, int]] = set()  # a node, and a bus port that it cannot reach
