@@ -102,35 +102,46 @@ def _has_reported(server: Instance) -> bool:
 
 
 def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
-    """Return the replica with the lowest priority number, and among equals the one that has received the most.
-
-    If the master has restarted empty, the replicas that have kept the data come first.
-    """
+    """Return the replica with the lowest priority number, and among equals the one that has received the most."""
     now = sentinel.now
     periods = sentinel.periods
-    down_since = group.master.down_since
 
     # While the master is down, replicas are asked for INFO each second, so their answers must be fresher.
-    info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
+    info_age_max = 5 * periods.ping_period if group.master.is_down else 3 * periods.info_period
+
+    # If the master has restarted empty, a replica that has copied it must not win.
+    candidates = refusing_candidates(sentinel, group) or _candidates(sentinel, group)
+    fit = [
+        replica
+        for replica in candidates
+        if now - replica.alive_at <= 5 * periods.ping_period and now - replica.info_at <= info_age_max
+    ]
+    return min(fit, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+
+
+def _candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
+    """Return the replicas that may be promoted, by their last INFO."""
+    now = sentinel.now
+    down_since = group.master.down_since
 
     # A replica that has lost its master long before we did has old data.
-    link_down_max = 10 * group.settings.down_after_milliseconds
+    data_age_max = 10 * group.settings.down_after_milliseconds
     if down_since is not None:
-        link_down_max += now - down_since
+        data_age_max += now - down_since
 
-    fit = [
+    return [
         replica
         for replica in group.replicas.values()
         if replica.priority != 0  # 0 means that it must never be promoted
         and replica.is_reachable
-        and now - replica.alive_at <= 5 * periods.ping_period
-        and now - replica.info_at <= info_age_max
-        and holdings.data_age_ms(group, replica, now) <= link_down_max
+        and holdings.data_age_ms(group, replica, now) <= data_age_max
         and not holdings.is_blank(replica)
     ]
-    refusing = [replica for replica in fit if holdings.refuses_master(group, replica)]
-    candidates = refusing or fit
-    return min(candidates, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+
+
+def refusing_candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
+    """Return the replicas that may be promoted, and that keep data which the master has lost."""
+    return [replica for replica in _candidates(sentinel, group) if holdings.refuses_master(group, replica)]
 
 
 def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:

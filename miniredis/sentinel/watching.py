@@ -163,9 +163,9 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
     if loading_ms_max and instance.rebooted_at is not None and now - instance.rebooted_at > loading_ms_max:
         return "it is still loading after a restart"
     # Without a replica that could take over, the suspicion would only leave the clients without any master.
-    successor = failover.best_replica(sentinel, group)
-    if successor is not None and holdings.refuses_master(group, successor):
-        return f"it has restarted without the data that {successor.address} has"
+    refusing = failover.refusing_candidates(sentinel, group)
+    if refusing:
+        return f"it has restarted without the data that {refusing[0].address} has"
     return ""
 
 

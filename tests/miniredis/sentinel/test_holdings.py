@@ -2,6 +2,7 @@
 
 import pytest
 
+from miniredis.sentinel.failover import best_replica
 from tests.miniredis.sentinel.harness import ANN, ONE, THREE, TWO, Harness, about, told
 
 OURS, EMPTY, OTHER = "1" * 40, "2" * 40, "3" * 40  # origins
@@ -51,6 +52,17 @@ def test_the_replica_that_has_kept_the_data_replaces_an_empty_master(caplog):
         f"suspects that the master {ONE}:6379 is down: it has restarted without the data that {THREE}:6379 has"
         in told(caplog)
     )
+
+
+def test_a_refusing_replica_with_a_late_info_stays_the_only_candidate():
+    harness = group_with_keys(quorum=3)
+    harness.peers[ANN].says_down = 0
+    restart_master_empty(harness, refusing=[THREE])
+    harness.run_to("+sdown")
+    harness.instance(THREE).info_at -= 6000
+    assert best_replica(harness.sentinel, harness.group) is None
+    harness.run(5000)
+    assert harness.times("-sdown") == []
 
 
 @pytest.mark.parametrize(("uptime_s", "master"), [(1, TWO), (3600, ONE)])
