@@ -33,7 +33,7 @@ BUGS = [
         verdict="without a cause", needs=under("fix a move", "fix a move"), seed=1),
     Bug("fix-claims-too-early", "A node announces the claim that `fix` gives it, before the old owner has let the slot go.",
         Change(Cluster._announce_news, "not self.holds_back_news", "True"),
-        verdict="without a cause", needs=under("fix a forgotten move"), seed=1),
+        verdict="without a cause", needs=under("fix a forgotten move"), seed=2),
     Bug("no-pause", "In a manual failover, the master goes on taking writes.",
         Change(Failover._pause_for, "set_for_failover(True)", "set_for_failover(False)"),
         verdict="without a cause", needs=under("manual failover", "manual failover"), seed=1),

@@ -95,6 +95,7 @@ class Servers:
         """Note that a stopped server has lost its files, so that its next start owes no write."""
         self.masters.discard(name)
         self.promised[name].clear()
+        self.lists[name] = [() for _ in self.writers]
 
     def _look(self, name: str, engine: Engine) -> None:
         if (position := engine.replication.position()) is not None:

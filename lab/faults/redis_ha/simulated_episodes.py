@@ -125,14 +125,16 @@ class Episodes:
 
     async def restart_master_empty(self) -> None:
         """The master returns without its files, and so soon that no sentinel has missed it."""
-        master, _ = await self.run.until_stable()
+        master, replicas = await self.run.until_stable()
         owed = self._acknowledged()
         await asyncio.sleep(2 * PATIENCE_S)  # the replicas get these writes too
-        old = self.servers[master]
+        links = [self.servers[name].engine.replication.replica for name in replicas]
+        sessions = [link.session for link in links if link is not None and link.session is not None]
         self.world.kill(master)
         self._delete_data(master)
         self.world.start(master)
-        await self._until(f"the start of {master}", lambda: self.servers[master] is not old)
+        # Until the replicas notice, the cluster looks stable.
+        await self._until("the end of the replicas' links", lambda: all(session.closing for session in sessions))
         await self._check_kept(owed, f"an empty restart of {master}")
 
     def _delete_data(self, name: str) -> None:
