@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from miniredis.sentinel import election, rules
+from miniredis.sentinel import election, holdings, rules
 from miniredis.sentinel.group import MASTER, REPLICA, Address, Failover, Group, Instance
 from miniredis.sentinel.link import NEVER
 
@@ -105,26 +105,43 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     """Return the replica with the lowest priority number, and among equals the one that has received the most."""
     now = sentinel.now
     periods = sentinel.periods
-    down_since = group.master.down_since
 
     # While the master is down, replicas are asked for INFO each second, so their answers must be fresher.
-    info_age_max = 3 * periods.info_period if down_since is None else 5 * periods.ping_period
+    info_age_max = 5 * periods.ping_period if group.master.is_down else 3 * periods.info_period
+
+    # If the master has restarted empty, a replica that has copied it must not win.
+    candidates = refusing_candidates(sentinel, group) or _candidates(sentinel, group)
+    fit = [
+        replica
+        for replica in candidates
+        if now - replica.alive_at <= 5 * periods.ping_period and now - replica.info_at <= info_age_max
+    ]
+    return min(fit, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+
+
+def _candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
+    """Return the replicas that may be promoted, by their last INFO."""
+    now = sentinel.now
+    down_since = group.master.down_since
 
     # A replica that has lost its master long before we did has old data.
-    link_down_max = 10 * group.settings.down_after_milliseconds
+    data_age_max = 10 * group.settings.down_after_milliseconds
     if down_since is not None:
-        link_down_max += now - down_since
+        data_age_max += now - down_since
 
-    fit = [
+    return [
         replica
         for replica in group.replicas.values()
         if replica.priority != 0  # 0 means that it must never be promoted
         and replica.is_reachable
-        and now - replica.alive_at <= 5 * periods.ping_period
-        and now - replica.info_at <= info_age_max
-        and replica.link_down_ms <= link_down_max
+        and holdings.data_age_ms(group, replica, now) <= data_age_max
+        and not holdings.is_blank(replica)
     ]
-    return min(fit, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+
+
+def refusing_candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
+    """Return the replicas that may be promoted, and that keep data which the master has lost."""
+    return [replica for replica in _candidates(sentinel, group) if holdings.refuses_master(group, replica)]
 
 
 def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
@@ -154,7 +171,10 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
     untold = [
         replica
         for replica in group.replicas.values()
-        if not _is_the_master(group, replica) and not replica.is_down and replica not in failover.told_at
+        if not _is_the_master(group, replica)
+        and not replica.is_down
+        and not holdings.refuses_master(group, replica)
+        and replica not in failover.told_at
     ]
 
     # A replica may serve nothing while it loads its master's snapshot, so they take turns until the timeout.
@@ -243,6 +263,7 @@ def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int
         new.kind = MASTER
         new.role = MASTER
         old.kind = REPLICA
+        old.replaced_at = now
 
         group.agreed_down_since = None
         group.attempt_at = NEVER
@@ -267,6 +288,9 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
     """
     now = sentinel.now
     master = group.master
+    if holdings.is_stranger(group, replica) or holdings.refuses_master(group, replica):
+        return  # a full resync would destroy data that the master has never had, or has lost
+
     if replica.role == MASTER:
         event = "+convert-to-slave"
         wrong_since = replica.role_since
