@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import logging
+from collections.abc import Callable, Generator, Sequence
+from functools import partial
 from typing import Any
+
+from minirabbit.errors import InternalError
+
+logger = logging.getLogger("minirabbit")
 
 
 class Answer:
@@ -46,6 +52,10 @@ class Answer:
         return self.value
 
 
+Steps = Generator[Answer, Any, Any]
+"""Work that waits for the cluster.  It yields each answer that it needs, and goes on when that is done."""
+
+
 def all_of(answers: Sequence[Answer]) -> Answer:
     """Return an answer that is done when all of these are.  Its value says whether each of their values is True."""
     whole = Answer()
@@ -62,3 +72,27 @@ def all_of(answers: Sequence[Answer]) -> Answer:
         answer.then(count)
     count()
     return whole
+
+
+def run_to_end(steps: Steps) -> Answer:
+    """Run steps that go on even if their client leaves, and return the answer for their result.
+
+    Each `yield` gives the value of its answer.  An error is such a value too, and is not raised.
+    """
+    result = Answer()
+
+    def go_on(answer: Answer) -> None:
+        """Run the steps until they wait for an answer that is not there."""
+        try:
+            while answer.done:
+                answer = steps.send(answer.value)
+        except StopIteration as end:
+            result.finish(end.value)
+        except Exception:  # a bug in the server ends only this work
+            logger.exception("Work for a client failed")
+            result.finish(InternalError())
+        else:
+            answer.then(partial(go_on, answer))
+
+    go_on(Answer.of(None))  # sending None starts the generator
+    return result

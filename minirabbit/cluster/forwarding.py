@@ -16,8 +16,10 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, cast
 
-from minirabbit.cluster.answers import Answer, all_of
-from minirabbit.cluster.handlers import CLUSTER_HANDLERS, Steps
+from minirabbit.cluster.answers import Answer, Steps, all_of, run_to_end
+from minirabbit.cluster.commands import QueueGone
+from minirabbit.cluster.commit import commit_steps
+from minirabbit.cluster.handlers import CLUSTER_HANDLERS
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proxies import LOG, QueueProxy
 from minirabbit.connections.direct_replies import PREFIX
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
     from minirabbit.connections.channel import Channel
     from minirabbit.connections.session import Session
+    from minirabbit.connections.transaction import Transaction
     from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
     from minirabbit.wire.declaring import Method
@@ -50,6 +53,7 @@ class Forwarder:
         self.outboxes = {home: Outbox(name, self._numbers) for home, name in {LOG: "", **member.names}.items()}
         self.confirms_due: dict[Channel, None] = {}
         self._connections: dict[object, int] = {}  # a number for each session that has declared an exclusive queue
+        self._commits: dict[object, Answer] = {}  # the running commit of each session that has one
 
     # -- methods ----------------------------------------------------------------------------------------------------
 
@@ -84,6 +88,22 @@ class Forwarder:
         name = session.broker.make_name("amq.gen") if is_unnamed else ""
         command = "method", channel.vhost.name, self._connections.get(session, 0), method.encode(), name
         return self.member.everywhere(self.outboxes[LOG].ask(*command))
+
+    def commit(self, transaction: Transaction) -> Answer:
+        """Begin a commit, which outlives its connection.  The answer says whether all of it was carried out."""
+        session = transaction.channel.session
+        answer = run_to_end(commit_steps(self, transaction))
+        self._commits[session] = answer
+
+        def forget() -> None:
+            del self._commits[session]
+
+        answer.then(forget)
+        return answer
+
+    def is_open(self, channel: Channel) -> bool:
+        """Return whether a channel has not ended.  Its number may belong to a later channel."""
+        return cast("Session", channel.session).channels.get(channel.number) is channel
 
     # -- publishes --------------------------------------------------------------------------------------------------
 
@@ -123,7 +143,7 @@ class Forwarder:
         mandatory: bool,
         on_answer: Callable[[Any], None] | None,
     ) -> None:
-        """Send a message once to each server that has some of its queues.  `on_answer` gets True if all have it safely."""
+        """Send a message once to each server that has some of its queues.  `on_answer` gets their `joint_answer`."""
         proxies = cast("Sequence[QueueProxy]", queues)
         if not proxies:  # the message is unroutable, or is a direct reply
             enqueue(channel, message, properties, (), mandatory)
@@ -139,8 +159,7 @@ class Forwarder:
         for (outbox, numbers), answer in zip(targets.items(), answers, strict=True):
             outbox.publish(numbers, message, None if on_answer is None else answer.finish)
         if on_answer is not None:
-            whole = all_of(answers)
-            whole.then(lambda: on_answer(whole.value))
+            all_of(answers).then(lambda: on_answer(joint_answer(answers)))
 
     def outbox_for_replies(self, name: str) -> Outbox | None:
         """Return the outbox of the other node whose client waits for direct replies under this name, or None."""
@@ -153,7 +172,7 @@ class Forwarder:
     def send_confirms(self) -> None:
         """Send the confirms that this turn's answers allow, unless their channel has ended."""
         for channel in self.confirms_due:
-            if cast("Session", channel.session).channels.get(channel.number) is channel:
+            if self.is_open(channel):
                 channel.send_confirms()
         self.confirms_due.clear()
 
@@ -171,27 +190,52 @@ class Forwarder:
 
     def end_channels(self, session: Session, channels: Sequence[Channel]) -> Answer:
         """Let the queue servers forget these channels, when the session has given back all of their deliveries."""
-        ended = Answer()
+        return run_to_end(self._close_channels(session, channels))
 
-        def close(_: object) -> None:
-            """Send `close` to each queue server that knows one of the channels."""
-            answers = []
-            for outbox in self.outboxes.values():
-                numbers = [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]
-                if numbers:
-                    answers.append(outbox.ask("close", numbers))
-            all_of(answers).then(ended.finish)
+    def _close_channels(self, session: Session, channels: Sequence[Channel]) -> Steps:
+        """Send `close` to each queue server that knows one of the channels."""
+        jobs_done = Answer()
+        session.in_pieces([channels], METHOD_WORK, jobs_done.finish)  # it waits behind the pieces of a long requeue
+        yield jobs_done
+        if session in self._commits:  # `close` would requeue the deliveries that it has yet to acknowledge
+            yield self._commits[session]
 
-        session.in_pieces([channels], METHOD_WORK, close)  # as a job, it waits behind the pieces of a long requeue
-        return ended
+        answers = []
+        for outbox in self.outboxes.values():
+            numbers = [outbox.channels.pop(channel) for channel in channels if channel in outbox.channels]
+            if numbers:
+                answers.append(outbox.ask("close", numbers))
+        yield all_of(answers)
 
-    def end_connection(self, session: Session) -> Answer:
-        """Delete the exclusive queues of a session.  The answer also waits for the end of its channels."""
-        answers = [] if session.released is None else [session.released]
+    def end_connection(self, session: Session, had_jobs: bool) -> Answer:
+        """Delete the exclusive queues of a session whose channels have ended.  The answer waits for both.
+
+        had_jobs  a method of the client was only partly done when the connection ended
+        """
+        assert session.released is not None
         number = self._connections.pop(session, 0)
-        if number:
-            answers.append(self.member.everywhere(self.outboxes[LOG].ask("disconnect", number)))
-        return all_of(answers)
+        if not number:
+            return session.released
+
+        # Usually the queues go at once, because the client may reconnect and declare them again.
+        is_unfinished = had_jobs or session in self._commits
+        finished = session.released if is_unfinished else Answer.of(None)
+        return all_of([session.released, run_to_end(self._disconnect(number, finished))])
+
+    def _disconnect(self, connection: int, finished: Answer) -> Steps:
+        """Delete the exclusive queues of a connection, when its methods are `finished` and have reached them."""
+        yield finished
+        # The queues are on this node, which may need several turns for their rejections.  Later, these make no dead letters.
+        yield self.outboxes[self.member.id].ask("close", ())
+        yield self.member.everywhere(self.outboxes[LOG].ask("disconnect", connection))
+
+
+def joint_answer(answers: Sequence[Answer]) -> bool | QueueGone:
+    """Return whether all servers have a message safely, or QueueGone if all of its queues were deleted before it came."""
+    of_existing = [answer.value for answer in answers if not isinstance(answer.value, QueueGone)]
+    if answers and not of_existing:
+        return QueueGone()
+    return all(value is True for value in of_existing)
 
 
 def advance(channel: Channel, method: Method, steps: Steps, answer: Answer) -> bool:

@@ -12,11 +12,11 @@ A classic queue's `home` is the one node that has its messages.  A quorum queue 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from minirabbit.cluster.answers import Answer, all_of
+from minirabbit.cluster.answers import Answer, Steps
 from minirabbit.cluster.commands import NodeDown, QueueGone
 from minirabbit.cluster.proxies import LOG, Delivery, QueueProxy, RemoteConfirms, RemoteSubscription
 from minirabbit.definitions.access import check
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
     from minirabbit.virtual_host import QueueOwner
 
-Steps = Generator[Answer, Any, Any]
 Handler = Callable[["Forwarder", "Channel", Any], Steps | Method | None]
 H = TypeVar("H", bound=Handler)
 
@@ -271,26 +270,11 @@ def select_confirms(node: Forwarder, channel: Channel, asked: m.ConfirmSelect) -
 
 @handles(m.TxCommit)
 def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
-    """Send what a transaction has gathered, and wait for all answers.  As in RabbitMQ, a failure may keep a part of it."""
+    """Begin the commit of a transaction (commit.py), and wait for its end."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
-    publications, settlements = channel.transaction.take()
-    answers = []
-    for message, properties, queues, mandatory in publications:
-        for queue in cast("Sequence[QueueProxy]", queues):
-            while (room := queue.outbox.wait_for_room()) is not None:
-                with suppress(NodeDown):
-                    yield room
-        answer = Answer()
-        answers.append(answer)
-        node.send(channel, message, properties, queues, mandatory, answer.finish)
-
-    for entries, outcome in settlements:
-        channel.settle_now(entries.values(), outcome)
-    if settlements:  # they get no answers, but that of an empty "close" says that all earlier commands are carried out
-        answers += [outbox.ask("close", ()) for outbox in node.outboxes.values() if channel in outbox.channels]
-
-    has_succeeded = yield all_of(answers)
+    channel.transaction.check_queues()
+    has_succeeded = yield node.commit(channel.transaction)
     if not has_succeeded:
         raise PreconditionFailed("partial tx completion")
     return m.TxCommitOk()

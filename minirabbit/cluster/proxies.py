@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, cast
 
-from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES, Event
+from minirabbit.cluster.commands import CREDIT_BYTES, DELIVERY_BYTES, Event, QueueGone
 from minirabbit.connections.confirms import Confirms
 from minirabbit.connections.subscription import Subscription
 from minirabbit.message import Message
@@ -169,9 +169,9 @@ class RemoteConfirms(Confirms):
         return self.last_tag
 
     def finish(self, tag: int, answer: object) -> None:
-        """Record the answer to a publish.  Anything but True is a nack."""
+        """Record the answer to a publish.  A message for deleted queues gets an ack, like an unroutable one."""
         del self._open[tag]
-        if answer is True:
+        if answer is True or isinstance(answer, QueueGone):
             self._safe.append(tag)
         else:
             self._refused.append(tag)

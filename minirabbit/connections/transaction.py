@@ -3,6 +3,9 @@
 Until the commit no queue sees any of them.  If RabbitMQ fails in the middle of a commit over several queues, a part of it
 may be left.  Here all effects of a commit are in one batch of the message log, so a crash keeps all of them or none.
 
+A commit fails if a queue refuses a message, or if all queues of a message are deleted.  Then none of its acknowledgements
+counts.  So a worker that publishes a result and acknowledges its job never loses both.
+
 Source: https://www.rabbitmq.com/docs/semantics.
 """
 
@@ -44,8 +47,7 @@ class Transaction:
             raise ChannelFault("unexpected command while processing 'tx.commit'")
 
     def settle(self, entries: dict[int, Entry], outcome: Outcome) -> None:
-        """Remember what the client decided about deliveries.  Raises ChannelFault while a commit runs."""
-        self.check_idle()
+        """Remember what the client decided about deliveries."""
         self.settlements.append(Settlement(entries, outcome))
 
     def publish(self, publication: Publication) -> None:
@@ -53,32 +55,44 @@ class Transaction:
         self.check_idle()
         self.publications.append(publication)
 
-    def take(self) -> tuple[list[Publication], list[Settlement]]:
-        """Remove and return all that has waited for the commit."""
-        taken = (self.publications, self.settlements)
+    def check_queues(self) -> None:
+        """Raise PreconditionFailed if all queues of a message have been deleted since it was published."""
+        for publication in self.publications:
+            if publication.queues and all(queue.deleted for queue in publication.queues):
+                raise PreconditionFailed("partial tx completion")
+
+    def take_publications(self) -> list[Publication]:
+        """Remove and return the messages that have waited for the commit."""
+        publications = self.publications
         self.publications = []
+        return publications
+
+    def take_settlements(self) -> list[Settlement]:
+        """Remove and return the settlements that have waited for the commit."""
+        settlements = self.settlements
         self.settlements = []
-        return taken
+        return settlements
 
     def commit(self) -> None:
-        """Publish, then settle deliveries.  Tx.CommitOk is sent as soon as the messages are durable."""
+        """Publish, then settle deliveries.  Tx.CommitOk is sent as soon as the messages are durable.
+
+        Raises PreconditionFailed.  That ends the channel, which requeues the deliveries.
+        """
         channel = self.channel
-        publications, settlements = self.take()
+        self.check_queues()
         accepted = True
         in_log = False
-        for message, properties, queues, mandatory in publications:
+        for message, properties, queues, mandatory in self.take_publications():
             existing = [queue for queue in queues if not queue.deleted]
-            if queues and not existing:
-                continue  # a message whose queues were deleted meanwhile was routed, and is gone with them
             if not enqueue(channel, message, properties, existing, mandatory):
                 accepted = False
             if waits_for_fsync(message):
                 in_log = True
-        for settlement in settlements:
-            channel.settle_now(settlement.entries.values(), settlement.outcome)
-
         if not accepted:
             raise PreconditionFailed("partial tx completion")
+
+        for settlement in self.take_settlements():
+            channel.settle_now(settlement.entries.values(), settlement.outcome)
         if in_log:
             self.commits_with = channel.session.broker.store.batch
             channel.wait_for_disk()

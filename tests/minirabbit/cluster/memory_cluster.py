@@ -102,7 +102,7 @@ class Node:
         if member.update_alarms():
             broker.look_at_alarms(0, None)
             return True
-        return is_busy
+        return is_busy or bool(broker.busy)
 
     def has_news(self):
         return self.inbox or (not self.lags and (self.reads or self.replica.applied < len(self.cluster.log)))

@@ -12,6 +12,7 @@ from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header, properties_of
 from tests.minirabbit.cluster.memory_cluster import LEASE_MS, QUORUM, bodies_of
+from tests.minirabbit.connections.test_fair_share import ENDS
 from tests.minirabbit.memory_client import publishing
 
 FULL_AT_ONE = {"x-max-length": 1, "x-overflow": "reject-publish"}
@@ -150,48 +151,6 @@ def test_a_publisher_waits_while_the_outbox_is_full_and_loses_nothing(cluster, c
     assert cluster.c.queue("q").ready == 2
     hold_up(cluster, False)
     assert (client.received(), client.drain("q")) == ([m.TxCommitOk() if in_a_transaction else m.BasicQosOk()], bodies)
-
-
-# -- transactions ---------------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(("work", "left"), [(publishing(b"new", "q"), [b"old", b"new"]), (m.BasicAck(1).frame(1), [])])
-def test_a_commit_is_answered_only_when_the_queue_has_carried_it_out(cluster, client, work, left):
-    client.fill("q", b"old")
-    client.call(m.BasicGet(queue="q"), m.TxSelect())
-    hold_up(cluster)
-    client.write(work)
-    assert client.call(m.TxCommit()) == []
-    hold_up(cluster, False)
-    assert client.call(m.ChannelClose()) == [m.TxCommitOk(), m.ChannelCloseOk()]
-    assert cluster.a.client().drain("q") == left
-
-
-def test_a_commit_that_a_queue_refuses_closes_the_channel(cluster, kind):
-    cluster.c.client().declare("q", {**kind, **FULL_AT_ONE})
-    client = cluster.b.client()
-    client.call(m.TxSelect())
-    client.fill("q", b"1", b"2")
-    assert refusal(client.call(m.TxCommit())) == "PRECONDITION_FAILED - partial tx completion"
-
-
-def test_a_commit_fails_if_the_home_is_lost_while_it_waits_for_room(cluster, monkeypatch):
-    monkeypatch.setattr(outbox, "MARK_BYTES", 1)
-    monkeypatch.setattr(outbox, "FULL_BYTES", 1)
-    cluster.c.client().declare("q")
-    client, cluster.c.is_frozen = cluster.b.client(), True
-    client.call(m.TxSelect())
-    client.fill("q", b"1", b"2")
-    client.send(m.TxCommit())
-    cluster.b.drop(3)
-    cluster.settle()
-    assert refusal(client.received()) == "PRECONDITION_FAILED - partial tx completion"
-
-
-def test_a_commit_needs_a_transaction_and_a_transaction_has_no_confirms(cluster):
-    assert refusal(cluster.b.client().call(m.TxCommit())) == "PRECONDITION_FAILED - channel is not transactional"
-    replies = cluster.b.client().call(m.TxSelect(), m.ConfirmSelect())
-    assert refusal(replies[1:]) == "PRECONDITION_FAILED - cannot switch from tx to confirm mode"
 
 
 # -- consumers ------------------------------------------------------------------------------------------------------------
@@ -574,3 +533,21 @@ def test_late_commands_for_a_channel_or_a_consumer_that_is_gone_have_no_effect(c
     box.tell("settle", channel, "ack", [99, 1])
     cluster.settle()
     assert cluster.c.queue("q").unacked == 0
+
+
+@pytest.mark.parametrize("end", ENDS)
+@pytest.mark.parametrize("share", [32, 2000], ids=["in pieces", "at once"])
+def test_an_exclusive_queue_outlives_its_connection_until_a_large_nack_has_made_its_dead_letters(
+    cluster, client, monkeypatch, share, end
+):
+    bodies = [b"%d" % number for number in range(20)]
+    client.declare("own", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}, exclusive=True)
+    client.fill("own", *bodies)
+    client.consume("own")
+    monkeypatch.setattr("minirabbit.connections.fair_share.SHARE", share)
+    monkeypatch.setattr(outbox, "RETURNS_MAX", 1)
+    client.session.receive(m.BasicNack(0, True, False).frame(1))
+    ENDS[end](client.session)
+    cluster.settle()
+    monkeypatch.undo()
+    assert (cluster.a.client().drain("q"), cluster.b.queue_names()) == (bodies, ["q"])

@@ -15,6 +15,7 @@ from minirabbit.wire.methods import (
     BasicRecoverOk,
     BasicReject,
     ChannelClose,
+    QueueBind,
     QueueDeclare,
     QueueDeclareOk,
     QueueDelete,
@@ -214,11 +215,31 @@ def test_a_channel_that_ends_gives_back_what_its_transaction_had_acknowledged(cl
     assert counts(client) == (5, 0)
 
 
-def test_a_queue_that_is_deleted_before_the_commit_takes_its_messages_along(client):
+PARTIAL = [ChannelClose(406, "PRECONDITION_FAILED - partial tx completion", 90, 20)]
+
+
+@pytest.mark.parametrize("is_declared_again", [False, True])
+def test_a_commit_for_a_deleted_queue_fails_and_changes_nothing(client, is_declared_again):
+    client.call(QueueDeclare(queue="results"), TxSelect(), BasicGet(queue="q"), BasicAck(1))
+    client.publish(b"6", "q")
+    client.publish(b"result", "results")
+    client.call(QueueDelete(queue="results"), *[QueueDeclare(queue="results")] * is_declared_again)
+    assert (client.call(TxCommit()), counts(client)) == (PARTIAL, (5, 0))
+
+
+def test_a_commit_succeeds_if_a_message_has_lost_only_some_of_its_queues(client):
+    client.call(QueueDeclare(queue="other"), *(QueueBind(queue=name, exchange="amq.fanout") for name in ("q", "other")))
     client.call(TxSelect())
-    client.publish(b"6", "q", mandatory=True)
-    client.call(QueueDelete(queue="q"))
-    assert client.call(TxCommit()) == [TxCommitOk()]
+    client.publish(b"6", exchange="amq.fanout")
+    client.call(QueueDelete(queue="other"))
+    assert (client.call(TxCommit()), counts(client)) == ([TxCommitOk()], (6, 0))
+
+
+def test_a_commit_that_a_full_queue_refuses_acknowledges_nothing(client):
+    client.call(QueueDeclare(queue="full", arguments={"x-max-length": 0, "x-overflow": "reject-publish"}))
+    client.call(TxSelect(), BasicGet(queue="q"), BasicAck(1))
+    client.publish(b"result", "full")
+    assert (client.call(TxCommit()), counts(client)) == (PARTIAL, (5, 0))
 
 
 def test_a_commit_returns_unroutable_messages_first(client):

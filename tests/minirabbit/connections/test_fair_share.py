@@ -10,6 +10,7 @@ from minirabbit.wire.methods import (
     BasicQos,
     ChannelClose,
     ChannelCloseOk,
+    ConnectionClose,
     QueueBind,
     QueueDeclare,
     QueueDeclareOk,
@@ -19,6 +20,12 @@ from tests.minirabbit.memory_client import Client, make_broker, publishing
 
 COUNT = 50
 BODIES = [b"%d" % number for number in range(COUNT + 1)]
+ENDS = {
+    "the client closes": lambda session: session.receive(ConnectionClose(200, "").frame(0)),
+    "the server closes": lambda session: session.close(320, "by an operator"),
+    "the socket dies": lambda session: session.lost(),
+}
+"""The ways in which a connection can end."""
 
 
 @pytest.fixture
@@ -97,3 +104,19 @@ def test_many_exclusive_queues_are_deleted_in_pieces_and_the_first_at_once(clien
     assert "q0" not in queues and "q149" in queues
     turns_until_idle(client.broker)
     assert list(queues) == ["q"]
+
+
+@pytest.mark.parametrize("end", ENDS)
+def test_an_exclusive_queue_outlives_its_connection_until_a_large_nack_has_made_its_dead_letters(client, end):
+    queues = client.broker.virtual_hosts["/"].queues
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    owner = Client(client.broker)
+    owner.call(QueueDeclare(queue="dead"))
+    owner.call(QueueDeclare(queue="own", exclusive=True, arguments=arguments))
+    owner.call(BasicConsume(queue="own"))
+    for body in BODIES:
+        owner.publish(body, "own")
+    owner.send(BasicNack(0, True, False))
+    ENDS[end](owner.session)
+    turns_until_idle(client.broker)
+    assert (queues["dead"].ready, "own" in queues) == (len(BODIES), False)

@@ -266,6 +266,18 @@ def test_between_a_commit_and_its_answer_the_client_waits():
     assert client.call(TxCommit(), QueuePurge(queue="q")) == [ConnectionClose(504, text, 50, 30)]
 
 
+@pytest.mark.parametrize("multiple", [False, True])
+def test_an_ack_during_a_commit_is_refused_and_its_delivery_is_requeued(multiple):
+    client = Client(make_broker(SlowDisk()))
+    client.call(QueueDeclare(queue="jobs"), QueueDeclare(queue="q", durable=True))
+    client.publish(b"job", "jobs")
+    client.call(BasicGet(queue="jobs"), TxSelect())
+    client.publish(b"1", "q", delivery_mode=2)
+    (close,) = client.call(TxCommit(), BasicAck(1, multiple))
+    jobs = client.broker.virtual_hosts["/"].queues["jobs"]
+    assert (close.reply_code, jobs.ready, jobs.unacked) == (504, 1, 0)
+
+
 def test_when_the_disk_is_full_publishers_are_told():
     client = Client(make_broker(SlowDisk()))
     client.call(QueueDeclare(queue="q", durable=True), ConfirmSelect())
