@@ -76,7 +76,8 @@ CLUSTER_OPTIONS = [
     ours("cluster_keyfile", Text, "", "The key of that certificate, as PEM."),
     ours("cluster_cacertfile", Text, "", "The CA that has signed the certificates of all members, as PEM."),
     ours("cluster_backlog_limit", Size, 256_000_000,
-         "Bytes in all quorum queues of a cluster at which publishers are blocked; at most 512MiB."),
+         "Bytes in all quorum queues of a cluster at which publishers are blocked; at most 512MiB.  "
+         "If it is not set, it is at most an eighth of the memory."),
     ours("cluster_pause_after", Milliseconds, 5000,
          "How long a member serves clients without hearing from a majority; 1000 at least.", minimum=100, maximum=3_600_000),
     ours("cluster_snapshot_after", Size, 64 * MIB, "The least bytes of the Raft log between two snapshots."),

@@ -410,6 +410,19 @@ def test_a_full_backlog_is_an_alarm_on_every_node_at_once_until_it_has_shrunk(ex
         assert [list(node.broker.alarms) for node in cluster] == [[]] * 3
 
 
+def test_the_lowest_limit_of_the_backlog_holds_on_every_node(cluster):
+    cluster.start("c", cluster_backlog_limit=10_000)
+    cluster.settle()
+    client = cluster.b.client()
+    client.declare("q", QUORUM)
+    client.fill("q", bytes(10_000))
+    cluster.tick()
+    assert [list(node.broker.alarms) for node in cluster] == [[BACKLOG]] * 3
+    client.drain("q")
+    cluster.tick()
+    assert [list(node.broker.alarms) for node in cluster] == [[]] * 3
+
+
 def test_dead_letters_are_slow_while_earlier_ones_wait_for_a_full_outbox(cluster):
     _, b, c = cluster
     target = b.replica.proxies[c.client().declare("dead")]

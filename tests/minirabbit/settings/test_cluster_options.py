@@ -3,7 +3,7 @@
 import pytest
 
 from minirabbit.settings.cluster_options import member_names
-from minirabbit.settings.options import OPTIONS
+from minirabbit.settings.options import OPTIONS, backlog_limit
 from serving.config import SettingError
 from serving.readers import read_arguments
 from tests.minirabbit.settings.test_options import load
@@ -28,6 +28,19 @@ def test_rabbitmqs_own_way_to_form_a_cluster_leaves_a_single_node():
     settings = load("cluster_formation.classic_config.nodes.1 = rabbit@a")
     assert (settings.cluster, settings.max_message_size) == ({}, 128 * 2**20)
     assert settings.without_effect == ["cluster_formation.classic_config.nodes.1"]
+
+
+@pytest.mark.parametrize(
+    ("text", "memory", "limit"),
+    [
+        ("", 8_000_000_000, 256_000_000),
+        ("", 400_000_000, 50_000_000),
+        ("total_memory_available_override_value = 80000000", 8_000_000_000, 10_000_000),
+        ("cluster_backlog_limit = 256000000", 400_000_000, 256_000_000),
+    ],
+)
+def test_a_backlog_limit_that_is_not_set_fits_the_memory(text, memory, limit):
+    assert backlog_limit(load(MEMBER + text), memory) == limit
 
 
 def test_a_secret_allows_addresses_beyond_loopback():
