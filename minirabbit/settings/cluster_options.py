@@ -29,6 +29,12 @@ BACKLOG_BYTES_MAX = 512 * MIB
 """A snapshot holds the whole backlog, and a follower ignores a snapshot of more than 1 GiB."""
 NAME = re.compile(r"[\w.@-]{1,255}", re.ASCII)
 TLS_FILES = ("cluster_certfile", "cluster_keyfile", "cluster_cacertfile")
+PUBLIC_PASSWORD = "guest"
+NEEDS_SECRET = (
+    "any user of this machine could pose as a member, and get all data without it.  "
+    "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read"
+)
+"""Why a cluster with a password of its own does not start while its links are unprotected."""
 
 
 class MemberList(Kind):
@@ -70,7 +76,8 @@ CLUSTER_OPTIONS = [
     Option("cluster", MemberList, {},
            "The 3 or 5 members of a cluster.  This node listens at the address of its node-name, and dials the others.",
            mutable=False, ours=True),
-    ours("cluster_secret", Text, "", "A secret that all members share; needed beyond loopback, and advised on it.",
+    ours("cluster_secret", Text, "",
+         "A secret that all members share; needed beyond loopback, or with a password of your own.",
          secret=True, check=not_encrypted),
     ours("cluster_certfile", Text, "", "This member's certificate for TLS between members, as PEM."),
     ours("cluster_keyfile", Text, "", "The key of that certificate, as PEM."),
@@ -88,6 +95,11 @@ CLUSTER_OPTIONS = [
 def member_names(settings: RabbitSettings) -> dict[int, str]:
     """Return the names of the members by their ids, which count from 1 in the order of the names."""
     return dict(enumerate(sorted(settings.cluster), start=1))
+
+
+def has_unprotected_links(settings: RabbitSettings) -> bool:
+    """Return whether this node is a member of a cluster, and checks neither a secret nor the certificates of the others."""
+    return bool(settings.cluster) and not (settings.cluster_secret or settings.cluster_cacertfile)
 
 
 def reconcile_cluster(settings: RabbitSettings) -> None:
@@ -113,6 +125,9 @@ def reconcile_cluster(settings: RabbitSettings) -> None:
     missing = [name for name in TLS_FILES if not getattr(settings, name)]
     if 0 < len(missing) < len(TLS_FILES):
         raise refusal(missing[0], f"TLS between members needs all of {', '.join(TLS_FILES)}")
+    # Passwords in files of definitions and in the log are known only after the join, so cluster/server.py checks those.
+    if has_unprotected_links(settings) and settings.default_pass != PUBLIC_PASSWORD:
+        raise refusal("default_pass", f"this cluster has a password, but {NEEDS_SECRET}")
     if not 0 < settings.cluster_backlog_limit <= BACKLOG_BYTES_MAX:
         raise refusal("cluster_backlog_limit", f"it must be above 0, and at most {BACKLOG_BYTES_MAX // MIB}MiB")
     if "max_message_size" not in settings.where:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from minirabbit.settings.cluster_options import has_unprotected_links
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.versions import VERSIONS
 
@@ -32,10 +33,11 @@ def notices(settings: RabbitSettings) -> Iterator[str]:
     for name in settings.raised:
         _, reason = LEAST[name]
         yield f"{settings.where[name]}: {name} is raised to {getattr(settings, name)}, because {reason}"
-    if settings.cluster and not (settings.cluster_secret or settings.cluster_cacertfile):
+    if has_unprotected_links(settings):
         yield (
             "Any user of this machine can pose as a member, and become an administrator without a password.  "
-            "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read"
+            "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read.  "
+            "Once a user has a password of its own, this node does not start again without that"
         )
 
     formation = settings.cluster_formation

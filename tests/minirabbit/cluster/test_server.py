@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from minirabbit.cluster import consensus
+from minirabbit.cluster.changes import encode_change, hashed
 from minirabbit.errors import ConnectionForced
 from minirabbit.queues.entry import ENTRY_OCTETS
 from serving.program import StartError
@@ -140,6 +141,53 @@ def test_all_nodes_refuse_to_start_with_refused_definitions_and_then_start_witho
         return list(nodes.member("n1").broker.users.by_name)
 
     assert play(Nodes, scenario) == ["guest"]
+
+
+@pytest.fixture
+def without_secret(monkeypatch):
+    """Return the options of nodes without a secret.  The simulated hosts count as loopback."""
+    monkeypatch.setattr("minirabbit.settings.cluster_options.is_this_machine", lambda host: True)
+    return Nodes.options.partition(" --cluster-secret")[0]
+
+
+@pytest.mark.parametrize(("password", "exit_code"), [("guest", None), ("hush", 1)])
+def test_a_password_in_the_definitions_needs_a_secret(without_secret, password, exit_code):
+    definitions = {"users": [{"name": "ann", "password": password, "tags": []}]}
+
+    async def scenario(nodes):
+        nodes.options = f"{without_secret} --load_definitions file.json"
+        for name in nodes.hosts:
+            nodes.disk(name).restore({"file.json": json.dumps(definitions).encode()})
+        nodes.launch(*nodes.hosts)
+        await asyncio.sleep(6)
+        return [nodes.world.host(name).exit_code for name in nodes.hosts]
+
+    assert play(Nodes, scenario) == [exit_code] * 3
+
+
+def test_a_password_in_the_log_needs_a_secret_from_the_next_start_on_and_the_nodes_get_it_one_at_a_time(without_secret):
+    async def scenario(nodes):
+        nodes.options = without_secret
+        await nodes.start()
+        await nodes.declare("q")
+        await (await nodes.channel()).publish(b"kept", routing_key="q")
+        member = nodes.member("n1")
+        ann = hashed(member.broker, "ann", "hush", "", "")
+        change = encode_change("put_user", "ann", [], ann.password_hash, ann.hashing, {})
+        await nodes.on("n1", lambda: member.change(change))
+        await asyncio.sleep(1)
+
+        await nodes.stop("n1")
+        with pytest.raises(Refused, match=r"the user 'ann' has a password, but .* the same cluster_secret"):
+            await nodes.start("n1")
+        del nodes.options
+        nodes.launch("n1")  # it has no link until a second node has the secret
+        for name in ("n2", "n3"):
+            await nodes.stop(name)
+            await nodes.start(name)
+        return await nodes.drain("q", "n1")
+
+    assert play(Nodes, scenario) == [b"kept"]
 
 
 def test_new_nodes_name_the_member_that_never_starts_once():

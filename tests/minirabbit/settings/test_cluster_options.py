@@ -43,6 +43,14 @@ def test_a_backlog_limit_that_is_not_set_fits_the_memory(text, memory, limit):
     assert backlog_limit(load(MEMBER + text), memory) == limit
 
 
+@pytest.mark.parametrize(
+    "protection",
+    ["cluster_secret = s", "cluster_certfile = a.pem\ncluster_keyfile = a.key\ncluster_cacertfile = ca.pem"],
+)
+def test_a_secret_or_certificates_allow_a_password(protection):
+    assert load(f"{MEMBER}default_pass = hush\n{protection}").default_pass == "hush"
+
+
 def test_a_secret_allows_addresses_beyond_loopback():
     assert len(load(MEMBER + "cluster = a=x:1,b=y:1,c=z:1,d=10.0.0.4:1,e=0.0.0.0:1\ncluster_secret = s").cluster) == 5
 
@@ -62,6 +70,7 @@ def test_a_secret_allows_addresses_beyond_loopback():
         (MEMBER + "cluster = a=0.0.0.0:1,b=localhost:2,c=localhost:3", "a is beyond loopback"),
         (MEMBER + "cluster = a=localhost:1,b=127.example:2,c=localhost:3", "b is beyond loopback"),
         (MEMBER + "cluster_certfile = a.pem\ncluster_keyfile = a.key", "'cluster_cacertfile': TLS between members"),
+        (MEMBER + "default_pass = hush", "has a password, but .* the same cluster_secret"),
         (MEMBER + "max_message_size = 16777217", "at most 16777216 bytes"),
         (MEMBER + "cluster_backlog_limit = 1GB", "at most 512MiB"),
         (MEMBER + "cluster_backlog_limit = 0", "above 0"),

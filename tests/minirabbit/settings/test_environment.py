@@ -153,3 +153,9 @@ def test_a_main_file_in_erlangs_format_refuses_the_start(settings_of, tmp_path):
     (tmp_path / "old.config").write_text("[].")
     with pytest.raises(SettingError, match="Erlang's own format"):
         settings_of(RABBITMQ_CONFIG_FILE=str(tmp_path / "old"))
+
+
+def test_a_cluster_needs_a_secret_for_the_password_of_a_variable_too(settings_of):
+    member = "cluster = a=localhost:1,b=localhost:2,c=localhost:3\nnode-name = a"
+    with pytest.raises(SettingError, match=r"RABBITMQ_DEFAULT_PASS.*the same cluster_secret"):
+        settings_of(member, RABBITMQ_DEFAULT_PASS="hush")
