@@ -114,9 +114,8 @@ LINKS = {
         lambda: KafkaCluster(3, {"security.protocol": "SASL_PLAINTEXT"}), impersonate_in_kafka, unlocked_kafka
     ),
     "kv": Exempt("clients need no password either"),
-    "rabbit-cluster": Links(
-        lambda: RabbitCluster(3, {"default_pass": CANARY}), impersonate_in_rabbit, lambda node: {"cluster_secret": ""}
-    ),
+    # With a password of its own, this cluster would not even start without its secret.
+    "rabbit-cluster": Links(lambda: RabbitCluster(3), impersonate_in_rabbit, lambda node: {"cluster_secret": ""}),
     "redis-cluster": Exempt("the real cluster bus has no authentication; test_redis_cluster.py checks the warning"),
     "redis-ha": Links(
         lambda: RedisWithSentinels(2, {"requirepass": CANARY}),
