@@ -29,13 +29,13 @@ from minirabbit.cluster.links import GUARDED_VERSION, SIZES_VERSION, UPGRADED_VE
 from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
+from minirabbit.cluster.passwords import refuse_unprotected_passwords
 from minirabbit.cluster.port import Port
 from minirabbit.cluster.waiting import needed_peers, waits_for
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.management.reports import Reporter
 from minirabbit.server import Server
-from minirabbit.settings.cluster_options import NEEDS_SECRET, PUBLIC_PASSWORD, has_unprotected_links
 from minirabbit.starting import CannotStart, open_folder, start_warnings, unusable
 from minirabbit.store.data_folder import DataFolder
 from minirabbit.store.errors import DamagedLog
@@ -92,11 +92,11 @@ class ClusterServer(Server):
     _port_task: asyncio.Task[None] | None = None
     _waiting_checks = 0
     _waits_for = ""
-    _refusal = ""  # why this node does not start, although it has joined
 
     # -- life -------------------------------------------------------------------------------------------------------
 
     def _open_folder(self) -> DataFolder | None:
+        refuse_unprotected_passwords(self.disk, self.settings)  # before the folder is touched
         self._space = DiskSpace(self.disk, self.settings.dir, self.reserve_bytes, self.disk_free)
         self._file = MemberFile(self._space.disk, self.settings)
         try:
@@ -108,7 +108,7 @@ class ClusterServer(Server):
 
     async def _listen(self, endpoints: Sequence[Endpoint]) -> None:
         self._serving_changed = asyncio.Event()
-        self._start_ended = asyncio.Event()  # the port has been opened, or the start is refused
+        self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
         self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
         self._links.version = LINK_VERSIONS[self._file.format]
@@ -157,26 +157,13 @@ class ClusterServer(Server):
             logger.info("%s has no log yet, and waits until it hears from all other members", member.name)
 
     async def until_serving(self) -> None:
-        """Return when the clients' port is open.  Raises StartError for a reason that only the join has shown."""
+        """Return when the clients' port is open.  Raises StartError if the cluster refuses `load_definitions`."""
         await self._start_ended.wait()
-        if self._refusal:
-            # Stay for a moment.  Nodes that start with the same settings need a majority to learn that they are refused too.
+        if refusal := self.broker.cluster.refusal:
+            # Stay for a moment.  Nodes that start with the same file need a majority to learn that they are refused too.
             await self._wait_until(lambda: False)
             await self.stop()
-            raise StartError(self._refusal)
-
-    def _check_start(self, member: Member) -> None:
-        """End the start if `load_definitions` is refused, or if the users' passwords protect nothing."""
-        if member.refusal:
-            self._refusal = f"{self.settings.load_definitions}: {member.refusal}"
-        elif member.has_joined and has_unprotected_links(self.settings):
-            users = self.broker.users.by_name.values()
-            names = [user.name for user in users if user.password_hash and not user.is_right(PUBLIC_PASSWORD)]
-            if names:
-                self._refusal = f"the user {min(names)!r} has a password, but {NEEDS_SECRET}"
-        if self._refusal:
-            member.begin_to_stop()
-            self._start_ended.set()
+            raise StartError(f"{self.settings.load_definitions}: {refusal}")
 
     def needed_peers(self) -> NeededPeers:
         """Return the members for which `until_serving` waits."""
@@ -339,10 +326,10 @@ class ClusterServer(Server):
             self.begin_turn()
             self._check_resources()
         self._set_quorum_timer(member)
-        if not self._start_ended.is_set():
-            self._check_start(member)
         if self._port is not None and self._port.is_open != member.serving:
             self._serving_changed.set()
+        if member.refusal:
+            self._start_ended.set()
 
     def _set_quorum_timer(self, member: Member) -> None:
         """On the leader, arrange for an entry when the next timer of a quorum queue is due."""

@@ -32,7 +32,7 @@ TLS_FILES = ("cluster_certfile", "cluster_keyfile", "cluster_cacertfile")
 PUBLIC_PASSWORD = "guest"
 NEEDS_SECRET = (
     "any user of this machine could pose as a member, and get all data without it.  "
-    "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read"
+    "Stop all members, and start them with the same cluster_secret, in a rabbitmq.conf that only you can read"
 )
 """Why a cluster with a password of its own does not start while its links are unprotected."""
 
@@ -125,7 +125,7 @@ def reconcile_cluster(settings: RabbitSettings) -> None:
     missing = [name for name in TLS_FILES if not getattr(settings, name)]
     if 0 < len(missing) < len(TLS_FILES):
         raise refusal(missing[0], f"TLS between members needs all of {', '.join(TLS_FILES)}")
-    # Passwords in files of definitions and in the log are known only after the join, so cluster/server.py checks those.
+    # cluster/passwords.py checks the passwords of load_definitions in the same way.
     if has_unprotected_links(settings) and settings.default_pass != PUBLIC_PASSWORD:
         raise refusal("default_pass", f"this cluster has a password, but {NEEDS_SECRET}")
     if not 0 < settings.cluster_backlog_limit <= BACKLOG_BYTES_MAX:

@@ -36,8 +36,7 @@ def notices(settings: RabbitSettings) -> Iterator[str]:
     if has_unprotected_links(settings):
         yield (
             "Any user of this machine can pose as a member, and become an administrator without a password.  "
-            "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read.  "
-            "Once a user has a password of its own, this node does not start again without that"
+            "Give all members the same cluster_secret, in a rabbitmq.conf that only you can read"
         )
 
     formation = settings.cluster_formation

@@ -3,12 +3,15 @@
 import asyncio
 import json
 import logging
+from contextlib import nullcontext
 from dataclasses import replace
+from random import Random
 
 import pytest
 
 from minirabbit.cluster import consensus
-from minirabbit.cluster.changes import encode_change, hashed
+from minirabbit.cluster.changes import encode_change
+from minirabbit.definitions.access import Users
 from minirabbit.errors import ConnectionForced
 from minirabbit.queues.entry import ENTRY_OCTETS
 from serving.program import StartError
@@ -150,44 +153,45 @@ def without_secret(monkeypatch):
     return Nodes.options.partition(" --cluster-secret")[0]
 
 
-@pytest.mark.parametrize(("password", "exit_code"), [("guest", None), ("hush", 1)])
-def test_a_password_in_the_definitions_needs_a_secret(without_secret, password, exit_code):
-    definitions = {"users": [{"name": "ann", "password": password, "tags": []}]}
+def hash_of(password):
+    return Users(Random(1)).put("ann", password).password_hash
+
+
+@pytest.mark.parametrize(
+    ("login", "is_refused"),
+    [
+        ({"password": "hush"}, True),
+        ({"password_hash": hash_of("hush")}, True),
+        ({"password": "guest"}, False),
+        ({"password_hash": hash_of("guest")}, False),
+        ({"password_hash": ""}, False),
+    ],
+)
+def test_a_password_in_the_definitions_needs_a_secret(without_secret, login, is_refused):
+    definitions = {"users": [{"name": "ann", "tags": [], **login}]}
+    refusal = pytest.raises(StartError, match=r"file\.json: the user 'ann' has a password, but .* same cluster_secret")
 
     async def scenario(nodes):
         nodes.options = f"{without_secret} --load_definitions file.json"
-        for name in nodes.hosts:
-            nodes.disk(name).restore({"file.json": json.dumps(definitions).encode()})
-        nodes.launch(*nodes.hosts)
-        await asyncio.sleep(6)
-        return [nodes.world.host(name).exit_code for name in nodes.hosts]
+        nodes.disk("n1").restore({"file.json": json.dumps(definitions).encode()})
+        with refusal if is_refused else nullcontext():
+            nodes.build(nodes.world.host("n1"), None)
+        return nodes.disk("n1").exists("data")
 
-    assert play(Nodes, scenario) == [exit_code] * 3
+    assert play(Nodes, scenario) == (not is_refused)
 
 
-def test_a_password_in_the_log_needs_a_secret_from_the_next_start_on_and_the_nodes_get_it_one_at_a_time(without_secret):
+def test_a_password_from_the_management_api_keeps_no_node_from_restarting(without_secret):
     async def scenario(nodes):
         nodes.options = without_secret
         await nodes.start()
-        await nodes.declare("q")
-        await (await nodes.channel()).publish(b"kept", routing_key="q")
-        member = nodes.member("n1")
-        ann = hashed(member.broker, "ann", "hush", "", "")
-        change = encode_change("put_user", "ann", [], ann.password_hash, ann.hashing, {})
-        await nodes.on("n1", lambda: member.change(change))
+        change = encode_change("put_user", "ann", [], hash_of("hush"), "", {})
+        await nodes.on("n1", lambda: nodes.member("n1").change(change))
         await asyncio.sleep(1)
+        await nodes.black_out()
+        return sorted(nodes.member("n1").broker.users.by_name)
 
-        await nodes.stop("n1")
-        with pytest.raises(Refused, match=r"the user 'ann' has a password, but .* the same cluster_secret"):
-            await nodes.start("n1")
-        del nodes.options
-        nodes.launch("n1")  # it has no link until a second node has the secret
-        for name in ("n2", "n3"):
-            await nodes.stop(name)
-            await nodes.start(name)
-        return await nodes.drain("q", "n1")
-
-    assert play(Nodes, scenario) == [b"kept"]
+    assert play(Nodes, scenario) == ["ann", "guest"]
 
 
 def test_new_nodes_name_the_member_that_never_starts_once():
