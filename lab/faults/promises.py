@@ -53,7 +53,7 @@ PROMISES = {
         "A minority confirmed nothing, and closed its clients in time.",
         "An answered binding held on every node that served.",
         "An answered declaration, purge or deletion survived a power failure.",
-        "A transaction whose client died inside its commit counted wholly or not at all.",
+        "A commit whose client died meanwhile counted wholly or not at all.",
         "Dead letters survived graceful shutdowns, and timers survived clock faults.",
     ),
     "kv": (
