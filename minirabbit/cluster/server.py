@@ -29,6 +29,7 @@ from minirabbit.cluster.links import GUARDED_VERSION, SIZES_VERSION, UPGRADED_VE
 from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
+from minirabbit.cluster.passwords import refuse_unprotected_passwords
 from minirabbit.cluster.port import Port
 from minirabbit.cluster.waiting import needed_peers, waits_for
 from minirabbit.definitions.document import BadDefinitions
@@ -95,6 +96,7 @@ class ClusterServer(Server):
     # -- life -------------------------------------------------------------------------------------------------------
 
     def _open_folder(self) -> DataFolder | None:
+        refuse_unprotected_passwords(self.disk, self.settings)  # before the folder is touched
         self._space = DiskSpace(self.disk, self.settings.dir, self.reserve_bytes, self.disk_free)
         self._file = MemberFile(self._space.disk, self.settings)
         try:
