@@ -166,8 +166,9 @@ async def test_the_last_node_shows_withheld_copies_only_with_the_flag(rig):
     assert (await rig.call("n3", "KV.GET", "15", "R", 1))[1] == [b"v"]
 
 
-async def leave_while_withholding(rig, name):
-    """Start a node that has lost records, and let it leave before it has checked its withheld copies."""
+async def leave_while_withholding(rig, name, leaver=None):
+    """Start a node that has lost records, and let it or `leaver` leave before it has checked its withheld copies."""
+    leaver = leaver or name
 
     async def slow_check(peers, replica):
         await sleep(10)  # as for many copies over a slow link
@@ -175,8 +176,8 @@ async def leave_while_withholding(rig, name):
 
     with patch.object(node, "check_withheld", slow_check):
         await rig.do("start", name)
-        await rig.do("leave", name)
-        await rig.until(lambda: not rig.running(name))
+        await rig.do("leave", leaver)
+        await rig.until(lambda: not rig.running(leaver))
 
 
 @simulated("--n-val 1", nodes=3)
@@ -192,6 +193,14 @@ async def test_a_node_does_not_leave_before_it_has_handed_over_its_withheld_copi
 async def test_a_node_with_a_hole_revives_nothing_when_it_leaves_a_pair(rig):
     await lose_the_deletes(rig, "n2")
     await leave_while_withholding(rig, "n2")
+    assert await rig.call("n1", "EXISTS", *range(20)) == 10
+
+
+@simulated("--request-timeout 1", nodes=2)
+async def test_a_node_with_a_hole_revives_nothing_when_the_other_one_leaves_a_pair(rig):
+    await lose_the_deletes(rig, "n1")
+    await leave_while_withholding(rig, "n1", leaver="n2")
+    await rig.until(lambda: not rig.nodes["n1"].store.withheld)
     assert await rig.call("n1", "EXISTS", *range(20)) == 10
 
 

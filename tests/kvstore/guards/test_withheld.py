@@ -6,7 +6,7 @@ import pytest
 
 from kvstore.repair.withheld import check_withheld
 from kvstore.wire.peer import OFFER, REFILLING
-from tests.kvstore.guards.stepped import KEY, A, B, C, D, E, stepped
+from tests.kvstore.guards.stepped import KEY, RING, A, B, C, D, E, stepped
 
 RESTORED, WITHHELD, DISCARDED = (True, False), (False, True), (False, False)
 """Whether the node serves the copy, and whether it withholds it."""
@@ -21,10 +21,16 @@ def ends_refilling(cluster):
     cluster.before(OFFER, B, lambda _: refills(cluster, B, False))
 
 
+def removes_the_other_owners(cluster):
+    for name in (A, D, E):
+        cluster.nodes[name].view.change(RING.without((B, C)))
+
+
 FATES = {
     "all answer, and nobody has it": (lambda cluster: None, DISCARDED),
     "a member has another copy": (lambda cluster: cluster.write(b"other", B), DISCARDED),
     "the key has one owner": (lambda cluster: cluster.set_n(1, A), RESTORED),
+    "the other owners are being removed": (removes_the_other_owners, RESTORED),
     "a member was refilling before the offer": (ends_refilling, RESTORED),
     "a member is refilling after the offer": (lambda c: c.before(OFFER, B, lambda _: refills(c, B)), RESTORED),
     "a member is believed dead": (lambda cluster: cluster.believe_dead(A, E), WITHHELD),
