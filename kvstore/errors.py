@@ -44,6 +44,10 @@ class StaleRing(Unavailable):
     """The request was planned with an older ring than the receiver knows, and nothing was done."""
 
 
+class Unreadable(Unavailable):
+    """This node cannot read its copy of a key.  It keeps the record, as repair/unreadable.py explains."""
+
+
 class NoAnswer(KvError):
     """The request was sent, and no reply came.  It may have been carried out."""
 
@@ -65,3 +69,8 @@ BY_NAME = {
     for kind in (BadRequest, NotFound, Conflict, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
 }
 """The errors that travel between nodes, by the name under which they are sent."""
+
+
+def name_of(error: KvError) -> str:
+    """Return the name under which an error is sent: that of its class, or of the nearest base that other nodes know."""
+    return next(kind.__name__ for kind in type(error).__mro__ if kind.__name__ in BY_NAME)

@@ -23,12 +23,12 @@ from typing import NamedTuple
 from serving.shrinking import shrink
 
 from . import versions
-from .errors import Conflict, TooLarge, Unavailable
+from .errors import Conflict, TooLarge, Unavailable, Unreadable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
 from .storage.bitcask import KIND_AT, SLICE_KEYS, Bitcask, CorruptRecord
 from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
-from .summaries import Summaries
+from .summaries import Summaries, key_text
 from .versions import Headers, Vector
 from .wire.riak_http import dated_after
 
@@ -41,6 +41,10 @@ LOAD_KEYS = 500
 """A start passes over the keys several times.  It takes so few at once that they stay in the processor's caches."""
 PROGRESS_KEYS = 1_000_000
 """A start logs its progress after this many keys."""
+UNREADABLE_LOGGED_MAX = 20
+"""So many unreadable records are logged at a time.  A failing disk may have millions."""
+NO_DIGEST = 0
+"""The digest that stands for no copy.  A PUT with it makes the receiver merge with whatever it holds."""
 DIGEST_BYTES = 8  # the digest is at the end of an entry
 DIGEST_FIELD = 4  # its index in an unpacked entry
 SIZE_FIELD = 3  # the index of the record's size
@@ -72,7 +76,7 @@ class Replica:
 
     n_of               returns the N of a key
     first_actor        a random number, drawn at each start
-    on_loss            called when a record turns out to be corrupt
+    on_unreadable      called when a key is added to `unreadable`
     last_write_wins    returns whether no client can see the older siblings of a key
     summaries          counts what happens to the copies, for the log
     """
@@ -83,7 +87,7 @@ class Replica:
         n_of: Callable[[bytes], int],
         first_actor: int,
         siblings_max: int,
-        on_loss: Callable[[], None],
+        on_unreadable: Callable[[], None],
         last_write_wins: Callable[[bytes], bool] = lambda key: False,
         summaries: Summaries | None = None,
     ) -> None:
@@ -92,9 +96,10 @@ class Replica:
         self.store = store
         self._n_of = n_of
         self._siblings_max = siblings_max
-        self._on_loss = on_loss
+        self._on_unreadable = on_unreadable
         self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
+        self.unreadable: dict[bytes, int] = {}  # the keys whose records cannot be read, and the rounds of repair so far
         self._actors: dict[bytes, int] = {}  # the actor under which this node writes each key
         self._new_actors = count(first_actor)
 
@@ -140,17 +145,23 @@ class Replica:
     # Reading
 
     def read(self, key: bytes) -> bytes:
-        """Return the encoded copy of `key`, or no bytes.  A corrupt copy is forgotten, so that repair brings it back."""
-        position = position_of(key)
-        entry = self.store.keydir[position >> PARTITION_SHIFT].get(key)
+        """Return the encoded copy of `key`, or no bytes.  Raises Unreadable."""
+        entry = self.store.keydir[position_of(key) >> PARTITION_SHIFT].get(key)
         try:
             return self.store.read(key, entry) if entry else b""
         except CorruptRecord as error:
-            logger.error("A record is lost on this node: %s", error)
-            self.store.forget(position >> PARTITION_SHIFT, key)
-            self._changed(key, position, DROPPED, old=digest_in(entry), new=0)
-            self._on_loss()
-            return b""
+            self._note_unreadable(key, error)
+            raise Unreadable(f"the copy of {key_text(key)} is unreadable: {error}") from None
+
+    def _note_unreadable(self, key: bytes, error: CorruptRecord) -> None:
+        """Log that the record of `key` cannot be read, and have it repaired, unless that is known already."""
+        if key in self.unreadable:
+            return
+        if len(self.unreadable) < UNREADABLE_LOGGED_MAX:
+            advice = "If that lasts and no other node has the key, write it again or delete it"
+            logger.error("The copy of %s is unreadable: %s.  %s", key_text(key), error, advice)
+        self.unreadable[key] = 0
+        self._on_unreadable()
 
     def digest(self, key: bytes) -> int:
         """Return the digest of the copy of `key`, or 0 if there is none.  No file is read."""
@@ -176,13 +187,22 @@ class Replica:
 
     # Writing
 
-    def make_version(self, key: bytes, change: Change, stamp_us: int) -> tuple[bytes, int]:
+    def make_version(self, key: bytes, change: Change, stamp_us: int, is_only_owner: bool = False) -> tuple[bytes, int]:
         """Give a client's write its dot and store it.  Return the new copy, and the digest of the copy before it.
+
+        is_only_owner    whether no other owner could make the version; an overwrite then replaces an unreadable copy too
 
         Raises Conflict, TooLarge or Unavailable, and then nothing was written.
         """
         value, context, overwrites, headers = change
-        held = self.read(key)
+        try:
+            held = self.read(key)
+        except Unreadable:
+            if not (overwrites and is_only_owner):
+                raise
+            held = b""
+            self._actors.pop(key, None)  # its counter was in that copy
+
         # HTTP's Last-Modified must not go back.  A Redis client's SET has no headers, and skips the cost of that check.
         if held and (headers or value is None):
             headers += dated_after(versions.decode(held).siblings, stamp_us)
@@ -207,7 +227,7 @@ class Replica:
         return copy, old_digest
 
     def merge(self, key: bytes, copy: bytes, made_from: int = 0) -> None:
-        """Merge another node's copy into ours.  Raises Unavailable if the disk refuses.
+        """Merge another node's copy into ours.  Raises Unavailable if the disk refuses to read or to write.
 
         made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
         """
@@ -234,6 +254,11 @@ class Replica:
             return False
         self._put(key, b"")
         return True
+
+    def replace_unreadable(self, key: bytes, copy: bytes) -> None:
+        """Store `copy` in place of an unreadable one, or drop the key if `copy` is empty.  Raises Unavailable."""
+        self._put(key, copy)
+        self._actors.pop(key, None)  # `copy` may lack a write of this actor
 
     def restore(self, key: bytes) -> None:
         """Serve the copy of `key` again if it was set aside after a loss (repair/withheld.py).  Raises Unavailable."""
@@ -314,11 +339,13 @@ class Replica:
         return old
 
     def _changed(self, key: bytes, position: int, kind: int, old: int, new: int) -> None:
-        """Bring the tree, the tombstones and the actors up to date after the digest of a key has changed."""
+        """Bring the tree, and all that is noted about a key, up to date after its record has changed."""
         partition = position >> PARTITION_SHIFT
         n_of = self._n_of_by_partition[partition]
         n = n_of(key)  # keys with another N have other owners, and so a tree of their own
         self.trees[partition, n].replace(position, old, new)
+        if key in self.unreadable:
+            del self.unreadable[key]
         if kind == TOMBSTONE:
             self.tombstones[key] = new
         elif key in self.tombstones:

@@ -25,7 +25,7 @@ COUNTERS = {
     "copies_received": "Copies that came by handoff or anti-entropy.",
     "tombstones_reaped": "Tombstones that were removed.",
     "files_merged": "Data files that the merge has removed.",
-    "damaged_records": "How often the node has found that it lost records.",
+    "damaged_records": "How often the node has found lost or unreadable records.",
     "late_frames": "Frames from other nodes that were refused for their age.",
     "peer_bytes_sent": "Bytes that were sent to other nodes.",
 }

@@ -10,7 +10,7 @@ from functools import partial
 from aiohttp import web
 
 from ..cluster.buckets import keeps_siblings
-from ..errors import BadRequest, Conflict, KvError, NotFound
+from ..errors import BadRequest, Conflict, KvError, NoQuorum, NotFound, Unreadable
 from ..keys import partition_of
 from ..network.peers import result_of
 from ..replica import VALUE_BYTES_MAX, Change
@@ -61,6 +61,7 @@ async def store(call: Call) -> web.Response:
     """Write the body.  It replaces the siblings that X-Riak-Vclock has seen, or all if the bucket keeps none."""
     headers = headers_to_keep(call.request.headers.items())
     wants_body = call.switch("returnbody")
+    _refuse_local(call)
     overwrite = not keeps_siblings(call.properties)
     context = _context(call)
     value = await call.body(VALUE_BYTES_MAX)
@@ -84,11 +85,17 @@ async def create(call: Call) -> web.Response:
 
 async def delete(call: Call) -> web.Response:
     """Write a tombstone.  Without X-Riak-Vclock, the key is read first, and what that finds is deleted."""
+    _refuse_local(call)
     overwrite = not keeps_siblings(call.properties)
     context = _context(call)
     await _check_conditions(call)
     if not context:
-        read = await _read_siblings(call)
+        try:
+            read = await _read_siblings(call)
+        except (Unreadable, NoQuorum) as error:
+            async with call.deadline():
+                await call.node.coordinator.delete_unread(call.key, call.quorum, error)
+            return web.Response(status=204)
         if not _visible(call, read).exists:
             if read.exists:  # a later delete hides a value, and this tombstone replaces both
                 await _write(call, Change(None, read.context()), wants_copy=False)
@@ -122,12 +129,16 @@ async def _read_siblings(call: Call) -> Versions:
 
 async def _write(call: Call, change: Change, wants_copy: bool) -> bytes:
     """Hand a change to the coordinator, and wait for its quorum.  Return the new copy if `wants_copy` is set."""
-    if call.switch("local"):
-        raise BadRequest("local=true is for reading")
     async with call.deadline():
         put = partial(call.node.coordinator.put, call.key, change, call.quorum, wants_copy)
         copy: bytes = await result_of(put)
     return copy
+
+
+def _refuse_local(call: Call) -> None:
+    """Raise BadRequest if a write has `?local=true`."""
+    if call.switch("local"):
+        raise BadRequest("local=true is for reading")
 
 
 def _visible(call: Call, versions: Versions) -> Versions:

@@ -16,7 +16,7 @@ from typing import Any
 from serving.garbage import without_traceback
 
 from ..cluster.buckets import Quorum, quorum_of
-from ..errors import BadRequest, KvError, NoAnswer, TooLarge
+from ..errors import BadRequest, KvError, NoAnswer, NoQuorum, TooLarge, Unreadable
 from ..keys import DEFAULT_TYPE, PARTITIONS, key_of, prefix_of
 from ..network.peers import Reply, result_of
 from ..node import Node
@@ -296,7 +296,11 @@ def delete(session: Session, *names: bytes) -> None:
 
 async def _delete(session: Session, key: bytes) -> bool:
     """Read a key and replace its siblings by a tombstone.  Return whether it had a value."""
-    versions = await session.read(key)
+    try:
+        versions = await session.read(key)
+    except (Unreadable, NoQuorum) as error:
+        await session.node.coordinator.delete_unread(key, session.quorum(), error)
+        return True
     if versions.exists:
         await session.write(key, Change(None, versions.context(), overwrite=True))
     return _newest(versions) is not None

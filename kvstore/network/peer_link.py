@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from serving.clock import uptime_s
 from serving.connection import Connection, Limits
 
-from ..errors import BY_NAME, KvError, NoAnswer, StaleRing, Unavailable
+from ..errors import BY_NAME, KvError, NoAnswer, StaleRing, Unavailable, name_of
 from ..wire.peer import FRAME_BYTES_MAX, GOAWAY, HELLO, FrameReader, Greeting, encode_frame, pack
 
 if TYPE_CHECKING:
@@ -198,4 +198,4 @@ class Answering(Channel):
             self.queue((number, None, result))
         else:
             detail = self.peers.view.news() if isinstance(result, StaleRing) else str(result)
-            self.queue((number, type(result).__name__, detail))
+            self.queue((number, name_of(result), detail))

@@ -20,7 +20,7 @@ from itertools import chain
 
 from serving.background import isolated
 
-from ..errors import KvError, Unavailable
+from ..errors import KvError, Unavailable, Unreadable
 from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
@@ -36,20 +36,20 @@ PROGRESS_KEYS = 50_000
 
 
 class Incomplete(Unavailable):
-    """Two nodes have exchanged all keys that differed, except for large copies that are postponed (transfer.py)."""
+    """Two nodes have exchanged all keys that differed, except for postponed or unreadable copies (transfer.py)."""
 
 
 async def _sum_of(parts: Iterable[Awaitable[int]]) -> int:
     """Await the `parts` of an exchange in turn, and return how many keys differed.  Raises KvError.
 
-    A part that is Incomplete does not hold up the later ones.  Its error is raised after them.
+    A part that is Incomplete, or meets an unreadable copy, does not hold up the later ones.  Incomplete is raised after them.
     """
     differed = 0
     reason = None
     for part in parts:
         try:
             differed += await part
-        except Incomplete as error:
+        except (Incomplete, Unreadable) as error:
             reason = str(error)
     if reason:
         raise Incomplete(reason)
@@ -79,7 +79,6 @@ class AntiEntropy:
             view = self._view
             # Whether this round can end a refill depends on the state in which it began.
             fingerprint = view.fingerprint  # a hash of the ring and the buckets' properties
-            losses = self._peers.counts["damaged_records"]
             has_withheld_copies = bool(self._replica.store.withheld)
 
             differed = {}
@@ -91,16 +90,14 @@ class AntiEntropy:
             # It also waits for the copies that were quarantined after the loss (withheld.py), which it cannot serve yet.
             has_compared_with_all = list(differed) == view.others
             if view.refilling and has_compared_with_all and not has_withheld_copies:
-                await self._end_refill(fingerprint, losses)
+                await self._end_refill(fingerprint)
             return differed
 
-    async def _end_refill(self, fingerprint_before: int, losses_before: int) -> None:
+    async def _end_refill(self, fingerprint_before: int) -> None:
         """Note that this node is complete again, unless the round that has just ended is out of date already."""
         view = self._view
         await self.until_durable()  # or a power failure could lose the received copies, and the node would not know
         if view.fingerprint != fingerprint_before:  # with a new ring or a new N, this node may own further keys
-            return
-        if self._peers.counts["damaged_records"] != losses_before:  # a record may have been lost after its comparison
             return
         logger.info("This node holds all that the others have for it")
         view.refilling = False

@@ -14,7 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import NamedTuple, TypeVar
 
-from ..errors import BadRequest, NoAnswer, StaleRing
+from ..errors import BadRequest, NoAnswer, StaleRing, Unreadable
 from ..network.peers import Peers, Reply
 from ..replica import Replica
 from ..summaries import key_text
@@ -117,21 +117,34 @@ class Transfer:
             done += len(copies)
 
     def _read_batch(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
-        """Return the copies of the first keys, until BATCH_BYTES are reached."""
+        """Return the copies of the first keys, until BATCH_BYTES are reached.  Raises Unreadable."""
         copies = {}
         size = 0
+        unreadable = ""
         for key in keys:
-            copies[key] = self._replica.read(key)
+            try:
+                copies[key] = self._replica.read(key)
+            except Unreadable as error:  # the loop goes on, so that all unreadable copies are repaired at the same time
+                unreadable = str(error)
+                continue
             size += len(copies[key])
             if size >= BATCH_BYTES:
                 break
+        if unreadable:
+            raise Unreadable(unreadable)
         return copies
 
     def _merge(self, copies: Mapping[bytes, bytes]) -> None:
-        """Merge another node's copies into ours."""
+        """Merge another node's copies into ours.  Raises Unavailable, but an unreadable copy does not hold up the others."""
+        unreadable = ""
         for key, copy in copies.items():
-            if copy:  # it is empty if the sender has dropped the key meanwhile
-                self._replica.merge(key, copy)
+            try:
+                if copy:  # it is empty if the sender has dropped the key meanwhile
+                    self._replica.merge(key, copy)
+            except Unreadable as error:
+                unreadable = str(error)
+        if unreadable:
+            raise Unreadable(unreadable)
         self._peers.counts["copies_received"] += len(copies)
 
     def _on_push(self, reply: Reply, copies: Mapping[bytes, bytes]) -> None:

@@ -22,10 +22,10 @@ from serving.clock import Clock
 
 from ..cluster.buckets import Quorum
 from ..cluster.ring import Names, Preference, without
-from ..errors import KvError, NoAnswer, StaleRing, Unavailable
+from ..errors import KvError, NoAnswer, StaleRing, Unavailable, Unreadable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
-from ..network.peers import Peers, Reply
+from ..network.peers import Peers, Reply, result_of
 from ..network.route import ignore
 from ..replica import Change, Replica, as_change
 from ..versions import decode
@@ -93,11 +93,20 @@ class Coordinator:
 
         self.counts["node_gets_total"] += 1
         if self.view.is_alone:
-            self.when_readable(key, on_read, self.replica.read(key))
+            self._read_alone(key, on_read)
         elif len(self.operations) >= OPERATIONS_MAX:
             reply(Unavailable(f"{self.peers.name} is overloaded"))
         else:
             Read(self, key, quorum, self.preference(key, quorum), on_read).begin()
+
+    def _read_alone(self, key: bytes, reply: Reply) -> None:
+        """Reply with our copy of `key`.  The only member of a cluster needs no votes."""
+        try:
+            copy = self.replica.read(key)
+        except Unreadable as error:
+            reply(error)
+        else:
+            self.when_readable(key, reply, copy)
 
     def put(self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply) -> None:
         """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
@@ -109,11 +118,22 @@ class Coordinator:
 
         # The only member of a cluster needs no votes.
         try:
-            copy, _ = self.replica.make_version(key, change, self._clock.now_us())
+            copy, _ = self.replica.make_version(key, change, self._clock.now_us(), is_only_owner=True)
         except KvError as error:
             reply(error)
         else:
             self.when_written(partial(reply, copy))
+
+    async def delete_unread(self, key: bytes, quorum: Quorum, read_error: KvError) -> None:
+        """Delete a key although its read has failed, if its only owner is up.  Raises KvError, which may be `read_error`.
+
+        That owner may be unable to read its copy for good, and no other node could repair it.
+        """
+        if len(self.preference(key, quorum).owners) > 1:
+            raise read_error
+        tombstone = Change(None, context={}, overwrite=True)
+        wants_copy = False
+        await result_of(partial(self.put, key, tombstone, quorum._replace(sloppy=False), wants_copy))
 
     def tick(self) -> None:
         """Let each open read and write check its deadlines."""
@@ -238,7 +258,8 @@ class Coordinator:
                 possible_votes = (owners_up + fallbacks_up, owners_up)
                 if not write.is_met(possible_votes):
                     raise Unavailable(f"{write.unsatisfied('W', possible_votes)}; nothing was written")
-            copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
+            is_only_owner = preference.owners == (self.peers.name,)
+            copy, made_from = self.replica.make_version(key, change, self._clock.now_us(), is_only_owner)
         except KvError as error:
             reply(error)
         else:

@@ -13,7 +13,7 @@ from itertools import product
 from typing import Any
 
 from ..cluster.buckets import keeps_siblings, quorum_of
-from ..errors import NoQuorum, Unavailable
+from ..errors import NoQuorum, Unavailable, Unreadable
 from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
 from ..network.peers import Reply, result_of
 from ..repair.transfer import batches
@@ -119,7 +119,10 @@ class Listing:
         start = self._replica.store.read_start(key, entry, START_BYTES)
         if not may_have_siblings(start):
             return True
-        return decode(self._replica.read(key)).last_write().exists
+        try:
+            return decode(self._replica.read(key)).last_write().exists
+        except Unreadable:  # the keydir says that it has a value
+            return True
 
     def _on_list(self, reply: Reply, prefix: bytes, partitions: Sequence[int]) -> None:
         """Reply with our names when they are durable.  FLUSHDB skips a deleted key, so that delete must last."""

@@ -11,14 +11,13 @@ from operator import attrgetter
 from typing import Any
 
 from ..cluster.ring import Preference
+from ..errors import Unreadable
 from ..network.route import ignore
+from ..replica import NO_DIGEST
 from ..storage.record import digest_of
 from ..versions import merge_encoded
 from ..wire.peer import GET, PUT
 from .operation import Operation
-
-NO_DIGEST = 0
-"""The digest that stands for no copy.  A PUT with it makes the receiver merge with whatever it holds."""
 
 
 class Read(Operation):
@@ -38,7 +37,10 @@ class Read(Operation):
         """Read this node's own copy, and ask the others.  Those whose copy has the same digest need not send it."""
         self._copies: dict[str, bytes] = {}
         is_holder = self.peers.name in self.tally.holders
-        self._own = self.coordinator.replica.read(self.key) if is_holder else b""
+        try:
+            self._own = self.coordinator.replica.read(self.key) if is_holder else b""
+        except Unreadable:  # `ask` tries again, and the failure then counts like that of any other node
+            self._own = b""
         self._merged = b""
         own_digest = digest_of(self.key, self._own) if self._own else NO_DIGEST
         self._arguments = (self.key, own_digest)

@@ -7,6 +7,8 @@ oldest file.  No older file can hold its keys, so its DROPPED records can go wit
 
 On a full disk, the merge first takes the emptiest files, and appends their DROPPED records again too.  If that is not
 enough, it goes on with the oldest ones.  reserve.py keeps the room for that.
+
+A file with a live record that cannot be read is kept, and the merge goes on with the later files.
 """
 
 import asyncio
@@ -22,13 +24,15 @@ FULL_DISK_PARTS = 16
 """On a full disk, dead bytes of a sixteenth of the reserve are enough for a merge."""
 
 
-def is_due(store: Bitcask, was_full: bool = False) -> bool:
+def is_due(store: Bitcask, was_full: bool = False, kept_bytes: int = 0) -> bool:
     """Return whether the dead bytes are more than the live ones, and more than one file.
 
     On a full disk much less is enough, since deletes can go on only after a merge.  If the disk `was_full` a moment
     ago, the merge goes on until little is dead, or the next writes would fill it again.
+
+    kept_bytes    dead bytes that do not count, since the last merge could not free them
     """
-    dead = store.total_bytes - store.live_bytes
+    dead = store.total_bytes - store.live_bytes - kept_bytes
     if store.write_error:
         return dead > store.reserve.wanted // FULL_DISK_PARTS
     if was_full:
@@ -55,7 +59,7 @@ async def emptiest_files(store: Bitcask) -> list[int]:
 def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes]) -> Iterator[None]:
     """Append the live records of a closed file again.  It yields after each slice, so that requests go on.
 
-    read    returns the value of a key; for a corrupt record it takes the key out of the keydir and returns nothing
+    read    returns the value of a key; or nothing if its record cannot be read; the caller must then keep the file
 
     Raises OSError.  The caller makes the store durable before it removes the file.
     """

@@ -15,7 +15,7 @@ from tests.kvstore.test_storage import opened
 
 
 def started(disk):
-    return Replica(opened(disk, file_bytes=20_000), lambda key: 1 + int(key) % 2, 1, 100, on_loss=print)
+    return Replica(opened(disk, file_bytes=20_000), lambda key: 1 + int(key) % 2, 1, 100, on_unreadable=print)
 
 
 def state_of(replica):

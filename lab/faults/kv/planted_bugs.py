@@ -99,7 +99,7 @@ BUGS = [
 
     # Versions
     Bug("dot-reused-after-wipe", "A node that has lost its disk gives out the same version numbers again.",
-        Change(Replica.make_version, "next(self._new_actors)", "self._on_loss.__self__.view.name.encode()[-1]"),
+        Change(Replica.make_version, "next(self._new_actors)", "self._on_unreadable.__self__.view.name.encode()[-1]"),
         verdict="the same dot", needs=under("wipe", hot_keys=10, rounds=3), seed=22),
     Bug("dot-reused-after-handoff", "A node that has handed a key off gives out the same version numbers again.",
         Change(Replica._changed, "self._actors.pop(key, None)", "pass"),

@@ -19,20 +19,11 @@ async def test_what_a_node_has_received_is_durable_when_it_stops_refilling(clust
     assert (cluster.nodes[A].view.refilling, cluster.held()[A]) == (False, [b"v"])
 
 
-def find_corruption(cluster):
-    cluster.write(b"value", A, key=(key := next(keys_of(A, B, E))))
-    path, disk = "data/bitcask/00000001.data", cluster.disks[A]
-    rotten = disk.read(path).replace(b"value", b"wrong")
-    disk.open(path, "w").append(rotten)
-    assert cluster.nodes[A].replica.read(key) == b""
-
-
 OBSTACLES = {
     "a member does not answer": lambda cluster: cluster.silent.add(E),
     "a member is believed dead": lambda cluster: cluster.believe_dead(A, E),
     "a member knows a newer ring": lambda cluster: cluster.learn_newer_ring(E),
     "the N of a bucket changes": lambda cluster: cluster.before(HASHES, E, lambda _: cluster.set_n(5, A)),
-    "another record is lost": lambda cluster: cluster.before(HASHES, E, find_corruption),
 }
 
 
