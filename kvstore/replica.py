@@ -66,6 +66,27 @@ as_change = partial(tuple.__new__, Change)
 """`as_change(fields)` is a faster `Change(*fields)`.  It needs all four fields."""
 
 
+class Hiding(NamedTuple):
+    """What a write lacks to replace a sibling whose later timestamp hides it.  requests/overwrite.py explains that.
+
+    headers    keep HTTP's Last-Modified from going back
+    """
+
+    context: Vector
+    headers: Headers
+
+
+def _hiding_in(merged: bytes, received: bytes) -> Hiding | None:
+    """Return what hides the last write of the copy `received` in the copy `merged`, or None if nothing does."""
+    both = versions.decode(merged)
+    [write] = versions.decode(received).last_write().siblings
+    [shown] = both.last_write().siblings
+    is_replaced = write not in both.siblings  # by a write that has seen it, and so is truly later
+    if shown == write or is_replaced:
+        return None
+    return Hiding(both.context(), dated_after(both.siblings, write.stamp_us))
+
+
 def digest_in(entry: bytes | None) -> int:
     """Return the digest in an entry of the keydir, or 0 if there is no entry."""
     return int.from_bytes(entry[-DIGEST_BYTES:]) if entry else 0
@@ -226,15 +247,20 @@ class Replica:
         self._actors[key] = actor
         return copy, old_digest
 
-    def merge(self, key: bytes, copy: bytes, made_from: int = 0) -> None:
-        """Merge another node's copy into ours.  Raises Unavailable if the disk refuses to read or to write.
+    def merge(self, key: bytes, copy: bytes, made_from: int = 0) -> Hiding | None:
+        """Merge another node's copy into ours.  Return what hides its last write here, if anything does.
 
         made_from    the digest of a copy that `copy` is known to include; if that is ours, nothing needs to be read
+
+        Raises Unavailable if the disk refuses to read or to write.
         """
+        hiding = None
         if self.digest(key) != made_from:
             held = self.read(key)
             received = copy
             copy = versions.merge_encoded(held, received)
+            if copy != received:
+                hiding = _hiding_in(copy, received)
             if copy not in (held, received):  # neither copy had seen all writes of the other
                 outcome = "the last write wins" if self._last_write_wins(key) else "they stay as siblings"
                 sentence = "{node} found concurrent writes in {count} merge{s}, and " + outcome
@@ -245,8 +271,9 @@ class Replica:
             if may_have_tombstone and self._last_write_wins(key):
                 copy = versions.without_deleted_values(copy)
             if copy == held:
-                return
+                return hiding
         self._put(key, copy)
+        return hiding
 
     def drop(self, key: bytes, digest: int) -> bool:
         """Remove the copy of `key` if it still has `digest`, and return whether it had.  Raises Unavailable."""

@@ -31,6 +31,7 @@ from ..replica import Change, Replica, as_change
 from ..versions import decode
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
 from .operation import Operation
+from .overwrite import Overwrite
 from .read import Read
 from .write import Write
 
@@ -246,8 +247,13 @@ class Coordinator:
                 self.peers.call(name, NUDGE, ANY_RING, (), ignore)
 
     def _make(self, key: bytes, change: Change, quorum: Quorum, preference: Preference, reply: Reply) -> None:
-        """Make the version on this node and replicate it.  A write that cannot reach its quorum is not begun."""
-        write = Write(self, key, quorum, preference, reply)
+        """Coordinate a client's write on this node."""
+        kind = Overwrite if change.overwrite else Write
+        self.begin_write(kind(self, key, quorum, preference, reply), change)
+
+    def begin_write(self, write: Write, change: Change) -> None:
+        """Make the version on this node, and let `write` replicate it.  A write that cannot reach its quorum is refused."""
+        preference = write.tally.preference
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
@@ -259,11 +265,11 @@ class Coordinator:
                 if not write.is_met(possible_votes):
                     raise Unavailable(f"{write.unsatisfied('W', possible_votes)}; nothing was written")
             is_only_owner = preference.owners == (self.peers.name,)
-            copy, made_from = self.replica.make_version(key, change, self._clock.now_us(), is_only_owner)
+            copy, made_from = self.replica.make_version(write.key, change, self._clock.now_us(), is_only_owner)
         except KvError as error:
-            reply(error)
+            write.answer(error)
         else:
-            write.begin(copy, made_from, is_stored_here=True)
+            write.begin(change, copy, made_from, is_stored_here=True)
 
     # The requests of other coordinators
 
@@ -281,8 +287,8 @@ class Coordinator:
 
     def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
         """Merge a coordinator's copy into ours, and reply after the fsync."""
-        self.replica.merge(key, copy, made_from)
-        self.when_written(partial(reply, None))
+        hiding = self.replica.merge(key, copy, made_from)
+        self.when_written(partial(reply, hiding))
 
     def _on_forward(self, reply: Reply, key: bytes, change: Any, quorum_fields: Any, wants_copy: bool) -> None:
         """Coordinate a write that another node has forwarded, because this node owns its key."""

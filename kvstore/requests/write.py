@@ -1,7 +1,7 @@
 """A quorum write: a new version goes to all N replicas, and the client is answered when W have written it.
 
 Sending a version twice is harmless, because a replica merges it.  So this part of a write may be repeated under a new
-ring or at a fallback.  Source: Dynamo §4.5.
+ring or at a fallback.  Source: Dynamo §4.5.  Next: overwrite.py adds a step for the writes that keep no siblings.
 """
 
 from functools import partial
@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import Any
 
 from ..cluster.ring import Preference
+from ..replica import Change
 from ..wire.peer import PUT
 from .operation import Operation
 
@@ -16,12 +17,13 @@ from .operation import Operation
 class Write(Operation):
     """The replication of one new version.  The client's reply gets the encoded copy."""
 
-    __slots__ = ("_arguments", "_is_stored_here")
+    __slots__ = ("_arguments", "_is_stored_here", "change")
 
     counts_of = attrgetter("w", "pw")
 
-    def begin(self, copy: bytes, made_from: int, is_stored_here: bool) -> None:
-        """Send `copy` to the replicas.  `made_from` is the digest of the copy that it replaces on this node."""
+    def begin(self, change: Change, copy: bytes, made_from: int, is_stored_here: bool) -> None:
+        """Send `copy`, which `change` has led to, to the replicas.  `made_from` is the digest of our copy before it."""
+        self.change = change
         self._arguments = (self.key, copy, made_from)
         self._is_stored_here = is_stored_here
         self.ask_holders()
@@ -40,8 +42,12 @@ class Write(Operation):
     def judge(self) -> None:
         """Answer the client if W replicas have stored the copy."""
         if self.is_met(self.tally.votes(self.agreed)):
-            _, copy, _ = self._arguments
-            self.answer(copy)
+            self.on_quorum()
+
+    def on_quorum(self) -> None:
+        """Give the client the new copy."""
+        _, copy, _ = self._arguments
+        self.answer(copy)
 
     def conclude(self) -> None:
         """Count the write for the log if fallbacks have taken it."""
@@ -58,6 +64,6 @@ class Write(Operation):
         return f"{missing}; the write may still appear"
 
     def begin_again(self, preference: Preference) -> None:
-        again = Write(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline)
+        again = type(self)(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline)
         _, copy, made_from = self._arguments
-        again.begin(copy, made_from, is_stored_here=False)
+        again.begin(self.change, copy, made_from, is_stored_here=False)

@@ -61,7 +61,8 @@ PROGRESS  = Message("progress",  GOSSIP,   "-> whether the receiver has done its
 NUDGE     = Message("nudge",     REQUESTS, "-> nothing.  The reply shows that the receiver is not frozen.")
 GET       = Message("get",       REQUESTS, "key, digest of our copy -> the receiver's copy, or nil if it equals ours; "
                                            "whether the receiver is refilling after a loss of data")
-PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that it replaces -> nothing")
+PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that it replaces -> nil, or if a later timestamp "
+                                          "hides the write, the context and the headers with which it would not")
 FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  It is never repeated.")
 HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
 DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
