@@ -29,6 +29,12 @@ class Conflict(KvError):
     word = "ERR"
 
 
+class PreconditionFailed(KvError):
+    """The key is not as a conditional header of the request expects, and nothing was written."""
+
+    status = 412
+
+
 class TooLarge(KvError):
     """A key or a value passes its limit, and nothing was done."""
 
@@ -66,7 +72,7 @@ class UnusableFolder(Exception):
 
 BY_NAME = {
     kind.__name__: kind
-    for kind in (BadRequest, NotFound, Conflict, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
+    for kind in (BadRequest, NotFound, Conflict, PreconditionFailed, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
 }
 """The errors that travel between nodes, by the name under which they are sent."""
 

@@ -2,7 +2,7 @@
 
 The header X-Riak-Vclock carries the key's vector clock.  A client gets it with a read, and sends it back with its write.
 
-A conditional write reads the key first and writes afterwards.  As in Riak, two clients can both pass the condition.
+A write with a conditional header, such as If-Match, takes a path of its own: see requests/conditional.py.
 """
 
 from functools import partial
@@ -10,23 +10,18 @@ from functools import partial
 from aiohttp import web
 
 from ..cluster.buckets import keeps_siblings
-from ..errors import BadRequest, Conflict, KvError, NoQuorum, NotFound, Unreadable
+from ..errors import BadRequest, NoQuorum, NotFound, Unreadable
 from ..keys import partition_of
 from ..network.peers import result_of
 from ..replica import VALUE_BYTES_MAX, Change
-from ..versions import Headers, Vector, Versions, covers, decode
+from ..versions import Headers, Vector, Versions, decode
+from ..wire.conditions import UNCONDITIONAL, Condition
 from ..wire.context import decode_context, encode_context
-from ..wire.riak_http import answer_for, headers_to_keep, is_modified_since, matches, modified_s, vtag_of
+from ..wire.riak_http import answer_for, headers_to_keep, is_modified_since, matches, vtag_of
 from .call import Call
 
 INERT: Headers = (("Content-Security-Policy", "sandbox"), ("X-Content-Type-Options", "nosniff"), ("Vary", "Accept"))
 """Headers for every stored value.  A stored HTML page must not run scripts with the rights of this port."""
-
-
-class PreconditionFailed(KvError):
-    """The key is not as a conditional header of the request expects, and nothing was written."""
-
-    status = 412
 
 
 async def fetch(call: Call) -> web.Response:
@@ -43,7 +38,7 @@ async def fetch(call: Call) -> web.Response:
         chosen = tuple(sibling for sibling in versions.siblings if vtag_of(sibling) == vtag)
         versions = Versions(versions.context(), chosen)
 
-    _check_unchanged(request, versions)
+    _condition_of_read(call).check_unchanged(versions)
     if "If-None-Match" in request.headers:
         client_has_it = matches(request.headers["If-None-Match"], versions)
     elif since := request.if_modified_since:
@@ -65,7 +60,6 @@ async def store(call: Call) -> web.Response:
     overwrite = not keeps_siblings(call.properties)
     context = _context(call)
     value = await call.body(VALUE_BYTES_MAX)
-    await _check_conditions(call)
     copy = await _write(call, Change(value, context, overwrite, headers), wants_body)
     if not wants_body:
         return web.Response(status=204)
@@ -88,8 +82,7 @@ async def delete(call: Call) -> web.Response:
     _refuse_local(call)
     overwrite = not keeps_siblings(call.properties)
     context = _context(call)
-    await _check_conditions(call)
-    if not context:
+    if not context and _condition_of_write(call) == UNCONDITIONAL:  # a conditional write reads the key anyway
         try:
             read = await _read_siblings(call)
         except (Unreadable, NoQuorum) as error:
@@ -128,8 +121,11 @@ async def _read_siblings(call: Call) -> Versions:
 
 
 async def _write(call: Call, change: Change, wants_copy: bool) -> bytes:
-    """Hand a change to the coordinator, and wait for its quorum.  Return the new copy if `wants_copy` is set."""
+    """Write a change if the request's conditions hold.  Return the new copy if `wants_copy` is set."""
+    condition = _condition_of_write(call)
     async with call.deadline():
+        if condition != UNCONDITIONAL:
+            return await call.node.conditional_writes.put(call.key, change, condition, call.quorum, wants_copy)
         put = partial(call.node.coordinator.put, call.key, change, call.quorum, wants_copy)
         copy: bytes = await result_of(put)
     return copy
@@ -160,29 +156,27 @@ def _response_for(call: Call, versions: Versions) -> web.Response:
     return web.Response(status=status, headers=headers + INERT, body=body)
 
 
-async def _check_conditions(call: Call) -> None:
-    """Raise PreconditionFailed unless the conditional headers of a write hold, or Conflict for Riak's own header."""
-    headers = call.request.headers
-    if "X-Riak-If-Not-Modified" in headers:
-        seen = _context(call, "X-Riak-If-Not-Modified")
-        versions = await _read_siblings(call)
-        has_seen_all = all(covers(seen, sibling) for sibling in versions.siblings)
-        if not _visible(call, versions).exists or not has_seen_all:
-            raise Conflict("the key was modified")
-
-    if any(name in headers for name in ("If-Match", "If-None-Match", "If-Unmodified-Since")):
-        versions = await _read(call)
-        _check_unchanged(call.request, versions)
-        if matches(headers.get("If-None-Match", ""), versions):
-            raise PreconditionFailed("the key exists")
-
-
-def _check_unchanged(request: web.BaseRequest, versions: Versions) -> None:
-    """Raise PreconditionFailed if If-Match does not hold, or in its absence If-Unmodified-Since."""
-    if "If-Match" in request.headers:
-        if not matches(request.headers["If-Match"], versions):
-            raise PreconditionFailed("the key does not have that ETag")
-        return
+def _condition_of_read(call: Call) -> Condition:
+    """Return the conditional headers that both a read and a write may have."""
+    request = call.request
     since = request.if_unmodified_since
-    if since and modified_s(versions.siblings) > since.timestamp():
-        raise PreconditionFailed("the key was modified")
+    return Condition(
+        match=_etags(request, "If-Match"),
+        none_match=_etags(request, "If-None-Match"),
+        unmodified_since_s=since.timestamp() if since else None,
+    )
+
+
+def _condition_of_write(call: Call) -> Condition:
+    """Return the conditional headers of a write, with Riak's own.  Raises BadRequest."""
+    condition = _condition_of_read(call)
+    if "X-Riak-If-Not-Modified" not in call.request.headers:
+        return condition
+    return condition._replace(seen=_context(call, "X-Riak-If-Not-Modified"))
+
+
+def _etags(request: web.BaseRequest, header: str) -> str | None:
+    """Return the value of a header with ETags, or None.  Bytes that are not UTF-8 could not be sent on, and are replaced."""
+    if header not in request.headers:
+        return None
+    return request.headers[header].encode(errors="replace").decode()

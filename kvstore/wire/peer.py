@@ -64,6 +64,8 @@ GET       = Message("get",       REQUESTS, "key, digest of our copy -> the recei
 PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that it replaces -> nil, or if a later timestamp "
                                           "hides the write, the context and the headers with which it would not")
 FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  It is never repeated.")
+PUT_IF    = Message("put-if",    REQUESTS, "ring version, key, change, condition, quorum, whether the copy is wanted -> "
+                                          "copy.  Older versions answer with BadRequest.")
 HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
 DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
 REFILLING = Message("refilling", BULK,     "-> whether the receiver is refilling after a loss of data")

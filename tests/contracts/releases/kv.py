@@ -7,12 +7,14 @@ from itertools import permutations
 
 from kvstore import keys
 from kvstore.repair.transfer import Transfer
+from kvstore.requests.conditional import ConditionalWrites
 from kvstore.wire.peer import FrameReader
 from lab.faults.planted import Change
 from lab.processes.child import free_port
 from lab.processes.kv import Ports, http, is_member, node_command, stats_at
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import Tap, start, until
+from tests.released.sources import RELEASES, since
 
 NAMES = ("a", "b", "c")
 OPTIONS = ("--n-val=2", "--virtual-nodes=16", "--request-timeout=1", "--failure-timeout=1", "--gossip-interval=0.2")
@@ -47,11 +49,11 @@ class Ring:
     def until_stable(self, names):
         self.until_all(names, lambda stats: stats["ring_stable"] and stats["up"] == list(names))
 
-    def ask(self, name, method, path, body=b""):
+    def ask(self, name, method, path, body=b"", condition=()):
         """Return the response to a request.  It is repeated while a busy machine lets it time out."""
 
         def attempt():
-            response = http(("127.0.0.1", self.ports[name].http), method, path, body, HEADERS)
+            response = http(("127.0.0.1", self.ports[name].http), method, path, body, HEADERS | dict(condition))
             assert response.status != 500, f"{name} fails at {method} {path}"
             return response.status != 503 and response
 
@@ -65,6 +67,12 @@ class Ring:
                 for path in (cart, f"/buckets/plain/keys/{prefix}-{name}-{number}"):
                     assert self.ask(name, "PUT", path, name.encode()).status == 204
                     self.acknowledged.setdefault(path, set()).add(name.encode())
+
+    def create(self, names):
+        """Check that each node refuses to create a key that exists, whichever release its first owner runs."""
+        for path in self.acknowledged:
+            for name in names:
+                assert self.ask(name, "PUT", path, b"again", {"If-None-Match": "*"}).status == 412
 
     def delete(self, names):
         for number, path in enumerate(list(self.acknowledged)[::3]):
@@ -109,6 +117,7 @@ def play(ring):
     ring.until_stable("abc")
     ring.write("abc", "together")
     ring.check("abc")
+    ring.create("abc")
 
     # While a node is frozen and then dead, the others hold its hints.
     ring.children["c"].pause()
@@ -142,9 +151,12 @@ def run(first, second, folder):
 
 LEFT_OUT = {"message large": "A node sends it only after a pull has timed out, as in tests/kvstore/test_slow_links.py."}
 HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",), left_out=LEFT_OUT))
+UP_TO_0_16 = tuple(release for release, commit in RELEASES.items() if commit not in since("0.16.0")[1:])
 GUARDS = [
     # An older node refuses the message with an error, and the pull then goes on without the sizes.
     Guard(("message large",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Transfer._ask_for_large),
+    # An older node refuses the message, and the next owner gets it.  The error is only ever a reply to that message.
+    Guard(("message put-if", "error PreconditionFailed", "value Condition"), UP_TO_0_16, ConditionalWrites._ask_first),
 ]
 PLANTED_BUGS = {
     "a key ends with a zero byte": Misread(

@@ -8,8 +8,9 @@ from kvstore.errors import BY_NAME
 from kvstore.replica import Change
 from kvstore.storage import record
 from kvstore.wire import peer
+from kvstore.wire.conditions import Condition
 
-VALUES = (peer.Greeting, Ring, Rumour, Quorum, Change, versions.Versions, versions.Sibling)
+VALUES = (peer.Greeting, Ring, Rumour, Quorum, Change, Condition, versions.Versions, versions.Sibling)
 
 
 def kinds():
