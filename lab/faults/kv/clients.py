@@ -129,7 +129,7 @@ class Workload:
         """Read a key through `node`, or through any node.  Return None if that fails."""
         began = self._now()
         asked = self.reads_ask[quorum]
-        outcome, reply = await self._call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
+        outcome, reply = await self.call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
         recording.answered(outcome == ACKNOWLEDGED)
         if outcome != ACKNOWLEDGED:
             self.failed_reads += 1
@@ -143,12 +143,12 @@ class Workload:
         write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], asked.kind, self._now())
         self.histories[key].writes.append(write)
         command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
-        write.outcome, _ = await self._call(node, *command, seen[0], *WRITE_OPTIONS.get(quorum, ()))
+        write.outcome, _ = await self.call(node, *command, seen[0], *WRITE_OPTIONS.get(quorum, ()))
         write.ended = self._now()
         recording.answered(write.outcome == ACKNOWLEDGED, write.value)
         return write.outcome == ACKNOWLEDGED
 
-    async def _call(self, node: str | None, *command: bytes | str | int) -> tuple[str, Any]:
+    async def call(self, node: str | None, *command: bytes | str | int) -> tuple[str, Any]:
         """Send a command to one node, once.  Return its outcome, and the reply if it was acknowledged."""
         try:
             name, client = await self._connection([node] if node else self._nodes)

@@ -35,6 +35,8 @@ class Watcher:
         def watched_put(partition: int, key: bytes, kind: int, value: bytes) -> tuple[int, int]:
             digests = put(partition, key, kind, value)
             before = held.get(key, NOTHING)
+            if key in node.replica.unreadable and self._is_only_owner(node, key):  # a SET may replace that copy unseen
+                before = NOTHING
             held[key] = decode(value)
             if kind == DROPPED:
                 self._dropped(node, key, before)
@@ -66,6 +68,10 @@ class Watcher:
         version = node.view.ring.version
         if earlier_runs and 0 < version < earlier_runs[-1].view.ring.version:
             self.violations.append(f"{name} has forgotten a change of the ring in a restart")
+
+    def _is_only_owner(self, node: Node, key: bytes) -> bool:
+        view = node.view
+        return view.preference(partition_of(key), n_finder(view.n_values)(key)).owners == (view.name,)
 
     def _newest_version(self) -> int:
         return max(node.view.ring.version for node in self._nodes)

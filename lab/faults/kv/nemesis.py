@@ -167,6 +167,15 @@ class Nemesis:
         await self._maybe_crash_one_of([name], seconds / 4)
         await self._stage.act("free_disk", name)
 
+    async def bad_reads(self, seconds: tuple[float, float]) -> None:
+        """Let one disk answer each read with EIO for a while, or all, as if they were one.  That excuses no loss."""
+        random = self._random
+        await asyncio.sleep(random.uniform(0, seconds[0]))
+        names = random.choice(([random.choice(self._members)], list(self._members)))
+        duration = random.uniform(*seconds)
+        self.record("bad_reads", *names, f"for {duration:.1f} s")
+        await asyncio.gather(*(self._for_a_while("fail_reads", "allow_reads", duration, name) for name in names))
+
     async def power_loss(self, seconds: float, name: str) -> None:
         if "power_loss" in self._destructive:
             self.timeline.destroyed.append(self._now())

@@ -15,8 +15,10 @@ from kvstore.repair.merkle import Tree
 from kvstore.repair.tombstones import Tombstones
 from kvstore.repair.transfer import Transfer
 from kvstore.replica import Replica
+from kvstore.requests.conditional import ConditionalWrites
 from kvstore.requests.coordinator import Coordinator
 from kvstore.requests.operation import Operation
+from kvstore.requests.overwrite import Overwrite
 from kvstore.requests.read import Read
 from kvstore.requests.tally import Tally
 from kvstore.requests.write import Write
@@ -24,6 +26,7 @@ from kvstore.storage import merge
 from kvstore.storage.bitcask import Bitcask
 from lab.faults.kv import scenes
 from lab.faults.kv.checker import SLOPPY, STRICT, WEAK
+from lab.faults.kv.clients import ASKED
 from lab.faults.kv.simulated import drawn_plan, kv_run
 from lab.faults.planted import Bug, Change
 from simulation.world import Scenario, World
@@ -116,6 +119,13 @@ BUGS = [
     Bug("write-replaces-unseen", "A write replaces values that its client has not read.",
         Change(versions.write, "covers(context, sibling)", "covers(vector, sibling)"),
         verdict="lost Write", needs=under("clock_jump"), seed=1),
+    Bug("clock-decides-later-set", "A SET loses to an earlier one that its node has missed, if that node's clock is behind.",
+        Change(Overwrite.take, "result is not None", "False"),
+        verdict="GET returns b.* after the SET of", seed=2,
+        needs=under("partition", sets=True, sync="always", usual=(ASKED[STRICT], ASKED[STRICT]))),
+    Bug("condition-checked-anywhere", "Each node checks the condition of a write by itself, so two clients can both pass it.",
+        Change(ConditionalWrites._ask_first, "for name in owners:", "for name in ():"),
+        verdict="have both created", needs=scenes.two_new_carts, seed=1),
 
     # Repair
     Bug("repair-overwrites", "Read repair and handoff overwrite a replica's copy instead of merging with it.",
@@ -140,6 +150,10 @@ BUGS = [
     Bug("tree-keeps-old-digest", "The Merkle tree keeps the digest of a value that was replaced.",
         Change(Tree.replace, "old ^ new", "new"),
         verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=4),
+    Bug("read-error-forgets-key", "If a node cannot read a record for a moment, it forgets the key.",
+        Change(Replica.read, "self._note_unreadable(key, error)",
+               'self.store.forget(position_of(key) >> PARTITION_SHIFT, key)\nreturn b""'),
+        verdict="lost Write", needs=under("clock_jump", rounds=1, nodes=1, bad_reads=True), seed=1),
     Bug("compaction-drops-live-records", "The merge of data files forgets the records that are still in use.",
         Change(merge.move_live_records, "store.put(partition, key, kind, value)", "store.forget(partition, key)"),
         verdict="lost Write", needs=under("clock_jump"), seed=6),

@@ -20,6 +20,7 @@ from typing import Any
 
 from lab.faults import frame, recording, timeline
 from lab.faults.frame import Layout, Note, Violated
+from lab.faults.kv import overwrites
 from lab.faults.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, anomalies_of, lost_values
 from lab.faults.kv.clients import USUAL, Asked, Workload
 from lab.faults.kv.nemesis import Nemesis, Stage
@@ -51,6 +52,8 @@ class Plan:
     all_crash  when all nodes crash in a round after that (ALL_CRASH), or "never"
     clocks     how the simulated clocks go wrong during the rounds (lab/faults/clocks.py)
     combined   whether two faults may meet the same node, and a crash may follow an operator's command (nemesis.py)
+    bad_reads  whether disks fail their reads for a while, beside the other faults
+    sets       whether further clients use SET and GET, with skewed clocks (overwrites.py); `usual` must be strict then
     """
 
     faults: tuple[str, ...]
@@ -75,6 +78,8 @@ class Plan:
     clocks: str = "right"
     combined: bool = False
     all_crash: str = "never"
+    bad_reads: bool = False
+    sets: bool = False
 
     def names(self) -> list[str]:
         """Return the names of the first members."""
@@ -182,6 +187,8 @@ class Run:
             await workload.prepare()
             await self._converge()
             await self._before_faults()
+            if self._plan.sets:
+                await self._nemesis.clock_jump(seconds=0)
             for number in self._rounds():
                 await self._round(self._overlap_faults)
                 if self._plan.new_n_val and not number:
@@ -227,7 +234,11 @@ class Run:
 
     async def _overlap_faults(self) -> None:
         plan = self._plan
-        await self._nemesis.round(self._random.sample(plan.faults, plan.overlap), plan.seconds)
+        faults = self._nemesis.round(self._random.sample(plan.faults, plan.overlap), plan.seconds)
+        if plan.bad_reads:
+            await asyncio.gather(faults, self._nemesis.bad_reads(plan.seconds))
+        else:
+            await faults
 
     async def _round(self, faults: Callable[[], Awaitable[None]]) -> None:
         """Let the clients work during some faults and a little longer, and then let the cluster converge."""
@@ -247,7 +258,13 @@ class Run:
                 await asyncio.sleep(self._random.expovariate(1 / plan.pause_s))
 
         breaking = asyncio.create_task(break_things())
-        await asyncio.gather(breaking, *(work() for _ in range(plan.clients)))
+        clients = [work() for _ in range(plan.clients)]
+        if plan.sets:
+            for _ in range(overwrites.CLIENTS):
+                clients.append(
+                    overwrites.set_and_get(self._workload, breaking.done, 2 * plan.pause_s, report.violations)
+                )
+        await asyncio.gather(breaking, *clients)
         ended = breaking.result()
         histories = self._workload.histories.values()
         reads = [read.ended for each in histories for read in each.reads]

@@ -1,4 +1,4 @@
-"""Three short scenes with one shopping cart, for the planted bugs of learn/4-dynamo.md.
+"""Short scenes with one shopping cart, for planted bugs such as those of learn/4-dynamo.md.
 
 The scenario draws hundreds of requests, so its story cannot show which of them went wrong.  A scene has three or four, and
 tells each with its reply.
@@ -6,9 +6,13 @@ tells each with its reply.
 
 import asyncio
 
+from kvstore.cluster.buckets import Quorum
+from kvstore.errors import PreconditionFailed
+from kvstore.replica import Change
+from kvstore.wire.conditions import Condition
 from lab.faults.frame import Violated
 from lab.faults.kv.scenario import NODES
-from lab.faults.kv.simulated_cluster import SimulatedCluster
+from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
 from lab.faults.redis.wire import ReplyError
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -33,6 +37,19 @@ class Cart:
             self.world.note(f"{who} puts {value!r} through {node}, and gets the error {error}")
             return False
         self.world.note(f"{who} puts {value!r} through {node}, and that is acknowledged")
+        return True
+
+    async def create(self, who: str, node: str, value: str) -> bool:
+        """Write the cart as an HTTP PUT with `If-None-Match: *` does, and return whether that was acknowledged."""
+        change = Change(value.encode(), context={}, overwrite=True)
+        writes = self.cluster.nodes[node].conditional_writes
+        put = writes.put(BUCKET + b"cart", change, Condition(none_match="*"), Quorum(n=3, r=2, w=2), wants_copy=False)
+        try:
+            await self.world.spawn(node, put)
+        except PreconditionFailed as error:
+            self.world.note(f"{who} creates the cart with {value!r} through {node}, and is told that {error}")
+            return False
+        self.world.note(f"{who} creates the cart with {value!r} through {node}, and that is acknowledged")
         return True
 
     async def get(self, who: str, node: str) -> tuple[bytes, list[str]]:
@@ -95,3 +112,12 @@ async def missed_delete(world: World) -> None:
     _, values = await cart.get("the phone", "n1")
     if values:
         raise Violated(f"{values[0]!r} was deleted, and has been revived")
+
+
+async def two_new_carts(world: World) -> None:
+    """Let two clients create the cart at once, each only if it does not exist.  One of them must fail."""
+    cart = Cart(world, 3)
+    await cart.cluster.formed(3)
+    acknowledged = await asyncio.gather(cart.create("the phone", "n1", "milk"), cart.create("the laptop", "n2", "tea"))
+    if all(acknowledged):
+        raise Violated("the phone and the laptop have both created the cart, and one value is lost")

@@ -11,7 +11,7 @@ from kvstore.node import Node
 from lab.faults.clocks import WrongClocks, draw_clocks
 from lab.faults.frame import Violated
 from lab.faults.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
-from lab.faults.kv.clients import USUAL, Asked, Count
+from lab.faults.kv.clients import ASKED, USUAL, Asked, Count
 from lab.faults.kv.invariants import Watcher
 from lab.faults.kv.invariants_of_replies import Promises
 from lab.faults.kv.nemesis import ALL_CRASH, FAULTS, OF_OPERATORS, RESTARTS
@@ -47,6 +47,13 @@ def drawn_plan(random: Random) -> Plan:
     )
 
 
+def with_sets(plan: Plan) -> Plan:
+    """Return `plan` with the clients of SET.  Their guarantee needs strict quorums, and owners that have lost nothing."""
+    faults = tuple(fault for fault in plan.faults if fault not in ("wipe", "remove"))
+    strict = (ASKED[STRICT], ASKED[STRICT])
+    return replace(plan, sets=True, usual=strict, sync="always", faults=faults, overlap=min(plan.overlap, len(faults)))
+
+
 def draw_shape(world: World) -> Plan:
     """Return the plan of one seed."""
     plan = drawn_plan(world.random("plan"))
@@ -60,10 +67,11 @@ def draw_shape(world: World) -> Plan:
         all_crash=world.draw("crash of all nodes", ("never", *ALL_CRASH)),
         clocks=draw_clocks(world),
         combined=world.draw("combined faults", (False, True, True)),
+        bad_reads=world.draw("read errors", (False, False, True)),
     )
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
         return replace(plan, tuned=False, sync="always", patience_s=6.0)
-    return replace(
+    plan = replace(
         plan,
         n_val=world.draw("n_val", N_VALUES),
         usual=(
@@ -73,6 +81,7 @@ def draw_shape(world: World) -> Plan:
         sync=world.draw("sync", ("everysec", "always")),
         file_size=world.draw("file size", ("1kb", "2kb", "16kb")),
     )
+    return with_sets(plan) if world.draw("SET with skewed clocks", (False, False, True)) else plan
 
 
 async def kv_run(world: World, plan: Plan) -> None:

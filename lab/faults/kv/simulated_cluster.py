@@ -61,6 +61,7 @@ class SimulatedCluster(Stage):
 
     async def _serve(self, host: Host) -> None:
         name = host.name
+        host.disk.options.fails_reads = False  # the node could not start, and a supervisor would try until it can
         ended = asyncio.Queue[int]()
         addresses = ["--http", "", "--resp", f"{name}:{RESP_PORT}", "--peer", f"{name}:{PEER_PORT}"]
         identity = ["--name", self.member_names.get(name, name), *addresses]
@@ -136,6 +137,8 @@ class SimulatedCluster(Stage):
                 self.nodes.pop(name, None)
             case "fill_disk" | "free_disk":
                 host.disk.options.capacity = host.disk.used() + 100 if action == "fill_disk" else None
+            case "fail_reads" | "allow_reads":
+                host.disk.options.fails_reads = action == "fail_reads" and name in self._serving
             case "jump_clock":
                 host.clock.offset_ms += self._random.randint(-30 * DAY_MS, 30 * DAY_MS)
                 world.clock_rate(name, self._random.uniform(0.999, 1.001))
