@@ -72,7 +72,17 @@ class UnusableFolder(Exception):
 
 BY_NAME = {
     kind.__name__: kind
-    for kind in (BadRequest, NotFound, Conflict, PreconditionFailed, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
+    for kind in (
+        BadRequest,
+        NotFound,
+        Conflict,
+        PreconditionFailed,
+        TooLarge,
+        Unavailable,
+        StaleRing,
+        NoAnswer,
+        NoQuorum,
+    )
 }
 """The errors that travel between nodes, by the name under which they are sent."""
 

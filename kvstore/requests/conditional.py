@@ -69,7 +69,9 @@ class ConditionalWrites:
             except NoAnswer as error:
                 raise NoAnswer(f"{error}; the write may still appear") from None
             except Unavailable as error:
-                raise Unavailable(f"{error}; a conditional write needs the key's first owner, and most owners") from None
+                raise Unavailable(
+                    f"{error}; a conditional write needs the key's first owner, and most owners"
+                ) from None
 
     async def _ask_first(self, owners: tuple[str, ...], version: int, *arguments: Any) -> bytes:
         """Pass a write to the first of `owners` that knows the message, or else to this node.  Raises KvError."""

@@ -73,7 +73,9 @@ def test_one_of_three_clients_passes_each_condition(allow_mult):
 async def create(node, value, key=KEY):
     """Write a key if it does not exist, with the weakest quorums.  Return the class of the error, or None."""
     try:
-        await node.conditional_writes.put(key, Change(value, {}, True), Condition(none_match="*"), Quorum(3, 1, 1), False)
+        await node.conditional_writes.put(
+            key, Change(value, {}, True), Condition(none_match="*"), Quorum(3, 1, 1), False
+        )
     except KvError as error:
         return type(error)
     return None

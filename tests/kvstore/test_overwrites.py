@@ -53,7 +53,9 @@ async def test_a_hidden_overwrite_is_repeated_once_and_keeps_the_date(cluster, c
     assert modified_s(new.siblings) == modified_s(old.siblings)
 
 
-@pytest.mark.parametrize(("overwrite", "ahead_us"), [(True, -1), (False, HOUR_US)], ids=["it wins", "it keeps siblings"])
+@pytest.mark.parametrize(
+    ("overwrite", "ahead_us"), [(True, -1), (False, HOUR_US)], ids=["it wins", "it keeps siblings"]
+)
 @stepped
 async def test_another_write_is_not_repeated(cluster, overwrite, ahead_us):
     write_on_b_and_c(cluster, ahead_us)
