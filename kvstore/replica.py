@@ -172,7 +172,7 @@ class Replica:
             return self.store.read(key, entry) if entry else b""
         except CorruptRecord as error:
             self._note_unreadable(key, error)
-            raise Unreadable(f"the copy of {key_text(key)} is unreadable: {error}") from None
+            raise Unreadable(f"the copy of {key_text(key)} is unreadable; the log of its node says why") from None
 
     def _note_unreadable(self, key: bytes, error: CorruptRecord) -> None:
         """Log that the record of `key` cannot be read, and have it repaired, unless that is known already."""

@@ -75,13 +75,10 @@ class ConditionalWrites:
 
     async def _ask_first(self, owners: tuple[str, ...], version: int, *arguments: Any) -> bytes:
         """Pass a write to the first of `owners` that knows the message, or else to this node.  Raises KvError."""
-        copy: bytes
         for name in owners:
             with suppress(BadRequest):  # the reply of an older release
-                copy = await self._peers.ask(name, PUT_IF, version, *arguments)
-                return copy
-        copy = await self._peers.ask(self._peers.name, PUT_IF, version, *arguments)
-        return copy
+                return bytes(await self._peers.ask(name, PUT_IF, version, *arguments))
+        return bytes(await self._peers.ask(self._peers.name, PUT_IF, version, *arguments))
 
     # The first owner
 

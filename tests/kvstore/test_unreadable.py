@@ -7,7 +7,9 @@ import pytest
 from kvstore.repair.unreadable import PATIENCE_ROUNDS
 from lab.faults.kv.simulated_cluster import BUCKET
 from lab.faults.redis.wire import ReplyError
+from tests.contracts.subject import play
 from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
+from tests.kvstore.test_dates import WithHttp, ask
 
 FIRST_FILE = "data/bitcask/00000001.data"
 GIVEN_UP_S = PATIENCE_ROUNDS + 5
@@ -41,7 +43,7 @@ async def own_values(rig, name):
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_read_error_on_all_nodes_is_an_error_for_the_client_and_loses_nothing(count, seconds):
     @simulated("--file-size 1kb", nodes=count)
-    async def play(rig):
+    async def scenario(rig):
         await rig.call("n1", "SET", "k", "v")
         for _ in range(5):  # so that the merge is due during the error
             await rig.call("n1", "SET", "large", bytes(1000))
@@ -58,7 +60,7 @@ def test_a_read_error_on_all_nodes_is_an_error_for_the_client_and_loses_nothing(
         await rig.do("start", *rig.nodes)
         assert [await own_values(rig, name) for name in rig.nodes] == count * [[b"v"]]
 
-    play()
+    scenario()
 
 
 @simulated("--file-size 1kb", nodes=1)
@@ -87,19 +89,19 @@ async def test_the_merge_passes_a_file_with_a_corrupt_record_and_revives_nothing
 @pytest.mark.parametrize("count", [1, 2])
 def test_the_only_copy_of_a_key_stays_corrupt_until_a_client_replaces_it(count, command, value):
     @simulated("--n-val 1", nodes=count)
-    async def play(rig):
+    async def scenario(rig):
         await rig.call("n1", "SET", "k", "precious")
         [owner] = rig.holders()
         corrupt(rig, owner)
         asked = next((name for name in rig.nodes if name != owner), owner)
         for _ in range(2):
-            with pytest.raises(ReplyError, match="wrong checksum"):
+            with pytest.raises(ReplyError, match="unreadable"):
                 await rig.call(asked, "GET", "k")
             await sleep(GIVEN_UP_S)
         await rig.call(asked, *command)
         assert await rig.call(asked, "GET", "k") == value
 
-    play()
+    scenario()
 
 
 @simulated(nodes=1)
@@ -108,6 +110,19 @@ async def test_a_write_that_keeps_siblings_does_not_replace_an_unreadable_copy(r
     fail_reads(rig, "n1")
     with pytest.raises(ReplyError, match="unreadable"):
         await rig.call("n1", "KV.PUT", "k", "sibling")
+
+
+def test_over_http_an_unreadable_key_with_siblings_gets_503_until_it_is_deleted():
+    async def scenario(subject):
+        subject.options = "--allow-mult true"
+        await subject.start()
+        await ask("PUT")
+        subject.world.host("n1").disk.options.fails_reads = True
+        assert [(await ask(method))[0] for method in ("GET", "PUT", "DELETE")] == [503, 503, 204]
+        subject.world.host("n1").disk.options.fails_reads = False
+        assert (await ask("GET"))[0] == 404
+
+    play(WithHttp, scenario)
 
 
 @simulated("--accept-data-loss true", nodes=1)
