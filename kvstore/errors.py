@@ -29,6 +29,12 @@ class Conflict(KvError):
     word = "ERR"
 
 
+class PreconditionFailed(KvError):
+    """The key is not as a conditional header of the request expects, and nothing was written."""
+
+    status = 412
+
+
 class TooLarge(KvError):
     """A key or a value passes its limit, and nothing was done."""
 
@@ -42,6 +48,10 @@ class Unavailable(KvError):
 
 class StaleRing(Unavailable):
     """The request was planned with an older ring than the receiver knows, and nothing was done."""
+
+
+class Unreadable(Unavailable):
+    """This node cannot read its copy of a key.  It keeps the record, as repair/unreadable.py explains."""
 
 
 class NoAnswer(KvError):
@@ -62,6 +72,21 @@ class UnusableFolder(Exception):
 
 BY_NAME = {
     kind.__name__: kind
-    for kind in (BadRequest, NotFound, Conflict, TooLarge, Unavailable, StaleRing, NoAnswer, NoQuorum)
+    for kind in (
+        BadRequest,
+        NotFound,
+        Conflict,
+        PreconditionFailed,
+        TooLarge,
+        Unavailable,
+        StaleRing,
+        NoAnswer,
+        NoQuorum,
+    )
 }
 """The errors that travel between nodes, by the name under which they are sent."""
+
+
+def name_of(error: KvError) -> str:
+    """Return the name under which an error is sent: that of its class, or of the nearest base that other nodes know."""
+    return next(kind.__name__ for kind in type(error).__mro__ if kind.__name__ in BY_NAME)

@@ -22,15 +22,16 @@ from serving.clock import Clock
 
 from ..cluster.buckets import Quorum
 from ..cluster.ring import Names, Preference, without
-from ..errors import KvError, NoAnswer, StaleRing, Unavailable
+from ..errors import KvError, NoAnswer, StaleRing, Unavailable, Unreadable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
-from ..network.peers import Peers, Reply
+from ..network.peers import Peers, Reply, result_of
 from ..network.route import ignore
 from ..replica import Change, Replica, as_change
 from ..versions import decode
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
 from .operation import Operation
+from .overwrite import Overwrite
 from .read import Read
 from .write import Write
 
@@ -93,11 +94,20 @@ class Coordinator:
 
         self.counts["node_gets_total"] += 1
         if self.view.is_alone:
-            self.when_readable(key, on_read, self.replica.read(key))
+            self._read_alone(key, on_read)
         elif len(self.operations) >= OPERATIONS_MAX:
             reply(Unavailable(f"{self.peers.name} is overloaded"))
         else:
             Read(self, key, quorum, self.preference(key, quorum), on_read).begin()
+
+    def _read_alone(self, key: bytes, reply: Reply) -> None:
+        """Reply with our copy of `key`.  The only member of a cluster needs no votes."""
+        try:
+            copy = self.replica.read(key)
+        except Unreadable as error:
+            reply(error)
+        else:
+            self.when_readable(key, reply, copy)
 
     def put(self, key: bytes, change: Change, quorum: Quorum, wants_copy: bool, reply: Reply) -> None:
         """Write `key`.  `reply` gets a KvError, or bytes, which are the new encoded copy if `wants_copy` is set."""
@@ -109,11 +119,22 @@ class Coordinator:
 
         # The only member of a cluster needs no votes.
         try:
-            copy, _ = self.replica.make_version(key, change, self._clock.now_us())
+            copy, _ = self.replica.make_version(key, change, self._clock.now_us(), is_only_owner=True)
         except KvError as error:
             reply(error)
         else:
             self.when_written(partial(reply, copy))
+
+    async def delete_unread(self, key: bytes, quorum: Quorum, read_error: KvError) -> None:
+        """Delete a key although its read has failed, if its only owner is up.  Raises KvError, which may be `read_error`.
+
+        That owner may be unable to read its copy for good, and no other node could repair it.
+        """
+        if len(self.preference(key, quorum).owners) > 1:
+            raise read_error
+        tombstone = Change(None, context={}, overwrite=True)
+        wants_copy = False
+        await result_of(partial(self.put, key, tombstone, quorum._replace(sloppy=False), wants_copy))
 
     def tick(self) -> None:
         """Let each open read and write check its deadlines."""
@@ -226,8 +247,13 @@ class Coordinator:
                 self.peers.call(name, NUDGE, ANY_RING, (), ignore)
 
     def _make(self, key: bytes, change: Change, quorum: Quorum, preference: Preference, reply: Reply) -> None:
-        """Make the version on this node and replicate it.  A write that cannot reach its quorum is not begun."""
-        write = Write(self, key, quorum, preference, reply)
+        """Coordinate a client's write on this node."""
+        kind = Overwrite if change.overwrite else Write
+        self.begin_write(kind(self, key, quorum, preference, reply), change)
+
+    def begin_write(self, write: Write, change: Change) -> None:
+        """Make the version on this node, and let `write` replicate it.  A write that cannot reach its quorum is refused."""
+        preference = write.tally.preference
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
@@ -238,11 +264,12 @@ class Coordinator:
                 possible_votes = (owners_up + fallbacks_up, owners_up)
                 if not write.is_met(possible_votes):
                     raise Unavailable(f"{write.unsatisfied('W', possible_votes)}; nothing was written")
-            copy, made_from = self.replica.make_version(key, change, self._clock.now_us())
+            is_only_owner = preference.owners == (self.peers.name,)
+            copy, made_from = self.replica.make_version(write.key, change, self._clock.now_us(), is_only_owner)
         except KvError as error:
-            reply(error)
+            write.answer(error)
         else:
-            write.begin(copy, made_from, is_stored_here=True)
+            write.begin(change, copy, made_from, is_stored_here=True)
 
     # The requests of other coordinators
 
@@ -260,8 +287,8 @@ class Coordinator:
 
     def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
         """Merge a coordinator's copy into ours, and reply after the fsync."""
-        self.replica.merge(key, copy, made_from)
-        self.when_written(partial(reply, None))
+        hiding = self.replica.merge(key, copy, made_from)
+        self.when_written(partial(reply, hiding))
 
     def _on_forward(self, reply: Reply, key: bytes, change: Any, quorum_fields: Any, wants_copy: bool) -> None:
         """Coordinate a write that another node has forwarded, because this node owns its key."""
