@@ -16,15 +16,16 @@ from contextlib import closing, suppress
 from posixpath import basename, join
 
 from minikafka.compaction.plan import Source
+from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.index import BadIndex
-from minikafka.log.leftovers import CLEANED, SWAP, drop_swap_suffixes, offset_in
+from minikafka.log.leftovers import CLEANED, SWAP, drop_swap_suffixes
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.segment import INDEX, LOG, SNAPSHOT, TIME_INDEX, TRANSACTIONS, file_name
 
 
 def cleaned_files(log: PartitionLog) -> list[str]:
     """Return the paths of the `.cleaned` files in the directory of `log`.  Raises OSError."""
-    return [join(log.folder, name) for name in log.disk.listdir(log.folder) if name.endswith(CLEANED)]
+    return [join(log.folder, name) for name in files_of_log(log.disk, log.folder) if name.endswith(CLEANED)]
 
 
 async def make_durable(log: PartitionLog) -> None:
@@ -51,7 +52,7 @@ def swap(log: PartitionLog, group: list[Source], now_ms: int) -> None:
     # Step 3.
     segment = log.new_segment(base_offset, now_ms)
     log.replace(len(group), segment, now_ms + log.settings.file_delete_delay_ms)
-    for name in disk.listdir(log.folder):  # a snapshot may show an open transaction whose marker is gone now
+    for name in files_of_log(disk, log.folder):  # a snapshot may show an open transaction whose marker is gone now
         if name.endswith(SNAPSHOT) and (offset_in(name) or 0) < group[-1].end_offset:
             disk.unlink(join(log.folder, name))
     log.fsync_folder()

@@ -21,7 +21,7 @@ from zlib import crc32
 from durable.disk import Disk
 from durable.replace_file import replace_file
 from minikafka.log.epochs import FILE_NAME as EPOCHS
-from minikafka.log.leftovers import offset_in
+from minikafka.log.file_names import offset_in
 from minikafka.log.segment import LOG, TRANSACTIONS, file_name
 from minikafka.records.batch import HEADER_SIZE
 

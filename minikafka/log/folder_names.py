@@ -6,7 +6,7 @@
     orders-0.<32 hex>-future        a copy that Apache Kafka was making in another log directory: left alone
     __cluster_metadata-0            the metadata log of an Apache Kafka: left alone
 
-A subdirectory with any other name is not ours, and is left alone too.
+A subdirectory with any other name is not ours, and is left alone too.  So is one without a file of a log: file_names.py.
 
 Source: Kafka `UnifiedLog.parseTopicPartitionName`, `logDeleteDirName`, `logStrayDirName`.
 """

@@ -19,6 +19,7 @@ from posixpath import join
 
 from durable.disk import Disk
 from mini_former import keep_former_names
+from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.segment import DELETED, LOG
 from minikafka.records.batch import HEADER_SIZE, read_header
 
@@ -32,7 +33,7 @@ NONE_CLEANED = 1 << 63  # an offset above all others
 
 def clean_up_leftovers(disk: Disk, folder: str) -> None:
     """Remove temporary files and finish swaps.  Raises OSError, and BadBatch for a corrupt `.swap` segment."""
-    names = disk.listdir(folder)
+    names = files_of_log(disk, folder)
     cleaned = [name for name in names if name.endswith(CLEANED) and offset_in(name) is not None]
     first_cleaned = min((offset_in(name) or 0 for name in cleaned), default=NONE_CLEANED)
 
@@ -84,12 +85,6 @@ def drop_swap_suffixes(disk: Disk, folder: str, swaps: list[str]) -> None:
         for name in names:
             disk.rename(join(folder, name), join(folder, name.removesuffix(SWAP)))
         disk.fsync_dir(folder)
-
-
-def offset_in(name: str) -> int | None:
-    """Return the offset in the name of a segment's file, or None for any other file."""
-    digits = name.partition(".")[0]
-    return int(digits) if digits.isascii() and digits.isdecimal() else None
 
 
 def end_offset(disk: Disk, path: str, base_offset: int) -> int:

@@ -37,8 +37,9 @@ from mini_former import keep_former_names
 from minikafka.log import producer_snapshot
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
 from minikafka.log.closed_logs import UNKNOWN, ClosedLog, DamagedLog, derived_crc, segments_in
+from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.index import BadIndex
-from minikafka.log.leftovers import clean_up_leftovers, offset_in
+from minikafka.log.leftovers import clean_up_leftovers
 from minikafka.log.segment import SNAPSHOT, OldFormat, Segment
 from minikafka.records.batch import BadBatch, Batch
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -360,7 +361,7 @@ def _drop_stray_snapshots(log: PartitionLog) -> None:
 
 def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
     """Remove all snapshots except those at the offsets in `wanted`."""
-    for name in log.disk.listdir(log.folder):
+    for name in files_of_log(log.disk, log.folder):
         if name.endswith(SNAPSHOT) and offset_in(name) not in wanted:
             with suppress(FileNotFoundError):
                 log.disk.unlink(join(log.folder, name))

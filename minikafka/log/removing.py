@@ -17,6 +17,7 @@ from posixpath import join
 from typing import TYPE_CHECKING
 
 from mini_former import keep_former_names
+from minikafka.log.file_names import files_of_log
 from minikafka.log.folder_names import DELETED, STRAY, renamed
 from minikafka.log.open_logs import OpenLogs
 from minikafka.log.partition_log import PartitionLog
@@ -116,10 +117,10 @@ class Remover:
         self._to_remove = [(when, path, size) for when, path, size in self._to_remove if when > now_ms]
         for path in due:
             try:
-                for name in self.disk.listdir(path):
+                for name in files_of_log(self.disk, path):
                     self.disk.unlink(join(path, name))
                     yield
-                self.disk.rmdir(path)
+                self.disk.rmdir(path)  # this fails if somebody else has put a file there
             except OSError as error:
                 logger.warning("%s cannot be removed: %s", path, error)  # the next start tries again
         yield from self._sweep_segments()
