@@ -1,7 +1,11 @@
 """What a broker does by itself, without a request."""
 
+import asyncio
+
+from minikafka.cluster.metadata_follower import MetadataFollower
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
+from minikafka.wire.messages.metadata import MetadataRequest
 from minikafka.wire.messages.produce import ProduceRequest
 from tests.minikafka.simulated_nodes import Nodes, in_world
 from tests.waiting import eventually
@@ -30,3 +34,21 @@ def test_producers_that_are_silent_for_too_long_are_forgotten():
         return known, list(producers.producers)
 
     assert in_world(story, producer_id_expiration_ms=30_000) == ([1, 2], [2])
+
+
+def test_the_first_clients_are_told_of_the_broker_even_if_its_metadata_is_late(monkeypatch):
+    """The heartbeat's response says that the broker is unfenced before a large batch of leaderships has arrived."""
+    fetch_once = MetadataFollower.fetch_once
+
+    async def slowly(follower: MetadataFollower) -> None:
+        await asyncio.sleep(0.5)
+        await fetch_once(follower)
+
+    async def story(nodes: Nodes) -> list[int]:
+        nodes.start()
+        await eventually(lambda: 1 in nodes.node and len(nodes.node[1].addresses()) == 2)
+        answer = await (await nodes.connect()).ask(MetadataRequest(topics=[]), 9)
+        return [each.node_id for each in answer.brokers]
+
+    monkeypatch.setattr(MetadataFollower, "fetch_once", slowly)
+    assert in_world(story, started=False) == [1]
