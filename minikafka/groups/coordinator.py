@@ -85,7 +85,7 @@ class GroupCoordinator:
     """The coordinator of the groups in partition `index` of __consumer_offsets.
 
     random   the random generator for member ids
-    image    returns the cluster's metadata, in which the consumer protocol finds the topics to assign
+    image    returns the cluster's metadata, with the topics to assign and their ids
     """
 
     def __init__(
@@ -96,7 +96,7 @@ class GroupCoordinator:
         self.phase = Phase.LOADING
         self.membership = Membership(settings, random)
         self.heartbeats = Heartbeats(self.membership, image)
-        self.offsets = Offsets(self.membership)
+        self.offsets = Offsets(self.membership, image)
         self.loading = Loading()
         self._housekeeping: deque[Iterator[None]] = deque()
 

@@ -13,9 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 
 from mini_former import keep_former_names
+from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
-from minikafka.groups.membership import answer_for
+from minikafka.groups.membership import Membership, answer_for
 from minikafka.groups.offset_store import OffsetStore, read_value
 from minikafka.groups.pending_offsets import TopicPartition
 from minikafka.groups.writes import InTransaction, OnOutcome
@@ -34,6 +35,7 @@ from minikafka.wire.messages.offsets import (
 
 GROUP_NOT_FOUND_SINCE = 9  # a version of OffsetCommit
 NOTHING = -1  # the offset of a partition for which the group has committed none
+NO_TOPIC_ID = bytes(16)  # in the records of earlier releases, and of commits with a retention time of their own
 TIMESTAMP_MAX = 2**63 - 1  # the latest time that a record can hold
 
 FetchedGroup = OffsetFetchResponse.Group
@@ -45,7 +47,14 @@ _Accepted = tuple[TopicPartition, Record, OffsetCommitResponse.Topic.Partition]
 
 
 class Offsets(OffsetStore):
-    """The offsets of all groups of one coordinator, and the requests that read and change them."""
+    """The offsets of all groups of one coordinator, and the requests that read and change them.
+
+    image   returns the cluster's metadata, which has the id of each topic
+    """
+
+    def __init__(self, membership: Membership, image: Callable[[], MetadataImage]) -> None:
+        super().__init__(membership)
+        self.image = image
 
     # -- commit -------------------------------------------------------------------------------------------------------
 
@@ -124,7 +133,7 @@ class Offsets(OffsetStore):
                 responses.add(name, index, ErrorCode.OFFSET_METADATA_TOO_LARGE)
             else:
                 result = responses.add(name, index, ErrorCode.NONE)
-                record = offset_record(request.group_id, name, index, self._value(request, partition))
+                record = offset_record(request.group_id, name, index, self._value(request, name, partition))
                 accepted.append(((name, index), record, result))
         return accepted
 
@@ -163,7 +172,9 @@ class Offsets(OffsetStore):
         units = len(text.encode("utf-16-be")) // 2
         return units > units_max
 
-    def _value(self, request: OffsetCommitRequest, partition: OffsetCommitRequest.Topic.Partition) -> OffsetCommitValue:
+    def _value(
+        self, request: OffsetCommitRequest, topic: str, partition: OffsetCommitRequest.Topic.Partition
+    ) -> OffsetCommitValue:
         """Return what is stored for one partition.  A retention time of -1 means that the broker's setting applies."""
         wall_ms = self.membership.now.wall_ms
         retention_ms = request.retention_time_ms
@@ -173,7 +184,11 @@ class Offsets(OffsetStore):
             metadata=partition.committed_metadata or "",
             commit_timestamp=wall_ms,
             expire_timestamp=-1 if retention_ms == -1 else min(wall_ms + retention_ms, TIMESTAMP_MAX),
+            topic_id=self._id_of(topic),
         )
+
+    def _id_of(self, topic: str) -> bytes:
+        return self.image().topic_ids.get(topic, NO_TOPIC_ID)
 
     def _exempt_from_topic_deletions(self, group_id: str, accepted: list[_Accepted]) -> None:
         """Keep new offsets from being removed with those of a deleted topic that had the same name."""
@@ -225,24 +240,41 @@ class Offsets(OffsetStore):
 
     def _fetched(self, request: OffsetFetchRequest.Group, unstable: Collection[TopicPartition] = ()) -> FetchedGroup:
         """Build the response from the offsets in memory.  The `unstable` partitions get an error instead."""
-        stored = self.by_group.get(request.group_id, {})
         topics: dict[str, FetchedTopic] = {}
         if request.topics is None:  # the client asks for all offsets of the group
-            partitions: Iterable[TopicPartition] = stored
+            partitions: Iterable[TopicPartition] = self.by_group.get(request.group_id, {})
         else:
             partitions = ((topic.name, index) for topic in request.topics for index in topic.partition_indexes)
             topics = {topic.name: FetchedTopic(name=topic.name) for topic in request.topics}
 
         for name, index in partitions:
+            offset = self._committed(request.group_id, name, index)
+            if offset is None and request.topics is None:
+                continue
             if name not in topics:
                 topics[name] = FetchedTopic(name=name)
             if (name, index) in unstable:
                 response = fetched_partition(index, None)
                 response.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT
             else:
-                response = fetched_partition(index, stored.get((name, index)))
+                response = fetched_partition(index, offset)
             topics[name].partitions.append(response)
         return FetchedGroup(group_id=request.group_id, topics=list(topics.values()))
+
+    def _committed(self, group_id: str, topic: str, index: int) -> OffsetCommitValue | None:
+        """Return a group's offset in a partition, or None if it has none in the present topic of that name.
+
+        The offsets of a deleted topic stay if their coordinator was down at the deletion.  Only the id tells them apart.
+        """
+        value = self.by_group.get(group_id, {}).get((topic, index))
+        if value is None:
+            return None
+        offset = read_value(value)
+        present_id = self._id_of(topic)
+        are_both_known = NO_TOPIC_ID not in (offset.topic_id, present_id)
+        if are_both_known and offset.topic_id != present_id:
+            return None
+        return offset
 
     # -- delete -------------------------------------------------------------------------------------------------------
 
@@ -292,11 +324,10 @@ class Offsets(OffsetStore):
         self._write_tombstones(group_id, to_delete, answer)
 
 
-def fetched_partition(index: int, value: bytes | None) -> FetchedPartition:
-    """Return a partition's part of an OffsetFetch response.  `value` is its stored offset, or None."""
-    if value is None:
+def fetched_partition(index: int, offset: OffsetCommitValue | None) -> FetchedPartition:
+    """Return a partition's part of an OffsetFetch response."""
+    if offset is None:
         return FetchedPartition(partition_index=index, committed_offset=NOTHING, metadata="")
-    offset = read_value(value)
     return FetchedPartition(
         partition_index=index,
         committed_offset=offset.offset,

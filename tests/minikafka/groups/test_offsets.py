@@ -402,3 +402,15 @@ def test_many_offsets_expire_a_slice_at_a_time():
         harness.commit({("t", partition): 1 for partition in range(10)}, group_id=f"g{number}")
     harness.run(WEEK_MS + 600_000)
     assert (harness.coordinator.groups, harness.coordinator.offsets.by_group) == ({}, {})
+
+
+def test_a_new_topic_inherits_no_offsets_if_the_coordinator_has_missed_the_deletion():
+    harness = Harness()
+    harness.commit({("older", 0): 3})  # its record has no topic id, like those of earlier releases
+    harness.image.topic_ids |= {"older": b"o" * 16, "t": b"1" * 16, "u": b"u" * 16}
+    harness.commit({PARTITION: 50, ("u", 0): 7})
+    harness.image.topic_ids["t"] = b"2" * 16
+    assert harness.offsets() == {("older", 0): 3, ("u", 0): 7}
+    assert harness.fetch([PARTITION]).answer.topics[0].partitions[0].committed_offset == -1
+    harness.commit({PARTITION: 1})
+    assert harness.offsets()[PARTITION] == 1
