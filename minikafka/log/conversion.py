@@ -11,7 +11,6 @@ Source: Kafka's `LogValidator.java`.
 from minikafka.log import validation
 from minikafka.log.settings import LogSettings
 from minikafka.records.batch import LOG_APPEND_TIME, BadBatch, Batch, Buffer, read_header, recompress, stamp_time
-from minikafka.wire.errors import ErrorCode, KafkaError
 
 
 def as_stored(
@@ -26,7 +25,7 @@ def as_stored(
         try:
             records = recompress(records, batch, settings.codec)
         except BadBatch as error:
-            raise KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
+            raise validation.unreadable(error, partition) from None
         batch = read_header(records)
         if client and len(records) > settings.max_message_bytes:
             raise validation.too_large(len(records), partition, settings)
@@ -34,7 +33,7 @@ def as_stored(
         records = bytearray(records)
     if settings.log_append_time:
         if client:
-            validation.check_time_is_not_set(records, batch)
+            validation.check_time_is_not_set(records, batch, partition)
         batch = stamp_time(records, batch, now_ms)
     elif batch.attributes & LOG_APPEND_TIME:
         batch = stamp_time(records, batch, None)

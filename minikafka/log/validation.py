@@ -6,7 +6,8 @@ wrong.
     INVALID_RECORD (87)              no batch or several, another magic, base offset not 0, offsets and count that
                                      disagree, a control batch, a producer without a sequence; a count of records that
                                      cannot fit, bytes after the last record; no key in a compacted topic
-    MESSAGE_TOO_LARGE (10)           above max.message.bytes, as sent or after recompression with the topic's codec
+    MESSAGE_TOO_LARGE (10)           above max.message.bytes, as sent or after recompression with the topic's codec;
+                                     records that must be read, and unpack to more than this broker's limit
     CORRUPT_MESSAGE (2)              an impossible length, a wrong checksum
     INVALID_TIMESTAMP (32)           outside message.timestamp.before.max.ms and .after.max.ms; LogAppendTime, set by a client
     UNSUPPORTED_COMPRESSION_TYPE (76) zstd below version 7 of Produce
@@ -27,6 +28,7 @@ Source: Kafka's `ProduceRequest.java` validateRecords, `UnifiedLog.java` analyze
 Each response was compared with a running Kafka 4.1.1.  Next: partition_log.py.
 """
 
+import logging
 from collections.abc import Sequence
 from enum import Enum
 from struct import Struct
@@ -53,9 +55,11 @@ from minikafka.records.batch import (
     read_records,
     stamp_newest,
 )
-from minikafka.records.compression import Codec, begins_as
+from minikafka.records.compression import Codec, DecompressionLimitError, begins_as
 from minikafka.records.varint import read_varint
 from minikafka.wire.errors import ErrorCode, KafkaError
+
+logger = logging.getLogger("minikafka.log")
 
 MAGIC_AT = 16
 SIGNED_BYTE = Struct(">b")
@@ -279,7 +283,18 @@ def too_large(size: int, partition: str, settings: LogSettings) -> KafkaError:
     )
 
 
-def check_time_is_not_set(records: Buffer, batch: Batch) -> None:
+def unreadable(error: BadBatch, partition: str) -> KafkaError:
+    """Return the error for a batch whose records cannot be read.  Log it if only this broker's limit is the cause."""
+    if not isinstance(error.__cause__, DecompressionLimitError):
+        return refuse(ErrorCode.UNKNOWN_SERVER_ERROR, str(error))
+    text = (
+        f"A batch for {partition} is refused, because its records must be read and are over the broker's limit: {error}"
+    )
+    logger.warning("%s", text)
+    return RecordsRefused(ErrorCode.MESSAGE_TOO_LARGE, text)
+
+
+def check_time_is_not_set(records: Buffer, batch: Batch, partition: str) -> None:
     """Refuse a batch whose producer says that the log has set its timestamps.  Raises RecordsRefused, KafkaError."""
     if not batch.is_log_append_time:
         return
@@ -291,7 +306,7 @@ def check_time_is_not_set(records: Buffer, batch: Batch) -> None:
             )
             record_errors.append((index, text))
     except BadBatch as error:
-        raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
+        raise unreadable(error, partition) from None
     raise bad_timestamps(record_errors)
 
 
@@ -421,7 +436,7 @@ def check_records(records: Buffer, batch: Batch, partition: str, settings: LogSe
                 )
                 bad_time.append((index, message))
     except BadBatch as error:
-        raise refuse(ErrorCode.UNKNOWN_SERVER_ERROR, str(error)) from None
+        raise unreadable(error, partition) from None
 
     if bad_time:
         raise bad_timestamps(bad_time)

@@ -225,7 +225,7 @@ def recompress(data: Buffer, batch: Batch, codec: int) -> bytearray:
     try:
         packed = pack(codec, unpack(batch.codec, memoryview(data)[HEADER_SIZE : batch.size]))
     except CompressionError as error:
-        raise BadBatch(str(error)) from None
+        raise BadBatch(str(error)) from error
     attributes = (batch.attributes & ~CODEC_MASK) | codec
     header = batch._replace(length=LENGTH_MIN + len(packed), attributes=attributes)
     rebuilt = bytearray(HEADER.pack(*header))

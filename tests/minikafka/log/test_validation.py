@@ -6,9 +6,9 @@ import pytest
 
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import LogSettings
-from minikafka.log.validation import newest_by_steps, newest_of_few
+from minikafka.log.validation import newest_by_steps, newest_of_few, text_for_client
 from minikafka.records.batch import HEADER_SIZE, build_batch, checksum_holds, read_header
-from minikafka.records.compression import Codec
+from minikafka.records.compression import Codec, unpack
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from tests.golden.batches import changed
@@ -85,3 +85,15 @@ def test_whatever_producers_pack_is_taken(codec, size, count):
     where = log()
     records = build_batch([Record(value, value, timestamp_ms=NOW)] * count, timestamp_ms=NOW, codec=codec)
     assert where.append_as_leader(records, 0, NOW).last_offset == count - 1
+
+
+@pytest.mark.parametrize("settings", [LogSettings(compact=True), LogSettings(codec=Codec.GZIP)])
+def test_a_batch_that_must_be_read_and_unpacks_to_too_much_is_refused_with_the_cause(settings, monkeypatch, caplog):
+    monkeypatch.setattr(unpack, "__defaults__", (1000,))
+    where = log()
+    where.configure(settings)
+    with pytest.raises(KafkaError) as error:
+        where.append_as_leader(build_batch([Record(b"k", bytes(2000))], timestamp_ms=NOW, codec=Codec.ZSTD), 0, NOW)
+    assert error.value.code == ErrorCode.MESSAGE_TOO_LARGE
+    assert "zstd: unpacks to more than 1000 bytes" in text_for_client(error.value)
+    assert text_for_client(error.value) in caplog.text
