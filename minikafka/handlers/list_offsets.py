@@ -15,12 +15,16 @@ Source: Kafka `ReplicaManager.fetchOffset`, `Partition.fetchOffsetForTimestamp`;
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from minikafka.log.partition_log import TimedOffset
+from minikafka.log.timestamp_check import check_step_below
+from minikafka.records.batch import BadBatch
 from minikafka.replication.partition import Partition
 from minikafka.replication.rules import readable_end
+from minikafka.turns import Turns
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsResponse
 
@@ -44,12 +48,48 @@ DEBUGGER = -2
 
 READ_COMMITTED = 1
 OFFSET_NOT_AVAILABLE_SINCE = 5
+CHECK_MS_MAX = 1000
+"""How long one request looks for records that a wrong header hides (log/timestamp_check.py).  A large log takes minutes,
+and the client would give up.  The next request goes on where this one has stopped."""
 
 
 def list_offsets(
     broker: Broker, request: ListOffsetsRequest, context: RequestContext, reply: Callable[[ListOffsetsResponse], None]
 ) -> None:
-    """Answer with an offset for each partition.  A partition that is named twice gets one INVALID_REQUEST."""
+    """Answer with an offset for each partition.  A search by time first checks the headers that it would trust."""
+    steps = check_headers(broker, request)
+
+    async def go_on() -> None:
+        turns = Turns()
+        until_ms = broker.now_ms() + CHECK_MS_MAX
+        while broker.now_ms() < until_ms and next(steps, False):
+            await turns.give()
+        reply(response_to(broker, request, context.api_version))
+
+    if next(steps, False):
+        broker.background.start(go_on(), "a search by time")
+    else:
+        reply(response_to(broker, request, context.api_version))
+
+
+def check_headers(broker: Broker, request: ListOffsetsRequest) -> Iterator[bool]:
+    """Look for hidden records before each one that the headers lead to.  Yield True whenever another step is needed."""
+    for topic in request.topics:
+        for asked in topic.partitions:
+            if asked.timestamp < 0 and asked.timestamp != MAX_TIMESTAMP:
+                continue
+            with suppress(KafkaError, BadBatch, OSError):  # the search itself reports what it cannot read
+                partition = broker.partition_named(topic.name, asked.partition_index)
+                log = partition.log
+                end = log.log_end_offset
+                if asked.timestamp >= 0 and (found := log.offset_for_time(asked.timestamp, end)):
+                    end = found.offset
+                while partition.leading and check_step_below(log.segments, end):  # a deleted replica does not lead
+                    yield True
+
+
+def response_to(broker: Broker, request: ListOffsetsRequest, version: int) -> ListOffsetsResponse:
+    """Return the response.  A partition that is named twice gets one INVALID_REQUEST."""
     asked_for = Counter((topic.name, asked.partition_index) for topic in request.topics for asked in topic.partitions)
     topics: dict[str, list[Answer]] = {}
     for topic in request.topics:
@@ -61,13 +101,11 @@ def list_offsets(
             try:
                 if times > 1:
                     raise KafkaError(ErrorCode.INVALID_REQUEST)
-                responses.append(offset_for(broker, topic.name, asked, request, context.api_version))
+                responses.append(offset_for(broker, topic.name, asked, request, version))
             except KafkaError as error:
                 responses.append(answer(asked.partition_index, error.code))
-    reply(
-        ListOffsetsResponse(
-            topics=[ListOffsetsResponse.Topic(name=name, partitions=answers) for name, answers in topics.items()]
-        )
+    return ListOffsetsResponse(
+        topics=[ListOffsetsResponse.Topic(name=name, partitions=answers) for name, answers in topics.items()]
     )
 
 

@@ -116,7 +116,7 @@ class Segment:
         self.max_timestamp_offset = base_offset  # the last offset of the first batch that has it
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
         self.unchecked_from: int | None = 0  # from this position on, headers may be wrong: see timestamp_check.py
-        self.decoded_timestamp = -1  # ms, the largest that this check has found in the records
+        self.hidden: list[tuple[int, int]] = []  # ascending: a timestamp that a header hides, and a position before it
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
         self._sent_until = 0  # sendfile has read no further than this position
@@ -129,7 +129,15 @@ class Segment:
     def newest_ms(self) -> int:
         """The time from which the segment ages: that of its newest known record, or else that of its last change."""
         by_headers = self.max_timestamp if self.max_timestamp >= 0 else self.changed_ms
-        return max(by_headers, self.decoded_timestamp)
+        return max(by_headers, self.hidden_timestamp)
+
+    @property
+    def hidden_timestamp(self) -> int:
+        """The largest timestamp that a wrong header is known to hide, or -1."""
+        if not self.hidden:
+            return -1
+        timestamp_ms, _ = self.hidden[-1]
+        return timestamp_ms
 
     # -- life cycle ---------------------------------------------------------------------------------------------
 
@@ -406,7 +414,7 @@ class Segment:
             file.fsync_now()
         self.size = size
         self.unchecked_from = 0
-        self.decoded_timestamp = -1
+        self.hidden = []
 
     def copy_to(self, path: str, start: int, end: int) -> None:
         """Write the bytes from `start` to `end` into a new file, and sync it.  Raises OSError."""

@@ -1,4 +1,4 @@
-"""Finds records that are newer than their batch's header says, before their segment is treated as old.
+"""Finds records that are newer than their batch's header says, before their segment is treated as old or searched.
 
 A leader reads few records (validation.py), so it may store a header with a wrong largest timestamp.  Two clients for Go
 put other values into that field:
@@ -9,11 +9,12 @@ put other values into that field:
 Reading records is expensive, so a plausible header with a producer id is trusted.  Wrong headers stay as they are, because
 all replicas must hold the same bytes.
 
-A segment is checked only when retention or the cleaner is about to act on its age, and the result stays in memory.
+A segment is checked only when retention or the cleaner is about to act on its age, or a lookup by time is about to skip
+its batches.  The result stays in memory.
 A segment that this process has filled with trusted headers needs no check.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from minikafka.log.segment import Segment
@@ -46,6 +47,25 @@ def check_step(segments: Iterable[Segment], until_ms: int) -> bool:
     return False
 
 
+def check_step_below(segments: Sequence[Segment], offset: int) -> bool:
+    """Check a part of the batches up to `offset`.  Return whether another step is needed.  Raises OSError, BadBatch."""
+    segment = _unchecked_below(segments, offset)
+    if segment is None:
+        return False
+    segment.unchecked_from = _check_from(segment, segment.unchecked_from or 0)
+    return _unchecked_below(segments, offset) is not None
+
+
+def _unchecked_below(segments: Iterable[Segment], offset: int) -> Segment | None:
+    """Return the first segment that has an unchecked batch up to `offset`."""
+    for segment in segments:
+        if segment.base_offset > offset:
+            break
+        if segment.unchecked_from is not None and segment.unchecked_from <= segment.locate(offset):
+            return segment
+    return None
+
+
 def _check_from(segment: Segment, start: int) -> int | None:
     """Check the batches of one step.  Return the position of the next batch, or None at the segment's end."""
     with suppress(BadBatch):  # a corrupt header ends the check, or the segment could never be deleted
@@ -53,8 +73,19 @@ def _check_from(segment: Segment, start: int) -> int | None:
             if position >= start + STEP_BYTES:
                 return position
             if may_hide_newer_records(batch):
-                segment.decoded_timestamp = max(segment.decoded_timestamp, _newest_in(segment, position, batch))
+                newest_ms = _newest_in(segment, position, batch)
+                if newest_ms > max(batch.max_timestamp, segment.hidden_timestamp):
+                    _note_hidden(segment, newest_ms, start)
     return None
+
+
+def _note_hidden(segment: Segment, timestamp_ms: int, step_start: int) -> None:
+    """Note a hidden timestamp.  Each step keeps only its largest, so the list stays short if all headers are wrong."""
+    if segment.hidden:
+        _, last_start = segment.hidden[-1]
+        if last_start == step_start:
+            segment.hidden.pop()
+    segment.hidden.append((timestamp_ms, step_start))
 
 
 def _newest_in(segment: Segment, position: int, batch: Batch) -> int:

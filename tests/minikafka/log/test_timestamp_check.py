@@ -5,11 +5,13 @@ from dataclasses import replace
 
 import pytest
 
+from minikafka.handlers.list_offsets import MAX_TIMESTAMP
 from minikafka.log.settings import LogSettings
 from minikafka.records.batch import HEADER_SIZE, build_batch, read_header, seal, stamp_newest
 from minikafka.records.compression import Codec
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.messages.fetch import ListOffsetsRequest
 from tests.minikafka.log.fixtures import NOW, append, disk, open_log
 from tests.minikafka.simulated_nodes import in_world
 from tests.waiting import eventually
@@ -190,3 +192,31 @@ def test_a_broker_removes_stored_records_only_when_they_are_old(topic, client_na
         await eventually(lambda: log.size < size)
 
     in_world(story, log_cleaner_backoff_ms=100, log_roll_ms=500, log_retention_check_interval_ms=100)
+
+
+@pytest.mark.parametrize("codec", [Codec.NONE, Codec.GZIP])
+@pytest.mark.parametrize("segment_bytes", [1 << 20, 1 << 30])
+def test_a_lookup_by_time_finds_the_records_that_a_header_hides(codec, segment_bytes):
+    """Each hidden record follows more than one step of the check, and entries of the time index."""
+
+    async def story(nodes) -> list[tuple[int, int]]:
+        client = await nodes.connect()
+        await client.create("t", segment_bytes=str(segment_bytes), retention_ms="-1")
+        broker = nodes.node[1].broker
+        log = broker.partition_named("t", 0).log
+        for hidden_ms in (NOW + 100, NOW + 300, NOW + 200):
+            for _ in range(3):
+                append(log, "x" * 100_000)
+            log.append_as_leader(batch_with(NOW, newest_ms=hidden_ms, codec=codec), 0, NOW)
+        append(log, "honest", now_ms=NOW + 250)
+        log.high_watermark = log.log_end_offset
+
+        found = []
+        for timestamp in (NOW, NOW + 1, NOW + 101, MAX_TIMESTAMP, NOW + 301):
+            asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)
+            request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked])])
+            answer = (await client.ask(request, 7)).topics[0].partitions[0]
+            found.append((answer.offset, answer.timestamp))
+        return found
+
+    assert in_world(story) == [(0, NOW), (5, NOW + 100), (13, NOW + 300), (13, NOW + 300), (-1, -1)]
