@@ -21,8 +21,9 @@ from typing import TYPE_CHECKING
 from minikafka.controller.features import has_transactions
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, TRANSACTIONS, is_internal
 from minikafka.network.controller_channel import ControllerUnavailable
+from minikafka.settings.addresses import voters_of
 from minikafka.wire.errors import ErrorCode
-from minikafka.wire.messages.topics import CreateTopicsRequest
+from minikafka.wire.messages.topics import CreateTopicsRequest, CreateTopicsResponse
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -30,6 +31,10 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.broker")
 
 Topic = CreateTopicsRequest.Topic
+REPLICATION_FACTORS = {
+    GROUP_OFFSETS: "offsets.topic.replication.factor",
+    TRANSACTIONS: "transaction.state.log.replication.factor",
+}
 
 
 class AutoCreation:
@@ -38,6 +43,7 @@ class AutoCreation:
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self._under_way: dict[str, None] = {}
+        self._logged: set[str] = set()
 
     def create_soon(self, names: Iterable[str]) -> None:
         """Start to create the topics `names`, except those that are being created already.
@@ -61,12 +67,25 @@ class AutoCreation:
             response = await self.broker.admin.call(request, timeout_ms / 1000)
             for result in response.topics:
                 if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
-                    logger.warning("Topic %s cannot be created: %s", result.name, result.error_message)
+                    self._log_refusal(result)
         except ControllerUnavailable as error:
             logger.warning("Topics %s cannot be created: %s", ", ".join(names), error)
         finally:
             for name in names:
                 self._under_way.pop(name, None)
+
+    def _log_refusal(self, result: CreateTopicsResponse.Topic) -> None:
+        """Log why a topic was not created.  If an internal topic waits for brokers, name the remedy."""
+        if result.name not in REPLICATION_FACTORS or result.error_code != ErrorCode.INVALID_REPLICATION_FACTOR:
+            logger.warning("Topic %s cannot be created: %s", result.name, result.error_message)
+            return
+        text = (
+            f"Topic {result.name} waits for more brokers: {result.error_message}  "
+            f"Start them, or restart this broker with a lower {' and '.join(REPLICATION_FACTORS.values())}"
+        )
+        if text not in self._logged:  # each waiting client asks several times a second
+            self._logged.add(text)
+            logger.warning("%s", text)
 
     def _topic_to_create(self, name: str) -> Topic:
         """Return a topic's part of the CreateTopics request.  The internal topics have settings of their own."""
@@ -84,7 +103,7 @@ class AutoCreation:
             }
         elif name == TRANSACTIONS:
             partitions = settings.transaction_state_log_num_partitions
-            replicas = self._replication_factor("transaction.state.log.replication.factor")
+            replicas = self._replication_factor(REPLICATION_FACTORS[TRANSACTIONS])
             configs = {
                 "cleanup.policy": "compact",
                 "segment.bytes": str(settings.transaction_state_log_segment_bytes),
@@ -101,15 +120,17 @@ class AutoCreation:
 
     def offsets_replication_factor(self) -> int:
         """Return how many replicas __consumer_offsets gets."""
-        return self._replication_factor("offsets.topic.replication.factor")
+        return self._replication_factor(REPLICATION_FACTORS[GROUP_OFFSETS])
 
     def _replication_factor(self, setting: str) -> int:
-        """Return the value of `setting`, or 1 if nobody has set it and the cluster has one broker.
+        """Return the value of `setting`, or 1 if nobody has set it and this node is the whole cluster.
 
-        A broker that is still starting does not make this number smaller.
+        In any other cluster, more brokers may be about to start.  The topic would keep its single replica for good.
         """
         settings = self.broker.settings
-        alone = settings.default_replication_factor == 1 and len(self.broker.image.brokers) == 1
+        is_only_controller = list(voters_of(settings)) == [self.broker.me]
+        is_only_broker = len(self.broker.image.brokers) == 1
+        alone = is_only_controller and is_only_broker and settings.default_replication_factor == 1
         if alone and setting not in settings.where:
             return 1
         return int(getattr(settings, setting.replace(".", "_")))

@@ -1,5 +1,9 @@
 """Topics that are created because a client asked for them."""
 
+import asyncio
+
+import pytest
+
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, SHARE_GROUPS, TRANSACTIONS
 from minikafka.wire.messages.groups import FindCoordinatorRequest
 from minikafka.wire.messages.metadata import MetadataRequest
@@ -31,3 +35,36 @@ def test_of_the_brokers_own_topics_only_those_of_its_coordinators_are_made():
 
     settings = {"auto_create_topics_enable": "true", "offsets_topic_num_partitions": 1}
     assert in_world(story, **settings) == [GROUP_OFFSETS, TRANSACTIONS, "orders"]
+
+
+class WithSeparateController(Nodes):
+    """Node 1 is the only controller, and the others are only brokers."""
+
+    def given(self, id: int):
+        role, listener = ("controller", "CONTROLLER://:9093") if id == 1 else ("broker", "PLAINTEXT://:9092")
+        self.settings |= {"process.roles": role, "listeners": listener, "controller.quorum.voters": "1@n1:9093"}
+        self.settings["advertised.listeners"] = listener.replace("//", f"//n{id}")
+        return super().given(id)
+
+
+@pytest.mark.parametrize(("key_type", "topic"), [(0, GROUP_OFFSETS), (1, TRANSACTIONS)])
+def test_an_internal_topic_waits_for_its_brokers_unless_one_node_is_the_whole_cluster(key_type, topic, caplog):
+    async def story(unused: Nodes) -> int:
+        nodes = WithSeparateController(unused.world, 4, unused.settings)
+        nodes.start(1, 2)
+        image = (await nodes.up(2)).broker.image
+        client = await nodes.connect(2)
+        request = FindCoordinatorRequest(key_type=key_type, coordinator_keys=["a"])
+        for _ in range(3):
+            await client.ask(request, 4)
+            await asyncio.sleep(0.1)
+        assert image.topic(topic) is None
+
+        nodes.start(3, 4)
+        await nodes.up()
+        await client.ask(request, 4)
+        await eventually(lambda: image.topic(topic))
+        return len(image.topic(topic).partitions[0].replicas)
+
+    assert in_world(story, started=False, offsets_topic_num_partitions=1, transaction_state_log_num_partitions=1) == 3
+    assert caplog.text.count("restart this broker with a lower offsets.topic.replication.factor and transaction") == 1
