@@ -16,6 +16,7 @@ from lab.processes.links import Dial
 PORTS_EACH = 2
 BROKER, CONTROLLER = "port", "port+1"
 """The names of a node's two ports, for a `Dial`."""
+INTERNAL_FACTORS = ("offsets.topic.replication.factor", "transaction.state.log.replication.factor")
 
 
 def port_of(base_port: int, number: int) -> int:
@@ -51,9 +52,8 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
         folder_setting(directory): str(directory),
         "default.replication.factor": str(copies),
         "min.insync.replicas": str(max(copies - 1, 1)),
-        "transaction.state.log.replication.factor": str(copies),
         "transaction.state.log.min.isr": str(max(copies - 1, 1)),
-        "offsets.topic.replication.factor": str(copies),
+        **dict.fromkeys(INTERNAL_FACTORS, str(copies)),
         **dialling(number, nodes, dial),
     }
 

@@ -190,7 +190,16 @@ def _kafka_overrides(placed: Placed) -> Overrides:
         listener = peer.get("inter.broker.listener.name") or peer.get("security.inter.broker.protocol", "PLAINTEXT")
         if relay := placed.relays.get(_ports_in(peer.get("listeners", "")).get(listener.upper(), 0)):
             settings[f"mini.dial.{peer.get('node.id', peer.get('broker.id', '1'))}"] = f"{HOST}:{relay}"
-    return [(key, [value]) for key, value in settings.items()]
+    return [(key, [value]) for key, value in (settings | _fitting_factors(placed)).items()]
+
+
+def _fitting_factors(placed: Placed) -> dict[str, str]:
+    """Return the replication factors that Kafka's internal topics need in this cluster, unless the user has set them."""
+    values = placed.server.values()
+    brokers = sum(each.role() == "kafka" for each in (placed.server, *placed.peers))
+    if not placed.peers or not brokers:  # the defaults fit a node that is alone
+        return {}
+    return {key: str(min(brokers, 3)) for key in kafka_nodes.INTERNAL_FACTORS if key not in values}
 
 
 def _has_role(values: Mapping[str, str], role: str) -> bool:

@@ -1,11 +1,13 @@
 """What mini.toml says about named servers, logins, paths and ports."""
 
 import json
+import re
 import socket
 from pathlib import Path
 
 import pytest
 
+from lab.up.named import Named, command_of
 from lab.up.project import ProjectError, read_project
 from lab.up.run.plan import Wanted, plan_of
 from lab.up.run.servers import notices
@@ -100,3 +102,16 @@ def test_mini_up_warns_of_what_it_does_not_honour_and_its_commands_use_the_login
     mini("down")
     Path("mini.toml").write_text(rabbit.replace("old", "new"))
     assert "rabbit: Not applied, because the folder has its users already" in mini.run("up -d --port page=0").stderr
+
+
+def test_a_broker_with_a_separate_controller_gets_the_replication_factors_that_fit(tmp_path):
+    voters = {"controller.quorum.voters": ["9@127.0.0.1:{quorum.port}"]}
+    own = {"process.roles": ["broker"], "offsets.topic.replication.factor": ["2"]}
+    peers = [
+        Named("log", "kafka", "", voters | own),
+        Named("quorum", "kafka", "", voters | {"process.roles": ["controller"], "node.id": ["9"]}),
+    ]
+    ports = {"log": {"port": 1001}, "quorum": {"port": 1002}}
+    command = " ".join(command_of("log", peers, tmp_path, ports, lambda name, purpose: ports[name][purpose]))
+    factors = re.findall(r"([a-z]+)\S*\.replication\.factor[= ](\d)", command)
+    assert factors == [("offsets", "2"), ("transaction", "1")]
