@@ -225,6 +225,8 @@ class Delta:
     deleted     topic id -> the topic as it was
     brokers     id -> before
     configs     (resource type, name) of the resources whose settings changed
+
+    A delta that `is_inferred` compares two images.  What it removes may only be missing, as no record has removed it.
     """
 
     partitions: dict[tuple[bytes, int], PartitionRegistration | None] = field(default_factory=dict)
@@ -233,6 +235,14 @@ class Delta:
     brokers: dict[int, Broker | None] = field(default_factory=dict)
     configs: set[tuple[int, str]] = field(default_factory=set)
     features: set[str] = field(default_factory=set)
+    is_inferred: bool = field(default=False, compare=False)
+
+    def removes_replicas(self, key: tuple[bytes, int], after: PartitionRegistration | None) -> bool:
+        """Return whether a record has left a partition with only some of its replicas, as each reassignment does last."""
+        before = self.partitions[key]
+        if self.is_inferred or before is None or after is None:
+            return False
+        return set(after.replicas) < set(before.replicas)
 
     def __bool__(self) -> bool:
         return bool(self.partitions or self.created or self.deleted or self.brokers or self.configs or self.features)

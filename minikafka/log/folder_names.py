@@ -2,7 +2,7 @@
 
     orders-0                        the log of partition 0 of topic "orders"
     orders-0.<32 hex>-delete        the log of a deleted topic: its files are removed a little later
-    orders-0.<32 hex>-stray         not known to the cluster when the broker started: set aside, and never removed
+    orders-0.<32 hex>-stray         not known to the cluster: set aside, and kept for the operator
     orders-0.<32 hex>-future        a copy that Apache Kafka was making in another log directory: left alone
     __cluster_metadata-0            the metadata log of an Apache Kafka: left alone
 

@@ -1,7 +1,8 @@
 """Deletes old segments and the logs of deleted topics, and sets stray logs aside.
 
-Records are deleted only on purpose: the topic was deleted while this broker knew it, or their retention has ended.  A
-log that is merely unknown is *set aside*: it is kept under a name that ends in `-stray`.
+Records are deleted only on purpose: this broker has read that their topic was deleted, other brokers have taken them
+over, or their retention has ended.  A log that the metadata merely lacks is *set aside*: it is kept under a name that
+ends in `-stray`.
 
 A deletion has two steps.  To *delete* files is to rename them.  A later *sweep* removes them from the disk, when
 file.delete.delay.ms has passed.  Until then they are *doomed*.
@@ -65,11 +66,23 @@ class Remover:
         """Let `sweep` remove the renamed directory of a deleted log, when `delay_ms` have passed."""
         self._to_remove.append((self.logs.monotonic_ms() + delay_ms, path, size))
 
-    def set_aside(self, log: PartitionLog, why: str) -> None:
-        """Keep a log that the cluster does not know under another name, so that an operator can inspect it."""
+    def set_aside(self, log: PartitionLog, why: str) -> str:
+        """Keep a log that the cluster does not know under another name.  Return its new path, or "" if renaming failed."""
         path = self._rename_folder(log, STRAY)
         if path:
             logger.warning("%s is set aside and kept as %s: %s", log.folder, path, why)
+        return path
+
+    def delete_stray(self, path: str, why: str) -> None:
+        """Delete the log that was set aside at `path`, now that it is known to be spare."""
+        deleted = path.removesuffix(STRAY) + DELETED
+        try:
+            self.disk.rename(path, deleted)
+        except OSError as error:  # an operator may have taken it
+            logger.warning("%s cannot be deleted: %s", path, error)
+        else:
+            logger.info("%s is deleted: %s", path, why)
+            self.remove_later(deleted)
 
     def _rename_folder(self, log: PartitionLog, suffix: str) -> str:
         """Rename the directory of a log that is no longer used.  Return the new path, or "" if renaming failed."""

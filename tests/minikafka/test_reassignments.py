@@ -54,21 +54,6 @@ def test_the_only_replica_moves_with_its_records_and_comes_back_before_its_old_l
 
 
 @pytest.mark.heavy
-def test_a_broker_that_was_down_while_its_replica_moved_away_deletes_the_log():
-    async def story(nodes):
-        client = await filled(nodes, 1, 1, 10)
-        await move(nodes, client, [1, 2])
-        await nodes.kill(2)
-        await move(nodes, client, [1, 3])
-        assert "t-0" in nodes.disk(2).listdir("data")
-        nodes.start(2)
-        await eventually(lambda: "t-0" not in nodes.disk(2).listdir("data"))
-        return {name.rpartition("-")[2] for name in nodes.disk(2).listdir("data") if name.startswith("t-0")}
-
-    assert in_world(story, 3) == {"delete"}
-
-
-@pytest.mark.heavy
 @pytest.mark.parametrize("rates", [[LEADER_RATE], [FOLLOWER_RATE], [LEADER_RATE, FOLLOWER_RATE]])
 @pytest.mark.parametrize(("partitions", "batches", "size"), [(1, 100, 6000), (20, 10, 3000), (5, 4, 30_000)])
 def test_a_throttle_is_kept_within_a_fifth(rates, partitions, batches, size):

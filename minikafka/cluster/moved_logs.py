@@ -1,0 +1,116 @@
+"""Frees the logs of partitions that have moved away while this broker was not reading the metadata log.
+
+A broker that reads the record of a finished reassignment deletes its log at once.  After a start or a snapshot, it only
+sees that the partition has no replica here.  The controllers may as well have lost the reassignment that brought the
+partition here, and then this log may be its last copy.  Epochs and offsets do not tell, because both are used again.
+
+So the log is set aside, and the partition's leader is asked for the log's last batch.  The log is deleted only if the
+leader has committed a batch with the same offset, epoch and checksum.  Logs that share a batch share all earlier ones.
+In any other case the log is kept, also if this broker stops before the answer.  Apache Kafka keeps every such log.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import TYPE_CHECKING, NamedTuple
+
+from minikafka.controller.image import NO_LEADER
+from minikafka.log.partition_log import PartitionLog
+from minikafka.network.broker_links import BrokerLinks
+from minikafka.records.batch import HEADER_SIZE
+from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
+
+if TYPE_CHECKING:
+    from minikafka.broker import Broker
+
+logger = logging.getLogger("minikafka.log")
+
+RETRY_S = 2.0
+
+
+class MovedLog(NamedTuple):
+    """A log that is set aside at `path`, with the offset of its last record and the header of that record's batch."""
+
+    path: str
+    topic_id: bytes
+    index: int
+    last_offset: int
+    last_header: bytes
+
+
+class MovedLogs:
+    """The logs that `broker` has set aside, and that may still turn out to be spare."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+        self.remover = broker.folders.remover
+        self._links = BrokerLinks(broker, "moved-logs", version=13)
+        self._undecided: list[MovedLog] = []
+
+    def set_aside(self, log: PartitionLog, topic_id: bytes, index: int) -> None:
+        """Set aside the log of a partition that has no replica here, and start to ask whether it is still needed."""
+        if log.log_start_offset == log.log_end_offset:  # it has no record
+            self.remover.delete(log)
+            return
+        last_offset = log.log_end_offset - 1
+        try:
+            last_batch = log.read(last_offset, max_bytes=1, up_to=log.log_end_offset).records
+        except KafkaError:
+            last_batch = b""  # no batch of the leader equals this
+        last_header = bytes(last_batch[:HEADER_SIZE])
+
+        path = self.remover.set_aside(log, "the metadata has no such replica on this broker")
+        if path:
+            if not self._undecided:
+                self.broker.background.start(self._decide_all(), "moved logs")
+            self._undecided.append(MovedLog(path, topic_id, index, last_offset, last_header))
+
+    async def _decide_all(self) -> None:
+        """Ask the leaders until each log is deleted, or is known to be kept."""
+        try:
+            while self._undecided:
+                await asyncio.sleep(RETRY_S)
+                for moved in list(self._undecided):
+                    is_spare = await self._is_spare(moved)
+                    if is_spare is None:
+                        continue
+                    self._undecided.remove(moved)
+                    if is_spare:
+                        self.remover.delete_stray(moved.path, "the leader of its partition has its records")
+                    else:
+                        logger.warning(
+                            "%s may have the only copy of some records: remove it if you do not need them", moved.path
+                        )
+        finally:
+            self._links.close()
+
+    async def _is_spare(self, moved: MovedLog) -> bool | None:
+        """Return whether the leader has the last batch of a log, or None if it cannot tell yet."""
+        registration = self.broker.image.partition(moved.topic_id, moved.index)
+        if registration is None:
+            return False
+        if registration.leader == NO_LEADER:
+            return None
+        fetched = await self._fetch_last_batch(registration.leader, moved)
+        if fetched is None:
+            return None
+        if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+            return False
+        if not fetched.records:  # another error, or the leader has committed nothing at that offset so far
+            return None
+        return bytes(fetched.records[:HEADER_SIZE]) == moved.last_header
+
+    async def _fetch_last_batch(self, leader: int, moved: MovedLog) -> FetchResponse.Topic.Partition | None:
+        """Fetch one batch as a consumer, which gets only committed records.  Return None if there is no answer."""
+        asked = FetchRequest.Topic.Partition(
+            partition=moved.index, fetch_offset=moved.last_offset, partition_max_bytes=1
+        )
+        request = FetchRequest(topics=[FetchRequest.Topic(topic_id=moved.topic_id, partitions=[asked])])
+        responses: asyncio.Queue[FetchResponse | None] = asyncio.Queue()
+        self._links.call(leader, request, responses.put_nowait)
+        response = await responses.get()
+        if response is None or not response.responses:
+            return None
+        return response.responses[0].partitions[0]
