@@ -111,7 +111,7 @@ def test_a_broker_with_a_separate_controller_gets_the_replication_factors_that_f
         Named("log", "kafka", "", voters | own),
         Named("quorum", "kafka", "", voters | {"process.roles": ["controller"], "node.id": ["9"]}),
     ]
-    ports = {"log": {"port": 1001}, "quorum": {"port": 1002}}
+    ports = {"log": {"port": 1001, "controller": 1003}, "quorum": {"port": 1002}}
     command = " ".join(command_of("log", peers, tmp_path, ports, lambda name, purpose: ports[name][purpose]))
     factors = re.findall(r"([a-z]+)\S*\.replication\.factor[= ](\d)", command)
     assert factors == [("offsets", "2"), ("transaction", "1")]
