@@ -35,7 +35,7 @@ class MovedLog(NamedTuple):
 
     path: str
     topic_id: bytes
-    index: int
+    partition: int
     last_offset: int
     last_header: bytes
 
@@ -88,7 +88,7 @@ class MovedLogs:
 
     async def _is_spare(self, moved: MovedLog) -> bool | None:
         """Return whether the leader has the last batch of a log, or None if it cannot tell yet."""
-        registration = self.broker.image.partition(moved.topic_id, moved.index)
+        registration = self.broker.image.partition(moved.topic_id, moved.partition)
         if registration is None:
             return False
         if registration.leader == NO_LEADER:
@@ -105,7 +105,7 @@ class MovedLogs:
     async def _fetch_last_batch(self, leader: int, moved: MovedLog) -> FetchResponse.Topic.Partition | None:
         """Fetch one batch as a consumer, which gets only committed records.  Return None if there is no answer."""
         asked = FetchRequest.Topic.Partition(
-            partition=moved.index, fetch_offset=moved.last_offset, partition_max_bytes=1
+            partition=moved.partition, fetch_offset=moved.last_offset, partition_max_bytes=1
         )
         request = FetchRequest(topics=[FetchRequest.Topic(topic_id=moved.topic_id, partitions=[asked])])
         responses: asyncio.Queue[FetchResponse | None] = asyncio.Queue()
