@@ -74,7 +74,10 @@ class OneBroker(Dedicated):
     write, read = ThreePlain.write, ThreePlain.read
 
     def settings_of(self, name):
-        return super().settings_of(name) | {"controller.quorum.voters": "1@n1:9093"}
+        return super().settings_of(name) | {
+            "controller.quorum.voters": "1@n1:9093",
+            "offsets.topic.replication.factor": 1,
+        }
 
     async def create(self, client):
         await admin.create_topic(client, TOPIC, assignments=[[4]])
