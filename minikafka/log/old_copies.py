@@ -17,31 +17,41 @@ from posixpath import join
 
 from durable.disk import Disk
 from minikafka.controller.image import LOST_DIRECTORY, MISSING_DIRECTORY, UNASSIGNED_DIRECTORY
+from minikafka.wire.errors import ErrorCode, KafkaError
+from minikafka.wire.types import uuid_text
 
 DIRECTORY_IDS = "directory-ids"
 HEX_ID = re.compile(rb"[0-9a-f]{32}")
 NO_DIRECTORY = (b"", UNASSIGNED_DIRECTORY, LOST_DIRECTORY, MISSING_DIRECTORY)
 
 
-def is_old_copy(disk: Disk, folder: str, named: bytes, online: Collection[bytes]) -> bool:
-    """Return whether the log in `folder` was replaced by a copy in a log directory that is missing now.
+def refuse_old_copy(disk: Disk, folder: str, named: bytes, online: Collection[bytes]) -> None:
+    """Raise KAFKA_STORAGE_ERROR if the log in `folder` was replaced by a copy in a log directory that is missing now.
 
     named    the id of the log directory that the metadata names for this replica
     online   the ids of the log directories that this broker can use
     """
     if named in NO_DIRECTORY or named in online:
-        return False
+        return
     known = _read(disk, folder)
-    return bool(known) and named not in known
+    if known and named not in known:
+        raise KafkaError(
+            ErrorCode.KAFKA_STORAGE_ERROR,
+            f"{folder} is an old copy, and the newer one is in the log directory with id {uuid_text(named)}: is a disk "
+            "missing?  If that is lost for good, start the other replicas, and run `mini kafka elect --unclean`",
+        )
 
 
-def note_directory(disk: Disk, folder: str, own: bytes, named: bytes) -> None:
+def note_directory(disk: Disk, folder: str, own: bytes, named: bytes, may_lead: bool) -> None:
     """Write down that the log in `folder` is in the log directory `own`.
 
-    A moved log keeps the id `named` too, because the broker may stop before the metadata has the new one.
+    The broker may stop before the metadata names `own`.  So the id `named` is written too if the log has it already, or
+    if the log was just accepted as the one that `may_lead`.
     """
     known = _read(disk, folder)
-    ids = {own, named} if named in known else {own}
+    ids = {own}
+    if named in known or (may_lead and named not in NO_DIRECTORY):
+        ids.add(named)
     if ids != known:
         content = "".join(f"{each.hex()}\n" for each in sorted(ids)).encode()
         # A full disk must not keep the log from being read.  A failed disk is noticed at the next append.

@@ -40,7 +40,7 @@ PLANTED_BUGS = {
     "FOLDERS": ("one node", Change(check_end, "not disk.exists(path)", "True")),
     "LOST_DISK": ("dedicated controllers", VOTES_AT_ONCE),
     "LOST_DISK, progress": ("three nodes", Change(Host._forget_progress, "driver.forget_progress(peer)", "pass")),
-    "LOST_DISK, replica": ("the last leader", Change(DataFolders._check_none_may_exist, "not led_elsewhere", "False")),
+    "LOST_DISK, replica": ("the last leader", Change(DataFolders._find_or_create, "not led_elsewhere", "False")),
     "LOST_DISK, no exit": ("the only replica", Change(empty_replica, "return broker", "pass")),
     "POWER": ("DeleteRecords and retention", Change(SegmentedLog.delete_oldest, "if self.names_changed:", "if False:")),
     "FAIRNESS": ("loading groups", Change(CoordinatorLog.load, "await turns.give()  # after", "#")),
