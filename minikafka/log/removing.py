@@ -1,7 +1,8 @@
 """Deletes old segments and the logs of deleted topics, and sets stray logs aside.
 
-Records are deleted only on purpose: the topic was deleted while this broker knew it, or their retention has ended.  A
-log that is merely unknown is *set aside*: it is kept under a name that ends in `-stray`.
+Records are deleted only on purpose: this broker has read that their topic was deleted, other brokers have taken them
+over, or their retention has ended.  A log that the metadata merely lacks is *set aside*: it is kept under a name that
+ends in `-stray`.
 
 A deletion has two steps.  To *delete* files is to rename them.  A later *sweep* removes them from the disk, when
 file.delete.delay.ms has passed.  Until then they are *doomed*.
@@ -17,6 +18,7 @@ from posixpath import join
 from typing import TYPE_CHECKING
 
 from mini_former import keep_former_names
+from minikafka.log.file_names import files_of_log
 from minikafka.log.folder_names import DELETED, STRAY, renamed
 from minikafka.log.open_logs import OpenLogs
 from minikafka.log.partition_log import PartitionLog
@@ -64,11 +66,23 @@ class Remover:
         """Let `sweep` remove the renamed directory of a deleted log, when `delay_ms` have passed."""
         self._to_remove.append((self.logs.monotonic_ms() + delay_ms, path, size))
 
-    def set_aside(self, log: PartitionLog, why: str) -> None:
-        """Keep a log that the cluster does not know under another name, so that an operator can inspect it."""
+    def set_aside(self, log: PartitionLog, why: str) -> str:
+        """Keep a log that the cluster does not know under another name.  Return its new path, or "" if renaming failed."""
         path = self._rename_folder(log, STRAY)
         if path:
             logger.warning("%s is set aside and kept as %s: %s", log.folder, path, why)
+        return path
+
+    def delete_stray(self, path: str, why: str) -> None:
+        """Delete the log that was set aside at `path`, now that it is known to be spare."""
+        deleted = path.removesuffix(STRAY) + DELETED
+        try:
+            self.disk.rename(path, deleted)
+        except OSError as error:  # an operator may have taken it
+            logger.warning("%s cannot be deleted: %s", path, error)
+        else:
+            logger.info("%s is deleted: %s", path, why)
+            self.remove_later(deleted)
 
     def _rename_folder(self, log: PartitionLog, suffix: str) -> str:
         """Rename the directory of a log that is no longer used.  Return the new path, or "" if renaming failed."""
@@ -116,10 +130,10 @@ class Remover:
         self._to_remove = [(when, path, size) for when, path, size in self._to_remove if when > now_ms]
         for path in due:
             try:
-                for name in self.disk.listdir(path):
+                for name in files_of_log(self.disk, path):
                     self.disk.unlink(join(path, name))
                     yield
-                self.disk.rmdir(path)
+                self.disk.rmdir(path)  # this fails if somebody else has put a file there
             except OSError as error:
                 logger.warning("%s cannot be removed: %s", path, error)  # the next start tries again
         yield from self._sweep_segments()
