@@ -6,6 +6,7 @@ In reading order:
     consumers.py      prefetch limits and round-robin dispatch
     entry.py          one message in one queue;  declared.py: a queue's declaration and statistics
     ready_messages.py the ready messages, in order: ten million of them take 80 MB
+    paged_deliveries.py  unacknowledged messages that only the log holds, when memory is short
     rules.py          limits, from the declaration and from policies;  limits.py: dropping what exceeds them
     _sparing.py       the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles

@@ -30,12 +30,14 @@ class Entry:
     redelivered    whether it may have been delivered before
     deliveries     how many deliveries failed
     large_header   the header that counts for the memory alarm (_large_headers.py); None if it is small
+    is_paged_out   it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
     """
 
     __slots__ = (
         "consumer",
         "deliveries",
         "expires_at_ms",
+        "is_paged_out",
         "large_header",
         "message",
         "number",
@@ -56,6 +58,7 @@ class Entry:
         self.redelivered = False
         self.deliveries = 0
         self.large_header: bytes | None = None
+        self.is_paged_out = False
 
     def __lt__(self, other: Entry) -> bool:
         """Whether this message comes before another one of the same priority.  The heap of requeued messages uses this."""

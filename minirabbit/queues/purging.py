@@ -21,7 +21,7 @@ def log_purge(queue: Queue, numbers: array[int]) -> None:
     """Record in the log that the queue no longer holds the ready messages with these numbers."""
     unacked_bytes = queue.unacked_bytes + queue.unacked * ENTRY_OCTETS
     list_bytes = len(numbers) * numbers.itemsize
-    if unacked_bytes < list_bytes:
+    if unacked_bytes < list_bytes and not queue.paged_unacked.count:  # only a message in memory can be written again
         numbers.extend(queue.logged_unacked)
         queue.store.settle_many(numbers, queue.number)
         _log_unacked_again(queue)
@@ -29,7 +29,7 @@ def log_purge(queue: Queue, numbers: array[int]) -> None:
         queue.store.settle_many(numbers, queue.number)
 
     persistent = [entry for entry in queue.logged_unacked.values() if entry.message.persistent]
-    queue.persistent_count = len(persistent) if queue.survives else 0
+    queue.persistent_count = len(persistent) + queue.paged_unacked.persistent if queue.survives else 0
 
 
 def _log_unacked_again(queue: Queue) -> None:

@@ -40,6 +40,7 @@ from minirabbit.queues.dead_letters import MAXLEN, REJECTED
 from minirabbit.queues.declared import DeclaredQueue
 from minirabbit.queues.entry import ENTRY_OCTETS, Entry
 from minirabbit.queues.host import QueueHost
+from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
 from minirabbit.queues.purging import log_purge
 from minirabbit.queues.ready_messages import Line, PriorityLines
 from minirabbit.queues.rules import DROP_HEAD, REJECT_AND_DEAD_LETTER
@@ -74,8 +75,8 @@ class Queue(DeclaredQueue):
 
     __slots__ = (
         "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "large_headers", "logged_unacked",
-        "may_expire", "ready", "ready_bytes", "spared", "store", "subscribers", "timers", "unacked", "unacked_bytes",
-        "used_at", "waiting",
+        "may_expire", "paged_unacked", "ready", "ready_bytes", "spared", "store", "subscribers", "timers", "unacked",
+        "unacked_bytes", "used_at", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -107,7 +108,8 @@ class Queue(DeclaredQueue):
         self.subscribers = Subscribers(single_active, by_priority=self.kind == CLASSIC)
         self.unacked = 0
         self.unacked_bytes = 0
-        self.logged_unacked: dict[int, Entry] = {}  # those that the log holds, by their numbers
+        self.logged_unacked: dict[int, Entry] = {}  # those that are in the log and in memory, by their numbers
+        self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
         self.spared: Room | None = None  # what the length limit spares for them; None until the queue has been full
 
@@ -271,7 +273,9 @@ class Queue(DeclaredQueue):
                 consumer.budget.unacked -= 1
             if self.spared is not None:
                 self.recount_spared(consumer)
-        if entry.number:  # the message is logged
+        if entry.is_paged_out:
+            self.paged_unacked.remove(entry)
+        elif entry.number:  # the message is logged
             del self.logged_unacked[entry.number]
 
     def _forget(self, entry: Entry) -> None:
@@ -302,7 +306,11 @@ class Queue(DeclaredQueue):
     def drop(self, entry: Entry, reason: str) -> None:
         """Remove a message for good, and dead-letter it if the queue has a dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None and not self.deleted:
-            self._dead_letter(entry.message, reason)
+            message = read_paged_out(entry) if entry.is_paged_out else entry.message
+            if message is None:  # the log cannot be read now, so the message stays in the queue
+                Queue._put_back(self, entry, lost=False)
+                return
+            self._dead_letter(message, reason)
         self._forget(entry)
 
     def _dead_letter(self, message: Message, reason: str) -> None:
@@ -551,7 +559,7 @@ class Queue(DeclaredQueue):
         """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
         only_in_log = self.waiting.count_far()
         in_memory = self.ready - only_in_log + self.unacked
-        body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes
+        body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES
 
     # Former names

@@ -136,7 +136,7 @@ class Line:
 
         # Memory use changes slowly, so a short line checks it only every ASK_EVERY messages.
         checks_memory = is_long or near % ASK_EVERY == ASK_EVERY - 1
-        if far.count or (checks_memory and queue.host.memory_is_short):
+        if far.count or entry.is_paged_out or (checks_memory and queue.host.memory_is_short):
             # Once messages wait in `far`, every later one must go there too, or it would overtake them.
             if not entry.number:
                 queue.log(entry)
@@ -155,7 +155,11 @@ class Line:
 
     def put_back(self, entry: Entry) -> None:
         """Put a message that was delivered before at its old position."""
-        heappush(self.returned, entry)
+        if entry.is_paged_out:
+            heappush(self.returned_far, (entry.place, entry.number))
+            self._queue.far_bytes += len(entry.message.body)
+        else:
+            heappush(self.returned, entry)
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:
         """Take over what the log held when the server stopped."""

@@ -1,9 +1,9 @@
-"""Paging: how much memory messages hold, and how waiting messages leave it when it is short.
+"""Paging: how much memory messages hold, and how they leave it when it is short.
 
 A queue decides for each new message whether it stays in memory (queues/ready_messages.py).  That is not enough, because
 messages already in memory can fill it: many short queues, or all the deliveries that a consumer gave back.  If they stayed,
 the memory alarm would last until somebody consumed them.  So the broker pages them out: a queue keeps only the number of
-the message, and the log holds the rest.
+the message, and the log holds the rest.  Unacknowledged messages leave memory too (queues/paged_deliveries.py).
 
 Source: https://www.rabbitmq.com/docs/memory, and `reduce_memory_use` of RabbitMQ 3.11's `rabbit_variable_queue`.
 """
@@ -14,6 +14,8 @@ from collections.abc import Iterable
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
+from minirabbit.queues.paged_deliveries import page_out_delivery
+
 if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
 PAGE_BYTES = 8 * 1024 * 1024
 """How much one turn pages out.  Each message counts with its content and ENTRY_WORK, which also bounds the turn's time."""
 ENTRY_WORK = 8192
+DELIVERIES_MAX = 10_000
+"""How many deliveries one turn pages out.  Their size does not matter, because the log has them already."""
 ENTRIES_COMPARED_MAX = 20_000
 """How many entries are searched for shared bodies.  The others count in full, which can only overstate the memory."""
 
@@ -86,3 +90,15 @@ def page_out(queues: Iterable[Queue]) -> bool:
                 if size_bytes > 4 * PAGE_BYTES:  # with very many queues, even one round would take too long
                     return True
     return bool(candidates)
+
+
+def page_out_deliveries(queues: Iterable[Queue]) -> bool:
+    """Take unacknowledged messages out of memory, if the log holds them.  Return whether more of them could follow."""
+    left = DELIVERIES_MAX
+    for queue in queues:
+        while queue.logged_unacked:
+            if not left:
+                return True
+            page_out_delivery(queue)
+            left -= 1
+    return False

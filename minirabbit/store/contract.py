@@ -50,12 +50,14 @@ class Store(Protocol):
                     memory and written as soon as the disk takes it.
     doubtful_below  messages with a lower number may have been delivered without a note of it, since the server did not stop
                     cleanly after they came.  They leave with `redelivered`, whatever `read` says of their deliveries.
+    read_bytes      how much `read` has brought into memory.  The server resets it when it checks the memory.
     """
 
     batch: int
     on_durable: Callable[[int], None]
     refusing: OSError | None
     doubtful_below: int
+    read_bytes: int
 
     @property
     def durable_batch(self) -> int:

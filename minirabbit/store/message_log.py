@@ -117,6 +117,7 @@ class MessageLog:
         self.refusing: OSError | None = None  # why the last write failed
         self.batch = 1
         self.doubtful_below = 0  # messages below this number may have been delivered before a crash
+        self.read_bytes = 0
         self.lost_at_close: OSError | None = None  # why `close` could not write everything
 
         # What the files hold.
@@ -240,6 +241,7 @@ class MessageLog:
             size_bytes += len(message.header) + len(message.body)
             if size_bytes > octets_max:
                 break
+        self.read_bytes += size_bytes
         return found
 
     def note_wall_step(self, step_ms: int) -> None:

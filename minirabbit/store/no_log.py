@@ -22,6 +22,7 @@ class NoLog:
         self.on_durable: Callable[[int], None] = lambda batch: None
         self.refusing: OSError | None = None
         self.doubtful_below = 0
+        self.read_bytes = 0
         self._last_queue = 0
 
     def new_queue(self) -> int:
