@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +17,7 @@ from minirabbit.wire.types import encode_table
 
 if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
+    from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
     from minirabbit.virtual_host import VirtualHost
 
@@ -79,6 +80,10 @@ class ClusterBroker(Broker):
 
     def _queues_in_memory(self) -> Iterator[Queue]:
         return chain(self.real_queues(), self.cluster.transit.lines.values())
+
+    def _delivered(self) -> Iterator[Iterable[Entry]]:
+        origins = chain(self.cluster.home.origins.values(), self.cluster.replica.incarnations.values())
+        return (channel.unacked.values() for origin in origins for channel in origin.channels.values())
 
     def _large_header_bytes(self) -> int:
         of_quorum_queues = self.cluster.replica.services.large_headers

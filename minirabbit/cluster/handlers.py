@@ -245,7 +245,8 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
         return m.BasicGetEmpty()
 
     ready, delivery, redelivered, *fields = got  # the fields are the address, the header and the body
-    entry = Delivery(Message(*fields), queue, number, delivery)
+    message = Message(*fields)
+    entry = Delivery(message, queue, number, delivery)
     entry.redelivered = redelivered
     if asked.no_ack:
         queue.got_no_ack += 1
@@ -253,7 +254,7 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
         queue.got += 1
         if redelivered:
             queue.redelivered += 1
-    basic.send_got(channel, entry, asked.no_ack, ready)
+    basic.send_got(channel, message, entry, asked.no_ack, ready)
     return None
 
 

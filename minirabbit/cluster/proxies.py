@@ -17,6 +17,7 @@ from minirabbit.connections.subscription import Subscription
 from minirabbit.message import Message
 from minirabbit.queues.arguments import CLASSIC, QUORUM
 from minirabbit.queues.entry import Entry
+from minirabbit.queues.paged_deliveries import placeholder_for
 from minirabbit.queues.queue import Queue
 
 if TYPE_CHECKING:
@@ -36,8 +37,9 @@ class Delivery(Entry):
     __slots__ = ("channel",)
 
     def __init__(self, message: Message, queue: Queue, channel: int, number: int) -> None:
-        """Set only what a channel reads.  The rest of an entry matters to the real queue."""
-        self.message = message
+        """Set only what a channel reads.  The real queue has the rest of an entry, and the message's content."""
+        self.message = placeholder_for(message)
+        self.is_paged_out = True
         self.queue = queue
         self.consumer = None
         self.channel = channel

@@ -14,9 +14,12 @@ RabbitMQ has a process for each channel and each queue, and Erlang's scheduler m
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from minirabbit.queues.entry import Entry
 
 T = TypeVar("T")
 
@@ -27,6 +30,14 @@ ROUTE_WORK = 2  # of putting a message into one queue
 REQUEUE_WORK = 4
 REJECT_WORK = 16  # the message may be dead-lettered
 METHOD_WORK = 16  # of any other method
+READ_BYTES = 4096
+"""Reading this much from the log is one unit of work.  So one share brings about 8 MB into memory."""
+
+
+def work_of_rejecting(entries: Iterable[Entry]) -> int:
+    """Return the work for each of these deliveries.  One that is paged out may be read back for its dead letter."""
+    largest_bytes = max((len(entry.message.body) for entry in entries if entry.is_paged_out), default=0)
+    return min(REJECT_WORK + largest_bytes // READ_BYTES, SHARE)
 
 
 class Postponed(Exception):

@@ -35,6 +35,7 @@ from minirabbit.wire.methods import (
 
 if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
+    from minirabbit.message import Message
     from minirabbit.queues.entry import Entry
 
 logger = logging.getLogger("minirabbit")
@@ -105,16 +106,15 @@ def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
     entry = queue.get(asked.no_ack)
     if entry is None:
         return BasicGetEmpty()
-    send_got(channel, entry, asked.no_ack, queue.ready)
+    send_got(channel, entry.message, entry, asked.no_ack, queue.ready)
     return None
 
 
-def send_got(channel: Channel, entry: Entry, no_ack: bool, left: int) -> None:
+def send_got(channel: Channel, message: Message, entry: Entry, no_ack: bool, left: int) -> None:
     """Send Basic.GetOk with a message, and the number of messages that are `left` in its queue."""
     channel.last_delivery_tag += 1
     if not no_ack:
         channel.unacked[channel.last_delivery_tag] = entry
-    message = entry.message
     channel.session.send(
         get_ok(
             channel.number,

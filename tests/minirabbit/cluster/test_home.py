@@ -7,6 +7,7 @@ from minirabbit.cluster.member import COMMANDS, EVENTS
 from minirabbit.cluster.proxies import LOG
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire import methods as m
+from tests.minirabbit.cluster.memory_cluster import bodies_of
 from tests.minirabbit.memory_client import publishing
 
 
@@ -143,3 +144,16 @@ def test_a_start_names_the_durable_queues_that_its_folder_lacks(cluster, caplog)
     assert [line for line in caplog.messages if "pauses" not in line] == [
         "Durable classic queues that are not in this folder, and so begin empty: 2, such as 'first'"
     ]
+
+
+def test_only_the_home_keeps_the_body_of_a_delivery_and_counts_a_shared_one_once(cluster):
+    owner, client = cluster.a.client(), cluster.b.client()
+    for name in "qr":
+        owner.declare(name)
+        owner.call(m.QueueBind(queue=name, exchange="amq.fanout"))
+    body = bytes(10_000)
+    owner.publish(body, "", "amq.fanout")
+    assert client.consume("q") == bodies_of(client.call(m.BasicGet(queue="r"))) == [body]
+    assert [entry.message.body == body for entry in client.session.channels[1].unacked.values()] == [False, False]
+    cluster.a.broker.alarms.memory_limit = 1
+    assert cluster.a.broker.memory_bytes() == len(body) + 2 * 400
