@@ -48,7 +48,7 @@ class ClusterRouting(Routing["Queue"]):
     def _remove(self, bindings: Iterable[Binding[Queue]], exchange: Exchange | None = None) -> Removed[Queue]:
         removed = super()._remove(bindings, exchange)
         for source in {binding.source for binding in removed.bindings}:
-            if isinstance(self._matchers.get(source), HashMatcher):
+            if self.hash_matcher(source) is not None:
                 matcher = HashMatcher["Queue"](source)
                 self._matchers[source] = matcher
                 for binding in self._from[source]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.definitions.access import Permission, TopicPermission
+from minirabbit.definitions.hash_rows import HASH_RUN, restore_rows
 from minirabbit.definitions.policies import OPERATOR_POLICY, BadPolicy, Policy, check_matchable, operator_policy_of
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.rules import DROP_HEAD
@@ -50,6 +51,7 @@ def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, An
         except KeyError as missing:
             logger.warning("A binding in vhost '%s' is removed, because %s was never stored", vhost, missing)
             broker.forget("binding", (vhost, *binding))  # or it would come back with a new queue of that name
+    restore_rows(broker, stored[HASH_RUN])
     return queues
 
 

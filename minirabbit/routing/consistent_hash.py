@@ -11,8 +11,7 @@ that meets a gap is hashed once more; only the keys of the lost destination move
 fills the gap: a queue that is deleted and created again gets its keys back.  When gaps are more than half of the row, it
 is closed up, and many keys move.  (RabbitMQ closes up the row at each removal.)
 
-The row is not stored.  A start builds it from the bindings, without gaps, so keys may then go to other destinations.
-RabbitMQ's plugin does not keep them in place across a restart either.
+The row of a durable exchange is stored with its gaps (definitions/hash_rows.py), so a restart moves no key.
 
 What is hashed is the routing key, or what the exchange's arguments name: `hash-header`, a header, or `hash-property`, one of
 message_id, correlation_id and timestamp.  Messages without it all go to the same destination.
@@ -24,7 +23,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Generic
 
 from xxhash import xxh64_intdigest
@@ -57,7 +56,7 @@ class HashMatcher(Generic[Q]):
         self.by_key = header is None and prop is None
         self._bindings: dict[Exchange | Q, list[Binding[Q]]] = {}
         """The bindings by destination.  The oldest one sets the weight; the next takes over when it is removed."""
-        self._row: Row[Exchange | Q] = Row()
+        self.row: Row[Exchange | Q] = Row()
 
     def check(self, binding: Binding[Q]) -> None:
         """Refuse a binding key that is not a valid weight."""
@@ -73,7 +72,7 @@ class HashMatcher(Generic[Q]):
         bindings = self._bindings.setdefault(binding.destination, [])
         bindings.append(binding)
         if len(bindings) == 1:
-            self._row.add(binding.destination, int(binding.key))
+            self.row.add(binding.destination, int(binding.key))
 
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding, in O(1), except when the row is closed up."""
@@ -81,9 +80,9 @@ class HashMatcher(Generic[Q]):
         first = bindings[0]
         bindings.remove(binding)
         if binding is first:
-            self._row.remove(binding.destination)
+            self.row.remove(binding.destination)
             if bindings:
-                self._row.add(binding.destination, int(bindings[0].key))
+                self.row.add(binding.destination, int(bindings[0].key))
         if not bindings:
             del self._bindings[binding.destination]
 
@@ -91,7 +90,7 @@ class HashMatcher(Generic[Q]):
         """The one destination whose bucket the key falls into, in O(log buckets)."""
         if not self._bindings:
             return ()
-        return (self._row.find(self._hash_input(keys, properties)),)
+        return (self.row.find(self._hash_input(keys, properties)),)
 
     def _hash_input(self, keys: Sequence[str], properties: Asked) -> str:
         """Return the text to hash: the first routing key, a header or a property."""
@@ -100,6 +99,25 @@ class HashMatcher(Generic[Q]):
         if isinstance(self._property, str):
             return str(getattr(properties, self._property))
         return keys[0]
+
+    def restore(self, runs: Iterable[tuple[Exchange | Q | None, int]]) -> None:
+        """Arrange the destinations as in a stored row.  A run is a gap unless its owner has a binding of that weight."""
+        self.row = Row()
+        unplaced = dict(self._bindings)
+        for owner, weight in runs:
+            bindings = [] if owner is None else unplaced.get(owner, [])
+            oldest = next((binding for binding in bindings if int(binding.key) == weight), None)
+            if oldest is None:
+                self.row.append(None, weight)
+                continue
+            bindings.remove(oldest)  # the stored bindings may come in any order
+            bindings.insert(0, oldest)
+            del unplaced[oldest.destination]
+            self.row.append(oldest.destination, weight)
+
+        for destination, bindings in unplaced.items():
+            self.row.add(destination, int(bindings[0].key))
+        self.row.close_up_if_sparse()
 
 
 class Row(Generic[D]):
@@ -116,40 +134,63 @@ class Row(Generic[D]):
         self.size = self.gaps = 0
         self._runs: dict[D, tuple[int, int]] = {}  # owner -> index of its run, weight
         self._free: dict[int, list[int]] = {}  # weight -> indexes of the gaps that are as long
+        self._changed: set[int] = set()  # indexes of runs, for `take_changes`
 
     def add(self, owner: D, weight: int) -> None:
         """Give buckets to a new owner: a gap that fits exactly, else new ones at the end."""
-        if self._free.get(weight):
-            run = self._free[weight].pop()
-            self.owners[run] = owner
-            self.gaps -= weight
-        else:
-            run = len(self.starts)
-            self.starts.append(self.size)
-            self.owners.append(owner)
-            self.size += weight
-        self._runs[owner] = run, weight
+        if not self._free.get(weight):
+            self.append(owner, weight)
+            return
+        run = self._free[weight].pop()
+        self.gaps -= weight
+        self._assign(run, owner, weight)
+
+    def append(self, owner: D | None, weight: int) -> None:
+        """Add a run at the end."""
+        self.starts.append(self.size)
+        self.owners.append(None)
+        self.size += weight
+        self._assign(len(self.starts) - 1, owner, weight)
 
     def remove(self, owner: D) -> None:
         """Turn the buckets of an owner into a gap, and close up the row if it is mostly gaps."""
         run, weight = self._runs.pop(owner)
-        self.owners[run] = None
-        self.gaps += weight
-        self._free.setdefault(weight, []).append(run)
-        if self.gaps * 2 > self.size:
-            self._remove_gaps()
+        self._assign(run, None, weight)
+        self.close_up_if_sparse()
 
-    def _remove_gaps(self) -> None:
-        """Move all runs together, in their order."""
+    def _assign(self, run: int, owner: D | None, weight: int) -> None:
+        """Give the run with this index to an owner, or make it a gap."""
+        self.owners[run] = owner
+        self._changed.add(run)
+        if owner is None:
+            self.gaps += weight
+            self._free.setdefault(weight, []).append(run)
+        else:
+            self._runs[owner] = run, weight
+
+    def close_up_if_sparse(self) -> None:
+        """Move all runs together, in their order, if gaps are more than half of the row."""
+        if self.gaps * 2 <= self.size:
+            return
         in_order = [owner for owner in self.owners if owner is not None]
         self.starts = []
         self.owners = []
         self.size = 0
         self.gaps = 0
         self._free = {}
+        self._changed.clear()
         for owner in in_order:
             _, weight = self._runs[owner]
             self.add(owner, weight)
+
+    def take_changes(self) -> list[tuple[int, D | None, int]]:
+        """Return the index, the owner and the weight of each run that has changed since the last call."""
+        changes = []
+        for run in sorted(self._changed):
+            end = self.starts[run + 1] if run + 1 < len(self.starts) else self.size
+            changes.append((run, self.owners[run], end - self.starts[run]))
+        self._changed.clear()
+        return changes
 
     def find(self, key: str) -> D:
         """The owner of the bucket that the key falls into.  There is one: gaps are at most half of the row."""

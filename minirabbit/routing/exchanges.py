@@ -32,9 +32,20 @@ class Exchange:
     policy      the definition of the policy that applies now; `Routing.use_policy` sets it
     alternate   the exchange that takes what this one routes nowhere: the argument `alternate-exchange`, else the policy's;
                 the default exchange cannot have one nor be one
+    stored_runs how many records the row of a consistent-hash exchange has (definitions/hash_rows.py)
     """
 
-    __slots__ = ("alternate", "arguments", "auto_delete", "durable", "internal", "kind", "name", "policy")
+    __slots__ = (
+        "alternate",
+        "arguments",
+        "auto_delete",
+        "durable",
+        "internal",
+        "kind",
+        "name",
+        "policy",
+        "stored_runs",
+    )
 
     def __init__(
         self,
@@ -53,6 +64,7 @@ class Exchange:
         self.arguments = dict(arguments or {})
         self.policy: Mapping[str, object] = {}
         self.alternate: str | None = None
+        self.stored_runs = 0
         self.use_policy({})
 
     def __repr__(self) -> str:

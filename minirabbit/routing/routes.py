@@ -100,6 +100,11 @@ class Routing(Generic[Q]):
         """Remove an exchange with all bindings from it and to it."""
         return self._remove([], self.exchanges[name])
 
+    def hash_matcher(self, exchange: Exchange) -> HashMatcher[Q] | None:
+        """Return the matcher of a consistent-hash exchange.  Return None for another kind, or a removed exchange."""
+        matcher = self._matchers.get(exchange)
+        return matcher if isinstance(matcher, HashMatcher) else None
+
     def add_queue(self, queue: Q) -> None:
         """From now on the default exchange reaches the queue by its name."""
         self._to[queue] = {}

@@ -226,7 +226,7 @@ def has_count(notes, queue, number, deliveries):
 class Definitions(OneBroker):
     """Virtual hosts, users, policies, exchanges, queues and bindings come and go, and messages are routed by them.
 
-    No exchange is a consistent-hash exchange, because a restart may give its keys to other queues.
+    No exchange is a consistent-hash exchange, whose binding keys must be weights.  test_hash_rows.py restarts those.
     """
 
     must_meet = ("routed", "an automatic deletion")

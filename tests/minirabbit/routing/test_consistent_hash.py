@@ -75,7 +75,7 @@ def test_a_row_of_gaps_is_closed_up():
     ring = Ring({str(number): 5 for number in range(100)})
     for number in range(99):
         ring.matcher.remove(ring.matcher._bindings[NamedQueue(str(number))][0])
-    assert (set(ring.places().values()), ring.matcher._row.size) == ({"99"}, 10)
+    assert (set(ring.places().values()), ring.matcher.row.size) == ({"99"}, 10)
 
 
 def owner_in(buckets: list[str | None], key: str) -> str:
