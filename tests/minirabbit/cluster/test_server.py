@@ -3,11 +3,15 @@
 import asyncio
 import json
 import logging
+from contextlib import nullcontext
 from dataclasses import replace
+from random import Random
 
 import pytest
 
 from minirabbit.cluster import consensus
+from minirabbit.cluster.changes import encode_change
+from minirabbit.definitions.access import Users
 from minirabbit.errors import ConnectionForced
 from minirabbit.queues.entry import ENTRY_OCTETS
 from serving.program import StartError
@@ -140,6 +144,54 @@ def test_all_nodes_refuse_to_start_with_refused_definitions_and_then_start_witho
         return list(nodes.member("n1").broker.users.by_name)
 
     assert play(Nodes, scenario) == ["guest"]
+
+
+@pytest.fixture
+def without_secret(monkeypatch):
+    """Return the options of nodes without a secret.  The simulated hosts count as loopback."""
+    monkeypatch.setattr("minirabbit.settings.cluster_options.is_this_machine", lambda host: True)
+    return Nodes.options.partition(" --cluster-secret")[0]
+
+
+def hash_of(password):
+    return Users(Random(1)).put("ann", password).password_hash
+
+
+@pytest.mark.parametrize(
+    ("login", "is_refused"),
+    [
+        ({"password": "hush"}, True),
+        ({"password_hash": hash_of("hush")}, True),
+        ({"password": "guest"}, False),
+        ({"password_hash": hash_of("guest")}, False),
+        ({"password_hash": ""}, False),
+    ],
+)
+def test_a_password_in_the_definitions_needs_a_secret(without_secret, login, is_refused):
+    definitions = {"users": [{"name": "ann", "tags": [], **login}]}
+    refusal = pytest.raises(StartError, match=r"file\.json: the user 'ann' has a password, but .* same cluster_secret")
+
+    async def scenario(nodes):
+        nodes.options = f"{without_secret} --load_definitions file.json"
+        nodes.disk("n1").restore({"file.json": json.dumps(definitions).encode()})
+        with refusal if is_refused else nullcontext():
+            nodes.build(nodes.world.host("n1"), None)
+        return nodes.disk("n1").exists("data")
+
+    assert play(Nodes, scenario) == (not is_refused)
+
+
+def test_a_password_from_the_management_api_keeps_no_node_from_restarting(without_secret):
+    async def scenario(nodes):
+        nodes.options = without_secret
+        await nodes.start()
+        change = encode_change("put_user", "ann", [], hash_of("hush"), "", {})
+        await nodes.on("n1", lambda: nodes.member("n1").change(change))
+        await asyncio.sleep(1)
+        await nodes.black_out()
+        return sorted(nodes.member("n1").broker.users.by_name)
+
+    assert play(Nodes, scenario) == ["ann", "guest"]
 
 
 def test_new_nodes_name_the_member_that_never_starts_once():
