@@ -111,7 +111,8 @@ class Services:
         """Publish the waiting dead letters to their dead-letter exchanges.
 
         A queue that drops a message is in the middle of an operation, and the dead letter may enter the same queue.  So
-        dead letters wait until the turn ends, or until a client looks up a queue and could notice the delay.
+        dead letters wait until the turn ends, or until a client could notice the delay: it looks up a queue, or removes
+        a route.
 
         If the next queue is full, the message is dead-lettered again.  A chain of hundreds of queues would block all
         clients, with a longer history at each step.  So after HOPS_A_TURN steps the rest waits for the next turn.  A
