@@ -5,6 +5,7 @@ The socket hands a session only a slice of its input at a time.  But a few bytes
     a publish to a wide fanout, a declaration    the method is postponed if the share is used up, and so are all later ones
     one ack for many deliveries, or a channel    the deliveries are settled in pieces, one piece in each turn.  Replies and
     that ends with many of them                  later methods wait, so the client sees the same as if it were done at once
+    a Basic.Get behind many expired messages     the method is postponed until the queue has dropped them
     the end of many exclusive queues             they are deleted in pieces, in the same way
 
 One publish enters all its queues in one turn, and so does a whole transaction, because a crash must not keep a part of it.
@@ -41,7 +42,7 @@ def work_of_rejecting(entries: Iterable[Entry]) -> int:
 
 
 class Postponed(Exception):
-    """A method has changed nothing, and must be carried out in a later turn."""
+    """A method has had no effect yet, and must be carried out in a later turn."""
 
 
 class Waiting(Exception):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from minirabbit.connections.channel import Outcome
 from minirabbit.connections.direct_replies import expect_no_replies, expect_replies
+from minirabbit.connections.fair_share import Postponed
 from minirabbit.connections.subscription import Subscription
 from minirabbit.definitions.deprecated import GLOBAL_QOS, is_denied, refusal_of
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
@@ -101,9 +102,11 @@ def cancel(channel: Channel, asked: BasicCancel) -> BasicCancelOk:
 
 @handles(BasicGet, last_queue=True)
 def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
-    """Fetch one message, if there is one."""
+    """Fetch one message, if there is one.  Raises Postponed while expired messages are in the way."""
     queue = channel.vhost.queue(channel.session, asked.queue)
     entry = queue.get(asked.no_ack)
+    if entry is None and queue.ready:  # a live message may wait behind them
+        raise Postponed
     if entry is None:
         return BasicGetEmpty()
     send_got(channel, entry.message, entry, asked.no_ack, queue.ready)

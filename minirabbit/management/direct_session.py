@@ -17,6 +17,7 @@ from minirabbit.connections.session import FRAME_MAX_MOST, Session
 from minirabbit.errors import AmqpError, ConnectionForced, PreconditionFailed
 from minirabbit.wire.content import with_content
 from minirabbit.wire.declaring import METHODS, Method
+from minirabbit.wire.methods import BasicGet
 from minirabbit.wire.reader import Reader
 from serving.garbage import without_traceback
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 CHANNEL = 1
 POLL_SECONDS = 0.001
-"""How often a session that waits for the cluster looks for its replies."""
+"""How often a session that waits looks for its replies."""
 
 
 class Reply(NamedTuple):
@@ -62,7 +63,10 @@ class DirectSession(Session):
             frames = with_content(CHANNEL, method.encode(), header, body, self.frame_max)
         self._server.begin_turn()
         self.receive(frames)
-        while self.is_busy and self.broker.cluster is None:  # a single node finishes the request in this turn
+
+        # A single node finishes the method in this turn.  But a Basic.Get may need many turns to drop expired messages.
+        must_finish = self.broker.cluster is None and not isinstance(method, BasicGet)
+        while self.is_busy and must_finish:
             self.share.renew(self.broker.turn)
             self.go_on()
         self._raise_error()
@@ -85,7 +89,7 @@ class DirectSession(Session):
         member = self.broker.cluster
         confirms = self._channel.confirms
         if member is None:
-            return False
+            return self.is_busy
         if not member.serving:
             raise ConnectionForced("this node has paused")
         return bool(self.is_busy or self.awaited or (confirms is not None and confirms.unconfirmed))

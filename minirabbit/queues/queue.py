@@ -237,10 +237,14 @@ class Queue(DeclaredQueue):
             consumer.deliver(entry.message, entry.redelivered, entry)
 
     def get(self, no_ack: bool) -> Entry | None:
-        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already."""
+        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
+
+        The result is None too if more messages have expired than this turn may drop.  Then `ready` is not 0.
+        """
         self.touch()
-        head_is_expired = self.may_expire and not limits.drop_expired(self)  # too many to drop in this turn
-        if head_is_expired or not self.ready:
+        if self.may_expire and not limits.drop_expired(self):
+            return None
+        if not self.ready:
             self.get_empty += 1
             return None
         entry = self.take()

@@ -6,8 +6,10 @@ import pytest
 
 from minirabbit.definitions.policies import Policy
 from minirabbit.queues.timers import TURN_WORK
+from minirabbit.wire.methods import BasicGet, BasicGetEmpty
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
+from tests.minirabbit.memory_client import Client as Connection
 from tests.minirabbit.queues.queue_fixtures import Client, MemoryLog
 
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
@@ -79,3 +81,16 @@ async def test_a_start_after_the_time_to_live_is_bounded_and_may_be_interrupted(
     broker = broker_on(disk, after_ms=10)
     pass_time(broker, 100)
     assert [queue.ready for queue in broker.all_queues()] == [COUNT, 0]
+
+
+def test_basic_get_waits_for_the_live_message_behind_expired_ones():
+    broker = make_broker(store=MemoryLog())
+    host, work, dead = backlog(broker, expiration="5")
+    publish(host, "work", b"fresh")
+    broker.clock.ms += 10
+    client = Connection(broker)
+    assert client.call(*[BasicGet(queue="work", no_ack=True)] * 2) == []
+    assert 0 < dead.ready <= MOST
+    broker.finish_work()
+    (_, body), empty = client.received()
+    assert (body, empty, dead.ready, work.get_empty) == (b"fresh", BasicGetEmpty(), COUNT, 1)
