@@ -29,6 +29,8 @@ UPGRADED_FORMAT = 4
 """The same fields again, under a number that all releases up to 0.8.0 refuse.  It guards a log that may have an UPGRADE."""
 SIZES_FOLDER_FORMAT = 5
 """The same fields, under a number that 0.9.0 refuses too.  It guards a log that may have an UPGRADE to SIZES_FORMAT."""
+BCC_FOLDER_FORMAT = 6
+"""The same fields, under a number that all releases up to 0.16.0 refuse.  The log may have an UPGRADE to BCC_FORMAT."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
@@ -38,7 +40,7 @@ class MemberFile:
 
     cluster_id   the id that the cluster got at its bootstrap; "" while this member does not know it
     may_vote     whether the log in this folder holds all votes and acknowledged entries of this member
-    format       from FORMAT to SIZES_FOLDER_FORMAT.  It never goes down
+    format       from FORMAT to BCC_FOLDER_FORMAT.  It never goes down
     stopped_at   after a clean stop, the index of the last entry that was applied; otherwise 0
     """
 
@@ -94,7 +96,7 @@ class MemberFile:
             saved = dict(json.loads(self._disk.read(self._path)))
         except (ValueError, TypeError, RecursionError):
             saved = {}
-        if isinstance(saved.get("format"), int) and saved["format"] > SIZES_FOLDER_FORMAT:
+        if isinstance(saved.get("format"), int) and saved["format"] > BCC_FOLDER_FORMAT:
             raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")
         if saved.get("format") == 1:
             saved["stopped_at"] = 0

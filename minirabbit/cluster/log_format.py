@@ -10,6 +10,7 @@ one.  So a new kind of entry needs a new format, and is written only when the la
     4       0.8.0    join_again, ROTATE          the same
     5       0.9.0    UPGRADE                     the same
     6       0.10.0                               the same
+    7       0.17.0                               the same
 
 Every release copies the settings of a join into its snapshots, so the format survives there too.  Only a member of 0.5.0
 in a snapshot of 0.4.0 or 0.5.0 has no sign.  Until it joins again, it counts as 0.4.0.
@@ -23,7 +24,10 @@ messages that its consumers have room for.  In SIZES_FORMAT, it subtracts their 
 replicas must drop the same messages, also when they replay an old log.  So the log has a format of its own,
 `Replica.log_format`.  The leader raises it with an UPGRADE when all members know it.
 
-An earlier release stops at that entry, but may overlook the format in a snapshot.  So it is kept away in the same manner: a
+In BCC_FORMAT, a message keeps its header BCC, which earlier releases would show to consumers.  And a home may answer a
+"get" with ASK_AGAIN (commands.py), which they could not read.
+
+An earlier release stops at an UPGRADE, but may overlook the format in a snapshot.  So it is kept away in the same manner: a
 member that has applied the entry says a higher version in its hellos, and its snapshots cross only links of that version.
 
 Source: RabbitMQ's feature flags and Kafka's `metadata.version` solve the same problem.
@@ -43,7 +47,8 @@ BATCH_FORMAT = 3
 REJOIN_FORMAT = 4
 SPARING_FORMAT = 5
 SIZES_FORMAT = 6
-LOG_FORMAT = SIZES_FORMAT
+BCC_FORMAT = 7
+LOG_FORMAT = BCC_FORMAT
 """The latest format that this version can apply."""
 
 

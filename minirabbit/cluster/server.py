@@ -23,10 +23,17 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import FORMAT, GUARDED_FORMAT, SIZES_FOLDER_FORMAT, UPGRADED_FORMAT, MemberFile
+from minirabbit.cluster.folder import (
+    BCC_FOLDER_FORMAT,
+    FORMAT,
+    GUARDED_FORMAT,
+    SIZES_FOLDER_FORMAT,
+    UPGRADED_FORMAT,
+    MemberFile,
+)
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import GUARDED_VERSION, SIZES_VERSION, UPGRADED_VERSION, VERSION, Links
-from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.links import BCC_VERSION, GUARDED_VERSION, SIZES_VERSION, UPGRADED_VERSION, VERSION, Links
+from minirabbit.cluster.log_format import BCC_FORMAT, SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.passwords import refuse_unprotected_passwords
@@ -60,10 +67,15 @@ FOLDER_FORMATS = {
     GUARDED_VERSION: GUARDED_FORMAT,
     UPGRADED_VERSION: UPGRADED_FORMAT,
     SIZES_VERSION: SIZES_FOLDER_FORMAT,
+    BCC_VERSION: BCC_FOLDER_FORMAT,
 }
 """For each version of the links, the format of the folder that keeps the same releases away."""
 LINK_VERSIONS = {format: version for version, format in FOLDER_FORMATS.items()}
-_UPGRADES = {SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"), SIZES_FORMAT: (SIZES_VERSION, "0.9.0")}
+_UPGRADES = {
+    SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"),
+    SIZES_FORMAT: (SIZES_VERSION, "0.9.0"),
+    BCC_FORMAT: (BCC_VERSION, "0.16.0"),
+}
 """For each format that an UPGRADE may name: the version of the later links, and the last release that refuses it."""
 
 

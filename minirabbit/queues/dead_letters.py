@@ -28,7 +28,7 @@ from typing import Any, cast
 
 from minirabbit.message import Message, address_of
 from minirabbit.versions import DEFAULT_VERSION, Version
-from minirabbit.wire.properties import Properties, changed, properties_of
+from minirabbit.wire.properties import Properties, changed, properties_of, without_bcc
 from minirabbit.wire.types import Timestamp, with_entries
 
 # The reasons of a death, as `x-death` spells them.
@@ -62,7 +62,7 @@ def dead_letter_of(
 
     queue, reason  where and why it was dead-lettered
     exchange       the dead-letter exchange
-    routing_key    x-dead-letter-routing-key, or None to keep the message's own keys
+    routing_key    x-dead-letter-routing-key, or None to keep the message's own keys, with those of CC and BCC
     version        the version of RabbitMQ whose rules hold
     """
     properties = properties_of(message.header)  # `header` is the encoded form of all properties, the headers among them
@@ -99,7 +99,7 @@ def dead_letter_of(
             changes["x-first-death-" + name] = value
     changes["x-delivery-count"] = None  # it counted in a quorum queue that the message has left
     if routing_key is not None:
-        changes["CC"] = None  # the new key replaces all keys
+        changes |= {"CC": None, "BCC": None}  # the new key replaces all keys
 
     # Remove the time to live, or the letter would expire in the dead-letter queue too.
     new_headers = with_entries(properties.encoded_headers, changes)
@@ -125,9 +125,10 @@ def addressed(letter: Message, exchange: str, routing_key: str | None) -> Messag
     A quorum queue may hold a dead letter until it can be delivered, and addresses it again for each attempt.
     """
     header = letter.header
-    if routing_key is not None:
+    if routing_key is not None:  # the new key replaces all keys
+        header = without_bcc(header)
         properties = properties_of(header)
-        if _cc_keys(properties):  # the new key replaces all keys
+        if _cc_keys(properties):
             header = changed(header, headers=with_entries(properties.encoded_headers, {"CC": None}))
     return _new_letter(letter, header, exchange, routing_key)
 

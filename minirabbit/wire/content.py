@@ -8,6 +8,8 @@ A message leaves in the slices in which it came, after a new method frame:
 
 From one delivery of a consumer to the next only the delivery tag and the body differ as a rule.  `Deliveries` keeps what lies
 between them, which makes a delivery one join of five pieces.
+
+A stored message keeps its header BCC, because those keys also route its dead letter.  Each encoder for a client removes it.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ import struct
 
 from mini_former import keep_former_names
 from minirabbit.wire.methods import BasicAck, BasicDeliver, BasicGetOk, BasicNack, BasicReturn
+from minirabbit.wire.properties import without_bcc
 from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
 
 HEARTBEAT = b"\x08\x00\x00\x00\x00\x00\x00\xce"
@@ -61,7 +64,7 @@ class Deliveries:
             self._before_tag = method_start(METHOD, self.channel, size, BasicDeliver.ID) + self.tag
         if header != self._header:
             self._header = header
-            self._before_body = _bytes_before_body(self.channel, header, len(body), self.frame_max)
+            self._before_body = _bytes_before_body(self.channel, without_bcc(header), len(body), self.frame_max)
         if len(body) > self._body_max:
             until_body = (self._before_tag, delivery(delivery_tag, redelivered), address, self._before_body)
             return b"".join((*until_body, *_split_body(self.channel, body, self.frame_max), b"\xce"))
@@ -82,7 +85,7 @@ def get_ok(
 ) -> bytes:
     """Basic.GetOk with its content; `message_count` messages are still ready in the queue."""
     arguments = b"%b%b%b" % (delivery(delivery_tag, redelivered), address, message_count.to_bytes(4, "big"))
-    return with_content(channel, BasicGetOk.ID + arguments, header, body, frame_max)
+    return with_content(channel, BasicGetOk.ID + arguments, without_bcc(header), body, frame_max)
 
 
 def returned(
@@ -91,7 +94,7 @@ def returned(
     """Basic.Return with its content: a mandatory message that no queue took."""
     text = reply_text.encode()
     arguments = b"%b%c%b%b" % (reply_code.to_bytes(2, "big"), len(text), text, address)
-    return with_content(channel, BasicReturn.ID + arguments, header, body, frame_max)
+    return with_content(channel, BasicReturn.ID + arguments, without_bcc(header), body, frame_max)
 
 
 def with_content(channel: int, payload: bytes, header: bytes, body: bytes, frame_max: int) -> bytes:

@@ -17,7 +17,7 @@ from functools import cached_property
 from typing import Any
 
 from minirabbit.errors import SyntaxFault
-from minirabbit.wire.types import Table, decode_table, encode_table
+from minirabbit.wire.types import Table, decode_table, encode_table, with_entries
 
 TEXT = "short string"
 TABLE = "field table"
@@ -188,6 +188,15 @@ def changed(header: bytes, body_size: int | None = None, **changes: object) -> b
     size = header[BODY_SIZE_AT:FLAGS_AT] if body_size is None else body_size.to_bytes(8, "big")
     in_order = [raw[name] for name in PROPERTIES if name in raw]
     return b"".join([header[:BODY_SIZE_AT], size, flags.to_bytes(2, "big"), *in_order])
+
+
+def without_bcc(header: bytes) -> bytes:
+    """Return the header without the entry BCC of its `headers`.  No client may see those routing keys."""
+    if b"\x03BCC" not in header:  # the key and the length before it; most messages need no decoding
+        return header
+    headers = properties_of(header).encoded_headers
+    others = with_entries(headers, {"BCC": None})
+    return header if others == headers else changed(header, headers=others)
 
 
 def _split(header: bytes) -> dict[str, bytes]:
