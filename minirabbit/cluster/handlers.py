@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from minirabbit.cluster.answers import Answer, Steps
-from minirabbit.cluster.commands import NodeDown, QueueGone
+from minirabbit.cluster.commands import ASK_AGAIN, NodeDown, QueueGone
 from minirabbit.cluster.proxies import LOG, Delivery, QueueProxy, RemoteConfirms, RemoteSubscription
 from minirabbit.definitions.access import check
 from minirabbit.definitions.refusals import PSEUDO_QUEUE, without_line_ends
@@ -239,7 +239,9 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
     """Fetch one message, if there is one."""
     queue = node.queue(channel, asked.queue)
     number = 0 if asked.no_ack else queue.outbox.number_of(channel)  # the queue needs the channel only for the ack
-    got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
+    got: Any = ASK_AGAIN
+    while got == ASK_AGAIN:
+        got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
     if got is None:
         queue.get_empty += 1
         return m.BasicGetEmpty()

@@ -1,10 +1,13 @@
 """Dead letters, policies and expiry, between the kinds of queues and between nodes."""
 
+from unittest.mock import patch
+
 import pytest
 
+from minirabbit.cluster.log_format import SIZES_FORMAT
 from minirabbit.cluster.proxies import LOG
 from minirabbit.wire import methods as m
-from tests.minirabbit.cluster.memory_cluster import QUORUM, bodies_of, commands_of
+from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster, bodies_of, commands_of
 
 TO_ALL = {"x-dead-letter-exchange": "amq.fanout"}
 AT_LEAST_ONCE = {**QUORUM, **TO_ALL, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
@@ -195,3 +198,24 @@ def test_a_letter_that_a_full_target_refuses_is_dropped(cluster, kind):
     bound(cluster.c, "target", {**kind, "x-max-length": 1, "x-overflow": "reject-publish"})
     reject(client, b"1", b"2")
     assert (client.drain("target"), cluster.b.broker.memory_bytes()) == ([b"1"], 0)
+
+
+def get_behind_expired(cluster, node, arguments):
+    """Return what a client of this node gets from a queue of node a, in which 1,000 expired messages come first."""
+    owner = cluster.a.client()
+    owner.declare("source", {**TO_ALL, **arguments})
+    owner.fill("source", *[b"expired"] * 1000, expiration="5")
+    owner.fill("source", b"live")
+    cluster.clock.ms += 10
+    return node.client().call(m.BasicGet(queue="source"))
+
+
+@pytest.mark.parametrize("node", "ab")
+def test_basic_get_waits_for_the_live_message_behind_expired_ones(cluster, kind, node):
+    assert bodies_of(get_behind_expired(cluster, getattr(cluster, node), kind)) == [b"live"]
+
+
+def test_a_home_does_not_ask_an_earlier_release_to_repeat_its_get():
+    with patch("minirabbit.cluster.replica.LOG_FORMAT", SIZES_FORMAT):
+        cluster = Cluster()
+    assert get_behind_expired(cluster, cluster.b, {}) == [m.BasicGetEmpty()]
