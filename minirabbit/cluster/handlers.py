@@ -16,7 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from minirabbit.cluster.answers import Answer, Steps
+from minirabbit.cluster.answers import Answer, Steps, all_of
 from minirabbit.cluster.commands import ASK_AGAIN, NodeDown, QueueGone
 from minirabbit.cluster.proxies import LOG, Delivery, QueueProxy, RemoteConfirms, RemoteSubscription
 from minirabbit.definitions.access import check
@@ -34,6 +34,7 @@ from minirabbit.wire.declaring import Method
 if TYPE_CHECKING:
     from minirabbit.cluster.forwarding import Forwarder
     from minirabbit.connections.channel import Channel
+    from minirabbit.connections.session import Session
     from minirabbit.virtual_host import QueueOwner
 
 Handler = Callable[["Forwarder", "Channel", Any], Steps | Method | None]
@@ -74,6 +75,12 @@ def define(node: Forwarder, channel: Channel, asked: Method) -> Steps:
     """Let every node carry out the method, in the order of the log."""
     if getattr(asked, "passive", False) or _may_only_redeclare(channel, asked):
         return HANDLERS[asked.ID].run(channel, asked)
+    if isinstance(asked, m.ExchangeDelete | m.ExchangeUnbind | m.QueueUnbind):
+        # The client's earlier rejections may still be on their way, and their dead letters need the route.  The answer to
+        # an empty "close" says that all earlier commands are carried out.
+        channels = cast("Session", channel.session).channels.values()
+        used = [outbox for outbox in node.outboxes.values() if any(each in outbox.channels for each in channels)]
+        yield all_of([outbox.ask("close", ()) for outbox in used])
     return (yield node.define(channel, asked))
 
 

@@ -219,3 +219,20 @@ def test_a_home_does_not_ask_an_earlier_release_to_repeat_its_get():
     with patch("minirabbit.cluster.replica.LOG_FORMAT", SIZES_FORMAT):
         cluster = Cluster()
     assert get_behind_expired(cluster, cluster.b, {}) == [m.BasicGetEmpty()]
+
+
+@pytest.mark.parametrize("count", [1, 600])
+@pytest.mark.parametrize(
+    "removal", [m.ExchangeDelete(exchange="letters"), m.QueueUnbind(queue="target", exchange="letters")]
+)
+@pytest.mark.parametrize("node", "ab")
+def test_dead_letters_take_the_route_that_existed_when_they_were_rejected(cluster, kind, node, removal, count):
+    owner, client = cluster.a.client(), getattr(cluster, node).client()
+    owner.declare("source", {"x-dead-letter-exchange": "letters", **kind})
+    owner.declare("target")
+    owner.call(m.ExchangeDeclare(exchange="letters", type="fanout"), m.QueueBind(queue="target", exchange="letters"))
+    owner.fill("source", *[b"x"] * count)
+    client.consume("source")
+    client.call(m.BasicNack(0, True, False), removal)
+    cluster.wait(1000)
+    assert owner.counts("target") == (count, 0)
