@@ -89,4 +89,5 @@ def read_paged_out(entry: Entry) -> Message | None:
     except OSError as error:
         report(f"Cannot read a message of queue '{queue.name}' to dead-letter it, so it is requeued", error)
         return None
+    queue.timers.work_left -= len(message.body)
     return message

@@ -5,10 +5,12 @@ import pytest
 from minirabbit.cluster.commands import NodeDown, pack, unpack
 from minirabbit.cluster.member import COMMANDS, EVENTS
 from minirabbit.cluster.proxies import LOG
+from minirabbit.resources.paging import page_out_deliveries
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire import methods as m
 from tests.minirabbit.cluster.memory_cluster import bodies_of
 from tests.minirabbit.memory_client import publishing
+from tests.minirabbit.queues.queue_fixtures import MemoryLog
 
 
 class Store(NoLog):
@@ -157,3 +159,26 @@ def test_only_the_home_keeps_the_body_of_a_delivery_and_counts_a_shared_one_once
     assert [entry.message.body == body for entry in client.session.channels[1].unacked.values()] == [False, False]
     cluster.a.broker.alarms.memory_limit = 1
     assert cluster.a.broker.memory_bytes() == len(body) + 2 * 400
+
+
+def test_a_home_reads_back_only_a_part_of_many_rejected_deliveries_in_one_turn(cluster):
+    home = cluster.start("a", store=MemoryLog())
+    cluster.settle()
+    owner, client = home.client(), cluster.b.client()
+    owner.declare("dead")
+    owner.declare("q", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+    client.consume("q")
+    for _ in range(300):
+        owner.fill("q", bytes(120_000), delivery_mode=2)
+        client.received()
+        client.session.resume_output()
+    page_out_deliveries([home.queue("q")])
+
+    home.is_frozen = True  # so all rejections reach it in one turn
+    client.call(m.BasicNack(0, multiple=True, requeue=False))
+    cluster.wait(2000)
+    home.is_frozen = False
+    home.turn()
+    assert 0 < home.queue("dead").ready < 150
+    cluster.wait(2000)
+    assert home.queue("dead").ready == 300
