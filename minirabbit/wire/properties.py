@@ -192,7 +192,8 @@ def changed(header: bytes, body_size: int | None = None, **changes: object) -> b
 
 def without_bcc(header: bytes) -> bytes:
     """Return the header without the entry BCC of its `headers`.  No client may see those routing keys."""
-    if b"\x03BCC" not in header:  # the key and the length before it; most messages need no decoding
+    # Most messages need no decoding, because they lack the key with its length before it.  `find` is faster than `in`.
+    if header.find(b"\x03BCC") < 0:
         return header
     headers = properties_of(header).encoded_headers
     others = with_entries(headers, {"BCC": None})
