@@ -20,6 +20,7 @@ from serving.background import report
 if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
+    from minirabbit.store.contract import Store
 
 
 class PagedDeliveries:
@@ -84,8 +85,9 @@ def read_paged_out(entry: Entry) -> Message | None:
     The entry does not get it back, because a long nack holds all its entries until it has ended.
     """
     queue = entry.queue
+    store: Store = queue.store
     try:
-        [(message, _, _)] = queue.store.read([entry.number], queue.number)
+        [(message, _, _)] = store.read([entry.number], queue.number)
     except OSError as error:
         report(f"Cannot read a message of queue '{queue.name}' to dead-letter it, so it is requeued", error)
         return None

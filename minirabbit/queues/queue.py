@@ -310,11 +310,10 @@ class Queue(DeclaredQueue):
     def drop(self, entry: Entry, reason: str) -> None:
         """Remove a message for good, and dead-letter it if the queue has a dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None and not self.deleted:
-            message = read_paged_out(entry) if entry.is_paged_out else entry.message
-            if message is None:  # the log cannot be read now, so the message stays in the queue
-                Queue._put_back(self, entry, lost=False)
+            if entry.is_paged_out:  # memory was short
+                self._drop_paged_out(entry, reason)
                 return
-            self._dead_letter(message, reason)
+            self._dead_letter(entry.message, reason)
         self._forget(entry)
 
     def _dead_letter(self, message: Message, reason: str) -> None:
@@ -517,7 +516,7 @@ class Queue(DeclaredQueue):
         count_ended()  # tells the garbage collector that there is work
         return ready_count
 
-    # -- ready messages that only the log holds: after a restart, or if memory is short (ready_messages.py) ------------------
+    # -- messages that only the log holds: after a restart, or if memory is short (ready_messages.py) -----------------
 
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for this queue when the server stopped."""
@@ -547,6 +546,15 @@ class Queue(DeclaredQueue):
     def page_out(self) -> Message | None:
         """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
         return self.waiting.page_out()
+
+    def _drop_paged_out(self, entry: Entry, reason: str) -> None:
+        """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
+        message = read_paged_out(entry)
+        if message is None:
+            Queue._put_back(self, entry, lost=False)  # a quorum queue's own method could drop it again
+        else:
+            self._dead_letter(message, reason)
+            self._forget(entry)
 
     def in_memory(self) -> Iterator[Entry]:
         """Return the entries of the ready messages that are in memory."""
