@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.routing.exchanges import Exchange
 
 if TYPE_CHECKING:
-    from minirabbit.definitions.catalog import Catalog
     from minirabbit.queues.queue import Queue
+    from minirabbit.services import Services
     from minirabbit.virtual_host import VirtualHost
 
 HASH_RUN = "hash_run"
@@ -50,13 +50,15 @@ def _record_of(owner: Exchange | Queue | None, weight: int) -> dict[str, Any]:
     return {"weight": weight, "kind": "exchange" if isinstance(owner, Exchange) else "queue", "name": owner.name}
 
 
-def restore_rows(broker: Catalog, records: Iterable[tuple[tuple[str, ...], Mapping[str, Any]]]) -> None:
+def restore_rows(
+    broker: Services, hosts: Iterable[VirtualHost], records: Iterable[tuple[tuple[str, ...], Mapping[str, Any]]]
+) -> None:
     """Arrange the rows of all exchanges as their records say, and store the result.  The bindings must exist already."""
     stored: dict[tuple[str, str], dict[int, Mapping[str, Any]]] = defaultdict(dict)
     for (vhost, name, index), value in records:
         stored[vhost, name][int(index)] = value
 
-    for host in broker.virtual_hosts.values():
+    for host in hosts:
         for exchange in host.routing.exchanges.values():
             matcher = host.routing.hash_matcher(exchange)
             if matcher is not None:

@@ -51,7 +51,7 @@ def restore(broker: Catalog, declarations: Iterable[tuple[str, Key, dict[str, An
         except KeyError as missing:
             logger.warning("A binding in vhost '%s' is removed, because %s was never stored", vhost, missing)
             broker.forget("binding", (vhost, *binding))  # or it would come back with a new queue of that name
-    restore_rows(broker, stored[HASH_RUN])
+    restore_rows(broker, broker.virtual_hosts.values(), stored[HASH_RUN])
     return queues
 
 

@@ -20,7 +20,7 @@ LAYERS = (
     ("routing",),
     ("definitions", "resources", "settings"),
     ("services", "lost_letters"),
-    ("virtual_host",),
+    ("virtual_host", "definitions.hash_rows"),
     ("definitions.catalog",),
     ("definitions.stored", "definitions.transfer"),
     ("broker",),
