@@ -143,10 +143,10 @@ def check_refused(cluster, old):
     """Assert that a release can use neither the folder of THREE, nor an empty one."""
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
-    assert "a later version has written it, in format 5" in refusal_of(cluster.children[THREE])
+    assert "a later version has written it, in format 6" in refusal_of(cluster.children[THREE])
     (cluster.folder / THREE).rename(cluster.folder / "lost")
     cluster.launch(THREE, old)
-    wait_for_line(cluster.children[THREE], "its links have version 5, and ours have version 2")
+    wait_for_line(cluster.children[THREE], "its links have version 6, and ours have version 2")
     assert not rabbit_answers(cluster.ports[THREE])
 
 
@@ -185,7 +185,7 @@ def test_a_rolling_upgrade_from_0_9_0_keeps_all_messages_and_replays_the_average
                 cluster.fill(channel, queue)
         cluster.replace(name, new)
     for name in cluster.names:
-        wait_for_line(cluster.children[name], "none can go back to 0.9.0")
+        wait_for_line(cluster.children[name], "none can go back to 0.16.0")
     dead_queues.append(fill_beside_busy_worker(cluster, "after"))
 
     for name in cluster.names:
