@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.broker import Broker
 from minirabbit.cluster.hosts import ClusterHost
+from minirabbit.cluster.log_format import BCC_FORMAT
 from minirabbit.definitions.access import Users
 from minirabbit.definitions.policies import Policies
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -17,6 +18,7 @@ from minirabbit.wire.types import encode_table
 
 if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
+    from minirabbit.queues.entry import Entry
     from minirabbit.queues.queue import Queue
     from minirabbit.virtual_host import VirtualHost
 
@@ -74,11 +76,20 @@ class ClusterBroker(Broker):
 
     # -- messages ---------------------------------------------------------------------------------------------------
 
+    @property
+    def may_store_bcc(self) -> bool:
+        """Whether no member runs an earlier release, which would show the header BCC to its consumers."""
+        return self.cluster.replica.log_format >= BCC_FORMAT
+
     def real_queues(self) -> Iterator[Queue]:
         return (proxy.local for proxy in self.cluster.replica.proxies.values() if proxy.local is not None)
 
     def _queues_in_memory(self) -> Iterator[Queue]:
         return chain(self.real_queues(), self.cluster.transit.lines.values())
+
+    def _delivered(self) -> Iterator[Iterable[Entry]]:
+        origins = chain(self.cluster.home.origins.values(), self.cluster.replica.incarnations.values())
+        return (channel.unacked.values() for origin in origins for channel in origin.channels.values())
 
     def _large_header_bytes(self) -> int:
         of_quorum_queues = self.cluster.replica.services.large_headers

@@ -5,6 +5,7 @@ The socket hands a session only a slice of its input at a time.  But a few bytes
     a publish to a wide fanout, a declaration    the method is postponed if the share is used up, and so are all later ones
     one ack for many deliveries, or a channel    the deliveries are settled in pieces, one piece in each turn.  Replies and
     that ends with many of them                  later methods wait, so the client sees the same as if it were done at once
+    a Basic.Get behind many expired messages     the method is postponed until the queue has dropped them
     the end of many exclusive queues             they are deleted in pieces, in the same way
 
 One publish enters all its queues in one turn, and so does a whole transaction, because a crash must not keep a part of it.
@@ -14,9 +15,12 @@ RabbitMQ has a process for each channel and each queue, and Erlang's scheduler m
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from minirabbit.queues.entry import Entry
 
 T = TypeVar("T")
 
@@ -27,10 +31,18 @@ ROUTE_WORK = 2  # of putting a message into one queue
 REQUEUE_WORK = 4
 REJECT_WORK = 16  # the message may be dead-lettered
 METHOD_WORK = 16  # of any other method
+READ_BYTES = 4096
+"""Reading this much from the log is one unit of work.  So one share brings about 8 MB into memory."""
+
+
+def work_of_rejecting(entries: Iterable[Entry]) -> int:
+    """Return the work for each of these deliveries.  One that is paged out may be read back for its dead letter."""
+    largest_bytes = max((len(entry.message.body) for entry in entries if entry.is_paged_out), default=0)
+    return min(REJECT_WORK + largest_bytes // READ_BYTES, SHARE)
 
 
 class Postponed(Exception):
-    """A method has changed nothing, and must be carried out in a later turn."""
+    """A method has had no effect yet, and must be carried out in a later turn."""
 
 
 class Waiting(Exception):
