@@ -9,9 +9,9 @@ from serving.clock import SystemClock
 from serving.encodings import decode_utf8
 from serving.garbage import collect_seldom
 from serving.logs import LEVELS
-from serving.open_files import allow_many_files
 from serving.program import Process, Program
 from serving.program import main as run
+from serving.reserved_files import reserve
 
 from .options import OPTIONS, read_file
 from .server import Server
@@ -26,11 +26,13 @@ One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts
 five.  Every option can also be set in the file (n_val = 3) or in the
 environment (MINI_KV_N_VAL=3)."""
 SWITCHES = ("--allow-mult", "--accept-data-loss", "--ready-file-strict")
+RESERVED_FILES = 64
+"""The descriptors that no client gets.  They are for new data files, and for the links to the other nodes."""
 
 
 def build(process: Process[KvSettings]) -> Server:
     """Return the node of this process."""
-    allow_many_files()
+    reserve.keep(RESERVED_FILES)
     return Server(process.settings, RealDisk(), SystemClock(), Random(), process.request_stop, place_of)
 
 

@@ -191,7 +191,7 @@ class Server:
 
     async def _listen(self, name: str, address: Address, make_connection: Callable[[], asyncio.Protocol]) -> Listener:
         """Open one port, and remember its address under `name`."""
-        listener = Listener(make_connection)
+        listener = Listener(make_connection, for_peers=name == "peer")
         host, port = address
         await listener.start([Tcp(host, port)])
         self._to_stop.callback(listener.stop_accepting)

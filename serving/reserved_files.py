@@ -12,7 +12,7 @@ import logging
 import math
 import ssl
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from serving.open_files import allow_many_files
 from serving.system import lowest_free_descriptor
@@ -20,6 +20,9 @@ from serving.system import lowest_free_descriptor
 logger = logging.getLogger("serving")
 
 WARN_EVERY_S = 60
+STAYS_FULL_S = 1.0
+"""A socket is checked a moment after it has got its descriptor.  If a lower one is free by then, it would pass for that one,
+and in a flood such sockets would fill the reserve.  So one refusal holds for this long."""
 
 
 @dataclass
@@ -29,6 +32,7 @@ class Reserve:
     limit: int = 0
     size: int = 0
     _warned_at: float = -math.inf
+    _full_at: dict[bool, float] = field(default_factory=dict)  # when there last was no room, for peers and for clients
 
     def keep(self, size: int) -> None:
         """Raise the limit as far as the system allows, and reserve `size` descriptors, but at most half of all."""
@@ -44,10 +48,16 @@ class Reserve:
 
     def admits_socket(self, is_peer: bool = False) -> bool:
         """Return whether a new connection may stay.  The other nodes of a cluster may use a quarter of the reserve."""
-        if not self.is_reached(beyond=self.size // 4 if is_peer else 0):
+        if not self.size:
             return True
-        if time.monotonic() - self._warned_at >= WARN_EVERY_S:
-            self._warned_at = time.monotonic()
+        now = time.monotonic()
+        if self.is_reached(beyond=self.size // 4 if is_peer else 0):
+            self._full_at[is_peer] = now
+        if now - self._full_at.get(is_peer, -math.inf) >= STAYS_FULL_S:
+            return True
+
+        if now - self._warned_at >= WARN_EVERY_S:
+            self._warned_at = now
             logger.warning(
                 "New connections are closed, because the last %d of %d open files are kept for the data.  "
                 "Look for a client that leaks connections, or raise `ulimit -n`",

@@ -23,7 +23,6 @@ from typing import Any, NamedTuple
 
 from durable.disk import Disk
 from durable.journal import CorruptJournal
-from durable.real_disk import make_private
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.folder import MemberFile
 from minirabbit.cluster.member import Member
@@ -97,7 +96,6 @@ async def rescue(
 
             # Write the new one.
             new = opened(target)
-            make_private(disk, target)  # it gets the hashes of passwords
             new.log.recover([])
             stack.callback(lambda: failures.append(new.close()))
             new.pair(random)

@@ -98,12 +98,11 @@ class Definitions:
         self._records: dict[Key, tuple[int, bytes]] = {}  # full key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
-        self._disk = disk
-        self._folder = folder
         self._segment_bytes_min = segment_bytes
 
         disk.mkdir(folder)
-        make_private(disk, folder)  # before a file is created in it
+        if not make_private(disk, folder):  # a restored folder may have lost its modes
+            logger.warning("Other users may read the hashes of passwords: cannot change the permissions of %s", folder)
         self._journal = Journal(
             disk,
             folder,
@@ -114,8 +113,6 @@ class Definitions:
             durable_up_to=durable_up_to,
             opens_when_full=True,
         )
-        if not make_private(disk, folder):  # again, for a file that the journal has just created
-            logger.warning("Other users may read the hashes of passwords: cannot change the permissions of %s", folder)
 
     def _replay(self, position: int, record: bytes) -> None:
         """Apply one record of the journal, at the start."""
@@ -224,7 +221,6 @@ class Definitions:
         # Compact the journal: write what is still valid in its oldest segment again, and delete that segment.
         journal = self._journal
         if len(journal.segments) > 1:
-            make_private(self._disk, self._folder)  # the journal has begun a new file
             end = journal.segments[0].end
             still_valid = [
                 (full_key, _DECLARED, record)

@@ -26,6 +26,7 @@ durable.  If the disk is too full for that, the file is synced in place, unless 
 
 from __future__ import annotations
 
+import re
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Mapping
@@ -45,6 +46,7 @@ from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
 
+UNFINISHED_COPY = re.compile(r"[0-9]{10,}\.messages\.new")
 TELL_FROM = 256 * 1024 * 1024
 """Recovery reports its progress for a log of at least this size."""
 FSYNC_FAILED = "fsync-failed"
@@ -137,7 +139,7 @@ class Recovery:
         for name in disk.listdir(folder):
             if name.endswith(SUFFIX) and name != GUARD:
                 serials.append(int(name.removesuffix(SUFFIX)))
-            elif name.endswith(SUFFIX + ".new"):
+            elif UNFINISHED_COPY.fullmatch(name):
                 disk.unlink(join(folder, name))  # a copy that a crash cut short
         if lost := self._expected.serials().difference(serials):
             raise missing([segment_path(folder, serial) for serial in sorted(lost)])

@@ -69,7 +69,6 @@ def _back_up(disk: Disk, path: str, folders: list[str]) -> str:
     candidates = (f"{path}/damaged-{number}" for number in count(1))
     copy = next(candidate for candidate in candidates if not disk.exists(candidate))
     disk.mkdir(copy)
-    make_private(disk, copy)
 
     copied = []
     try:
@@ -80,7 +79,6 @@ def _back_up(disk: Disk, path: str, folders: list[str]) -> str:
                 if name.endswith((journal.SUFFIX, SUFFIX)) or not disk.size(join(folder, name)):  # data, or a stamp
                     replace_file(disk, join(target, name), disk.read(join(folder, name)))
                     copied.append(join(target, name))
-            make_private(disk, target)
     except OSError as error:
         for file in copied:  # half a copy would only fill the disk
             with suppress(OSError):

@@ -12,12 +12,14 @@ machines/NAME.py has these names.  Each one in capitals may be an `Exempt` inste
 """
 
 import os
+import select
 import socket
 from contextlib import ExitStack, suppress
 
 import psutil
 import pytest
 
+from serving.reserved_files import STAYS_FULL_S
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.machines.machine import Machine
@@ -76,12 +78,18 @@ def few_descriptors(machine):
     case_of(machine.row, "DESCRIPTORS")(machine)
 
 
+def stays_open(address):
+    """Return whether a new connection outlasts the moment in which a server without room would close it."""
+    with socket.create_connection(address) as probe:
+        closed, _, _ = select.select([probe], [], [], STAYS_FULL_S)
+    return not closed
+
+
 def idle_sockets(machine):
     """Sockets that send nothing fill each port.  A client that came before is served, and a new one after they close."""
     with machine.running(files_max=FILES_MAX) as server:
         process = psutil.Process(machine.process.pid)
         ports = {each.laddr for each in process.net_connections() if each.status == psutil.CONN_LISTEN}
-        files_before = process.num_fds()
         with ExitStack() as sockets:
 
             def flood():
@@ -95,7 +103,7 @@ def idle_sockets(machine):
                 assert process.num_fds() < FILES_MAX, "the sockets have taken all descriptors"
 
             case_of(machine.row, "IDLE_SOCKETS")(server, flood)
-        until(lambda: len(process.net_connections()) < files_before)
+        until(lambda: stays_open((server.host, server.port)))
         case_of(machine.row, "use")(server)
     assert "Too many open files" not in machine.output.read_text()
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
@@ -23,6 +24,7 @@ def next_descriptor(monkeypatch):
     monkeypatch.setattr(reserve, "limit", LIMIT)
     monkeypatch.setattr(reserve, "size", SIZE)
     monkeypatch.setattr(reserve, "_warned_at", float("-inf"))
+    monkeypatch.setattr(reserve, "_full_at", {})
     return lambda number: monkeypatch.setattr(reserved_files, "lowest_free_descriptor", lambda: number)
 
 
@@ -49,6 +51,15 @@ async def is_closed_at_once(port):
 def test_peers_may_use_a_quarter_of_the_reserve(next_descriptor, lowest_free, client, peer):
     next_descriptor(lowest_free)
     assert (reserve.admits_socket(), reserve.admits_socket(is_peer=True)) == (client, peer)
+
+
+def test_a_refusal_holds_for_a_moment_although_a_descriptor_is_free(next_descriptor, monkeypatch):
+    answers = []
+    for now, lowest_free in [(10.0, 900), (10.5, 899), (11.0, 899)]:
+        monkeypatch.setattr(reserved_files, "time", SimpleNamespace(monotonic=lambda now=now: now))
+        next_descriptor(lowest_free)
+        answers.append(reserve.admits_socket())
+    assert answers == [False, False, True]
 
 
 async def test_a_listener_closes_a_silent_socket_and_warns_once(next_descriptor, tls, caplog):
