@@ -5,7 +5,7 @@ requests that need it.  The Merkle trees still have its digest, so anti-entropy 
 
     the record can be read again                  nothing is to be done
     a member has the same copy                    that copy is stored again
-    all members answer, and none has the same     after PATIENCE_ROUNDS, the merge of their copies replaces the record
+    all members answer, and none has the same     after RETRY_ROUNDS, the merge of their copies replaces the record
 
 In the last case, only a write that no other node has is lost.  If this node is the key's only owner, all writes are such.
 Then the record stays until a client overwrites or deletes the key, or until the operator accepts the loss.
@@ -29,7 +29,7 @@ from ..wire.peer import GET
 logger = logging.getLogger("kvstore")
 
 ROUND_S = 1.0
-PATIENCE_ROUNDS = 30
+RETRY_ROUNDS = 30
 """So often a record is tried before it may be given up.  If it stays, it is then tried only once in so many rounds."""
 
 
@@ -64,12 +64,12 @@ class UnreadableCopies:
             return
         unreadable[key] += 1
         rounds = unreadable[key]
-        if rounds > PATIENCE_ROUNDS and rounds % PATIENCE_ROUNDS:  # a bad sector can make each read slow
+        if rounds > RETRY_ROUNDS and rounds % RETRY_ROUNDS:  # a bad sector can make each read slow
             return
         try:
             self._replica.read(key)
         except Unreadable:
-            await self._replace(key, may_give_up=rounds >= PATIENCE_ROUNDS)
+            await self._replace(key, may_give_up=rounds >= RETRY_ROUNDS)
         else:
             del unreadable[key]
 

@@ -4,7 +4,7 @@ from asyncio import sleep
 
 import pytest
 
-from kvstore.repair.unreadable import PATIENCE_ROUNDS
+from kvstore.repair.unreadable import RETRY_ROUNDS
 from lab.faults.kv.simulated_cluster import BUCKET
 from lab.faults.redis.wire import ReplyError
 from tests.contracts.subject import play
@@ -12,7 +12,7 @@ from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 from tests.kvstore.test_dates import WithHttp, ask
 
 FIRST_FILE = "data/bitcask/00000001.data"
-GIVEN_UP_S = PATIENCE_ROUNDS + 5
+GIVEN_UP_S = RETRY_ROUNDS + 5
 
 
 def fail_reads(rig, *names, fails=True):
