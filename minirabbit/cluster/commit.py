@@ -11,9 +11,11 @@ of the commit may be left, as in RabbitMQ.  But no acknowledgement counts withou
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from minirabbit.cluster.answers import Answer, Steps, all_of
+from minirabbit.cluster.commands import QueueGone
 
 if TYPE_CHECKING:
     from minirabbit.cluster.forwarding import Forwarder
@@ -29,8 +31,14 @@ def commit_steps(node: Forwarder, transaction: Transaction) -> Steps:
     publications = transaction.take_publications()
     settlements = transaction.take_settlements()  # now, because the end of the channel would roll them back
 
+    homes = {cast("QueueProxy", entry.queue).outbox for each in settlements for entry in each.entries.values()}
+    linked_homes = [outbox for outbox in homes if channel in outbox.channels]
+
     are_accepted = yield from _publish(node, channel, publications)
-    if not are_accepted:
+    has_lost_deliveries = any(
+        channel not in outbox.channels for outbox in linked_homes
+    )  # their home went down meanwhile
+    if not are_accepted or has_lost_deliveries:
         for settlement in settlements:  # the end of the channel requeues them
             channel.take_back(settlement.entries)
         return False
@@ -40,15 +48,22 @@ def commit_steps(node: Forwarder, transaction: Transaction) -> Steps:
 def _publish(node: Forwarder, channel: Channel, publications: Sequence[Publication]) -> Steps:
     """Send messages to their queues, and return whether all are safe there."""
     answers = []
-    for message, properties, queues, mandatory in publications:
+    for publication in publications:
+        message, properties, queues, mandatory = publication
         for queue in cast("Sequence[QueueProxy]", queues):
             while (room := queue.outbox.wait_for_room()) is not None:
                 yield room
         answer = Answer()
         answers.append(answer)
         may_return = mandatory and node.is_open(channel)  # no frame may follow the end of a channel
-        node.send(channel, message, properties, queues, may_return, answer.finish)
+        node.send(channel, message, properties, queues, may_return, partial(_note_answer, publication, answer))
     return (yield all_of(answers))
+
+
+def _note_answer(publication: Publication, answer: Answer, value: object) -> None:
+    """Finish the answer for one message.  As in `Transaction.check_queues`, subscribers that have left do not count."""
+    is_unwanted = isinstance(value, QueueGone) and publication.is_only_for_subscribers
+    answer.finish(True if is_unwanted else value)
 
 
 def _settle(node: Forwarder, channel: Channel, settlements: Sequence[Settlement]) -> Steps:

@@ -25,7 +25,7 @@ replicas must drop the same messages, also when they replay an old log.  So the 
 `Replica.log_format`.  The leader raises it with an UPGRADE when all members know it.
 
 In BCC_FORMAT, a message keeps its header BCC, which earlier releases would show to consumers.  And a home may answer a
-"get" with ASK_AGAIN (commands.py), which they could not read.
+"get" with ASK_AGAIN, and any queue server a "publish" with QueueGone (commands.py), which they would misread.
 
 An earlier release stops at an UPGRADE, but may overlook the format in a snapshot.  So it is kept away in the same manner: a
 member that has applied the entry says a higher version in its hellos, and its snapshots cross only links of that version.

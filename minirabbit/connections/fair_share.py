@@ -37,7 +37,8 @@ READ_BYTES = 4096
 
 def work_of_rejecting(entries: Iterable[Entry]) -> int:
     """Return the work for each of these deliveries.  One that is paged out may be read back for its dead letter."""
-    largest_bytes = max((len(entry.message.body) for entry in entries if entry.is_paged_out), default=0)
+    to_read = (entry for entry in entries if entry.is_paged_out and entry.queue.rules.dead_letter_exchange is not None)
+    largest_bytes = max((len(entry.message.body) for entry in to_read), default=0)
     return min(REJECT_WORK + largest_bytes // READ_BYTES, SHARE)
 
 

@@ -24,6 +24,11 @@ class Publication(NamedTuple):
     queues: Sequence[Queue]
     mandatory: bool
 
+    @property
+    def is_only_for_subscribers(self) -> bool:
+        """Whether each of its queues ends with its consumer or its connection.  Then nobody expects the message to last."""
+        return all(queue.auto_delete or queue.owner is not None for queue in self.queues)
+
 
 def enqueue(
     channel: Channel, message: Message, properties: Properties, queues: Sequence[Queue], mandatory: bool

@@ -56,9 +56,12 @@ class Transaction:
         self.publications.append(publication)
 
     def check_queues(self) -> None:
-        """Raise PreconditionFailed if all queues of a message have been deleted since it was published."""
+        """Raise PreconditionFailed if all queues of a message have been deleted since it was published.
+
+        A subscriber that has left is no reason: had it left just after the commit, the message would be gone too.
+        """
         for publication in self.publications:
-            if publication.queues and all(queue.deleted for queue in publication.queues):
+            if all(queue.deleted for queue in publication.queues) and not publication.is_only_for_subscribers:
                 raise PreconditionFailed("partial tx completion")
 
     def take_publications(self) -> list[Publication]:
@@ -84,6 +87,8 @@ class Transaction:
         in_log = False
         for message, properties, queues, mandatory in self.take_publications():
             existing = [queue for queue in queues if not queue.deleted]
+            if queues and not existing:  # its subscribers have left
+                continue
             if not enqueue(channel, message, properties, existing, mandatory):
                 accepted = False
             if waits_for_fsync(message):

@@ -115,6 +115,7 @@ class HashMatcher(Generic[Q]):
             del unplaced[oldest.destination]
             self.row.append(oldest.destination, weight)
 
+        self.row.fill_first_gaps_first()  # a program binds its transient queues again in the order of its last run
         for destination, bindings in unplaced.items():
             self.row.add(destination, int(bindings[0].key))
         self.row.close_up_if_sparse()
@@ -167,6 +168,11 @@ class Row(Generic[D]):
             self._free.setdefault(weight, []).append(run)
         else:
             self._runs[owner] = run, weight
+
+    def fill_first_gaps_first(self) -> None:
+        """Let the next owners take the present gaps in the order of the row.  Otherwise the newest gap is filled first."""
+        for runs in self._free.values():
+            runs.sort(reverse=True)
 
     def close_up_if_sparse(self) -> None:
         """Move all runs together, in their order, if gaps are more than half of the row."""

@@ -1,9 +1,14 @@
 """Transactions in a cluster: a commit outlives its client, and no ack counts without all messages."""
 
+from collections import deque
+
 import pytest
 
 from minirabbit.cluster import outbox
+from minirabbit.cluster.log_format import BCC_FORMAT, SIZES_FORMAT
+from minirabbit.cluster.queue_server import Origin
 from minirabbit.wire import methods as m
+from minirabbit.wire.properties import EMPTY
 from tests.minirabbit.cluster.memory_cluster import KINDS
 from tests.minirabbit.cluster.test_forwarding import FULL_AT_ONE, hold_up, refusal
 from tests.minirabbit.connections.test_fair_share import ENDS
@@ -134,6 +139,43 @@ def test_a_commit_fails_if_its_node_does_not_know_yet_that_the_queue_is_deleted(
     worker.send(m.TxCommit())
     hold_up(cluster, False)
     assert (refusal(worker.received()), cluster.a.client().drain("jobs")) == (PARTIAL, [b"job"])
+
+
+@pytest.mark.parametrize("lags", [False, True])
+def test_a_subscriber_that_leaves_fails_no_commit(cluster, worker, lags):
+    subscriber = cluster.c.client()
+    subscriber.declare("events", auto_delete=True)
+    worker.fill("q", b"result")
+    worker.fill("events", b"event")
+    cluster.b.lags = lags
+    subscriber.send(m.QueueDelete(queue="events"))
+    worker.send(m.TxCommit())
+    hold_up(cluster, False)
+    assert (worker.received(), worker.drain("q"), worker.drain("jobs")) == ([m.TxCommitOk()], [b"result"], [])
+
+
+def test_a_commit_fails_if_the_home_of_its_ack_is_lost_while_it_waits_for_its_messages(cluster):
+    cluster.a.client().declare("jobs")
+    cluster.c.client().declare("q")
+    worker = cluster.b.client()
+    worker.fill("jobs", b"job")
+    worker.call(m.BasicGet(queue="jobs"), m.TxSelect(), m.BasicAck(1))
+    worker.fill("q", b"result")
+    cluster.c.is_frozen = True
+    worker.send(m.TxCommit())
+    cluster.b.drop(1)
+    hold_up(cluster, False)
+    assert refusal(worker.received()) == PARTIAL
+
+
+@pytest.mark.parametrize(("log_format", "answer"), [(SIZES_FORMAT, [True]), (BCC_FORMAT, "QueueGone")])
+def test_a_node_of_an_earlier_release_is_not_told_that_a_queue_is_gone(cluster, log_format, answer):
+    member = cluster.c.member
+    member.replica.log_format = log_format
+    origin = Origin(deque())
+    member.home.run(origin, [("publish", 7, [404], [(b"", EMPTY, b"late", False)])])
+    [(_, _, value)] = origin.events
+    assert (value if isinstance(value, list) else type(value).__name__) == answer
 
 
 def test_a_commit_succeeds_if_a_message_has_lost_only_some_of_its_queues(cluster, worker):

@@ -227,6 +227,15 @@ def test_a_commit_for_a_deleted_queue_fails_and_changes_nothing(client, is_decla
     assert (client.call(TxCommit()), counts(client)) == (PARTIAL, (5, 0))
 
 
+@pytest.mark.parametrize("flag", ["exclusive", "auto_delete"])
+def test_a_subscriber_that_leaves_fails_no_commit(client, flag):
+    client.call(QueueDeclare(queue="events", **{flag: True}), TxSelect())
+    client.publish(b"6", "q")
+    client.publish(b"event", "events")
+    client.call(QueueDelete(queue="events"))
+    assert (client.call(TxCommit()), counts(client)) == ([TxCommitOk()], (6, 0))
+
+
 def test_a_commit_succeeds_if_a_message_has_lost_only_some_of_its_queues(client):
     client.call(QueueDeclare(queue="other"), *(QueueBind(queue=name, exchange="amq.fanout") for name in ("q", "other")))
     client.call(TxSelect())

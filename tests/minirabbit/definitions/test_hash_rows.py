@@ -55,6 +55,17 @@ async def test_no_key_moves_at_a_restart_and_a_deleted_queue_gets_its_keys_back(
     assert places(host) == with_all
 
 
+def test_transient_queues_get_their_keys_back_if_they_are_bound_in_the_same_order():
+    definitions = MemoryDefinitions()
+    mappings = []
+    for start in (lambda: hashing(make_broker(definitions), "abcd"), lambda: restarted(definitions)):
+        host = start()
+        for name in "ef":
+            bind(host, name, durable=False)
+        mappings.append(places(host))
+    assert mappings[0] == mappings[1]
+
+
 @pytest.mark.parametrize("seed", range(5))
 def test_no_key_moves_after_any_changes_in_whatever_order_the_records_come(seed):
     random, definitions = Random(seed), MemoryDefinitions()
