@@ -6,6 +6,8 @@ partition here, and then this log may be its last copy.  Epochs and offsets do n
 
 So the log is set aside, and the partition's leader is asked for the log's last batch.  The log is deleted only if the
 leader has committed a batch with the same offset, epoch and checksum.  Logs that share a batch share all earlier ones.
+It is deleted too if the leader's log starts above it: retention or DeleteRecords has taken those records, or later ones.
+
 In any other case the log is kept, also if this broker stops before the answer.  Apache Kafka keeps every such log.
 """
 
@@ -13,14 +15,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minikafka.controller.image import NO_LEADER
 from minikafka.log.partition_log import PartitionLog
 from minikafka.network.broker_links import BrokerLinks
 from minikafka.records.batch import HEADER_SIZE
 from minikafka.wire.errors import ErrorCode, KafkaError
-from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
+from minikafka.wire.messages.fetch import FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker
@@ -28,6 +30,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 RETRY_S = 2.0
+CONSUMER = -1  # as a replica id
+EARLIEST = -2  # as a timestamp
 
 
 class MovedLog(NamedTuple):
@@ -46,7 +50,8 @@ class MovedLogs:
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self.remover = broker.folders.remover
-        self._links = BrokerLinks(broker, "moved-logs", version=13)
+        self._fetches = BrokerLinks(broker, "moved-logs", version=13)
+        self._lookups = BrokerLinks(broker, "log-starts", version=7)
         self._undecided: list[MovedLog] = []
 
     def set_aside(self, log: PartitionLog, topic_id: bytes, index: int) -> None:
@@ -78,16 +83,19 @@ class MovedLogs:
                         continue
                     self._undecided.remove(moved)
                     if is_spare:
-                        self.remover.delete_stray(moved.path, "the leader of its partition has its records")
+                        self.remover.delete_stray(
+                            moved.path, "the leader of its partition has, or has deleted, its records"
+                        )
                     else:
                         logger.warning(
                             "%s may have the only copy of some records: remove it if you do not need them", moved.path
                         )
         finally:
-            self._links.close()
+            self._fetches.close()
+            self._lookups.close()
 
     async def _is_spare(self, moved: MovedLog) -> bool | None:
-        """Return whether the leader has the last batch of a log, or None if it cannot tell yet."""
+        """Return whether the leader has the last batch of a log or starts above it, or None if it cannot tell yet."""
         registration = self.broker.image.partition(moved.topic_id, moved.partition)
         if registration is None:
             return False
@@ -97,7 +105,8 @@ class MovedLogs:
         if fetched is None:
             return None
         if fetched.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-            return False
+            start = await self._log_start(registration.leader, moved)
+            return None if start is None else start > moved.last_offset
         if not fetched.records:  # another error, or the leader has committed nothing at that offset so far
             return None
         return bytes(fetched.records[:HEADER_SIZE]) == moved.last_header
@@ -108,9 +117,28 @@ class MovedLogs:
             partition=moved.partition, fetch_offset=moved.last_offset, partition_max_bytes=1
         )
         request = FetchRequest(topics=[FetchRequest.Topic(topic_id=moved.topic_id, partitions=[asked])])
-        responses: asyncio.Queue[FetchResponse | None] = asyncio.Queue()
-        self._links.call(leader, request, responses.put_nowait)
-        response = await responses.get()
+        response: FetchResponse | None = await _call(self._fetches, leader, request)
         if response is None or not response.responses:
             return None
         return response.responses[0].partitions[0]
+
+    async def _log_start(self, leader: int, moved: MovedLog) -> int | None:
+        """Return the first offset of the leader's log, or None if there is no answer."""
+        topic = self.broker.image.topics.get(moved.topic_id)
+        if topic is None:
+            return None
+        asked = ListOffsetsRequest.Topic.Partition(partition_index=moved.partition, timestamp=EARLIEST)
+        topics = [ListOffsetsRequest.Topic(name=topic.name, partitions=[asked])]
+        request = ListOffsetsRequest(replica_id=CONSUMER, topics=topics)
+        response: ListOffsetsResponse | None = await _call(self._lookups, leader, request)
+        if response is None:
+            return None
+        answer = response.topics[0].partitions[0]
+        return None if answer.error_code else answer.offset
+
+
+async def _call(links: BrokerLinks, node: int, request: object) -> Any:
+    """Return a broker's response, or None if none comes."""
+    responses: asyncio.Queue[Any] = asyncio.Queue()
+    links.call(node, request, responses.put_nowait)
+    return await responses.get()

@@ -10,10 +10,10 @@ from durable.disk import Disk, File
 from durable.real_disk import FSYNC_THREADS
 from serving.reserved_files import reserve
 
-LIMIT = 448
-"""With RESERVED_FILES, this leaves as many of a process's usual 1024 descriptors for sockets."""
 RESERVED_FILES = 2 * FSYNC_THREADS
 """The descriptors that no client gets.  Each running fsync may hold a file that the cache has closed already."""
+LIMIT = 512 - RESERVED_FILES
+"""This leaves half of a process's usual 1024 descriptors for sockets."""
 IN_RESERVE_MAX = 8
 """How many of those the cache takes, if sockets have all the others."""
 

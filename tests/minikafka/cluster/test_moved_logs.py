@@ -8,6 +8,7 @@ import pytest
 from minikafka.cluster.metadata_follower import changes
 from minikafka.controller.image import MetadataImage
 from minikafka.records.metadata import PartitionChangeRecord
+from minikafka.wire.messages.topics import DeleteRecordsRequest
 from tests.golden.stories.moves import reassign
 from tests.minikafka.simulated_nodes import Nodes, in_world
 from tests.minikafka.test_auto_creation import WithSeparateController
@@ -22,7 +23,8 @@ def folders(nodes: Nodes, id: int) -> list[str]:
 
 
 @pytest.mark.heavy
-def test_a_finished_reassignment_frees_its_space_also_on_a_broker_that_was_down():
+@pytest.mark.parametrize("has_deleted", [False, True], ids=["the leader has the records", "it has deleted them"])
+def test_a_finished_reassignment_frees_its_space_also_on_a_broker_that_was_down(has_deleted):
     async def story(nodes: Nodes) -> None:
         client = await filled(nodes, 1, 2, 10)
         await move(nodes, client, [1, 2, 3])
@@ -31,6 +33,10 @@ def test_a_finished_reassignment_frees_its_space_also_on_a_broker_that_was_down(
         assert "0" in folders(nodes, 2)
         assert set(folders(nodes, 3)) == {"delete"}
         await client.produce("t", b"later")
+        if has_deleted:
+            up_to_the_end = DeleteRecordsRequest.Topic.Partition(partition_index=0, offset=-1)
+            topics = [DeleteRecordsRequest.Topic(name="t", partitions=[up_to_the_end])]
+            await client.ask(DeleteRecordsRequest(topics=topics, timeout_ms=5000), 2)
         await restart(nodes, 2)
         await eventually(lambda: folders(nodes, 2) == [])
 
