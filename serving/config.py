@@ -286,6 +286,16 @@ class Table(Generic[SettingsType]):
                 matching.append(family)
         return max(matching, key=lambda family: len(family.name.replace("$", "")), default=None)
 
+    def is_secret(self, name: str) -> bool:
+        """Return whether the value of the option with that name must not be shown.
+
+        Kafka's settings for one listener have a prefix, as in `listener.name.internal.plain.sasl.jaas.config`.
+        """
+        option = self.find(name)
+        if option is not None and option.secret:
+            return True
+        return any(each.secret and name.endswith(f".{each.name}") for each in self.options)
+
     def named_by(self, variable: str) -> str:
         """Return the option name for an environment variable, which has capitals, and underscores for dots and dashes.
 

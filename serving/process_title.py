@@ -8,15 +8,15 @@ The password is still visible while Python starts, so a file is the safer place 
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import takewhile
 
-from serving.config import Given, Table
+from serving.config import Given
 
 
-def hide_secret_arguments(arguments: Sequence[Given], table: Table) -> None:
+def hide_secret_arguments(arguments: Sequence[Given], is_secret: Callable[[str], bool]) -> None:
     """Rewrite the title of this process, if its command line names a secret option."""
-    secret_names = {given.name for given in arguments if (option := table.find(given.name)) and option.secret}
+    secret_names = {given.name for given in arguments if is_secret(given.name)}
     command_line = " ".join(sys.orig_argv).lower()
     if not any(name.lower() in command_line for name in secret_names):  # the lab passes its options in another way
         return

@@ -200,7 +200,7 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
         return OK
     try:
         given = read_arguments(arguments)
-        hide_secret_arguments(given.given, program.table)
+        hide_secret_arguments(given.given, program.table.is_secret)
         settings = load(program, given, os.environ if environment is None else environment)
         syslog = program.syslog(settings)
         start_logging(program.log_level(settings), settings.log_format, program.log_file(settings), syslog)

@@ -42,16 +42,17 @@ def claim_folder(folder: Path, copies: Sequence[str]) -> None:
 
 
 def _is_of_an_earlier_lab(file: Path) -> bool:
-    """Return whether a lab has written `file` without leaving MARK: one up to 0.16.0, or redis-ha without a password.
+    """Return whether a lab has written `file`, although MARK is missing.
 
-    A user's folder may have the old mark too, so that is not enough.
+    Releases up to 0.16.0 had another mark, a backup may lack hidden files, and redis-ha without a password leaves none.
+    A user's folder may show one of the signs by chance, so two are needed.
     """
     folder = file.parent
     has_run = (folder.parent / "logs" / f"{folder.name}.log").exists()
     is_private = stat.S_IMODE(file.lstat().st_mode) == PRIVATE_FILE
-    return (_has_old_mark(folder) and (has_run or is_private)) or (
-        has_run and folder.name.startswith(("ha-", "sentinel-"))
-    )
+    is_of_redis_ha = folder.name.startswith(("ha-", "sentinel-"))
+    signs = [_has_old_mark(folder), has_run, is_private or is_of_redis_ha]
+    return sum(signs) >= 2
 
 
 def _has_old_mark(folder: Path) -> bool:

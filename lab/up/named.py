@@ -8,6 +8,7 @@ A *reference* such as `{master.port}` stands for a port that the kernel may choo
 each other are *peers*.  They get their ports together, and dial each other through relays, so that `mini partition` works.
 """
 
+import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -117,7 +118,9 @@ def command_of(
         raise ChildError(
             f"{name}: `config` names {file}, which the lab writes at each start; move your file out of there"
         )
-    acl_files = [_copies.ACL_FILE] if server.values().get("aclfile") else []
+    users = server.values().get("aclfile")
+    is_copied = users and Path(users).resolve() != (folder / _copies.ACL_FILE).resolve()
+    acl_files = [_copies.ACL_FILE] if is_copied else []
     _copies.claim_folder(folder, [kind.file, READY_FILE, *acl_files])
 
     if server.has_bus():
@@ -208,7 +211,12 @@ def _fitting_factors(placed: Placed) -> dict[str, str]:
     brokers = sum(each.role() == "kafka" for each in (placed.server, *placed.peers))
     if not placed.peers or not brokers:  # the defaults fit a node that is alone
         return {}
-    return {key: str(min(brokers, 3)) for key in kafka_nodes.INTERNAL_FACTORS if key not in values}
+    unset = [key for key in kafka_nodes.INTERNAL_FACTORS if key not in values and _variable_of(key) not in os.environ]
+    return dict.fromkeys(unset, str(min(brokers, 3)))
+
+
+def _variable_of(kafka_setting: str) -> str:
+    return "MINI_KAFKA_" + kafka_setting.upper().replace(".", "_")
 
 
 def _has_role(values: Mapping[str, str], role: str) -> bool:

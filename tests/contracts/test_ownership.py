@@ -92,7 +92,9 @@ def test_the_other_servers_have_no_folder():
 @each_server
 def test_a_server_takes_its_secret_arguments_out_of_the_process_list(row, tmp_path):
     usable = [option.name for option in options_of(row).options if option.secret and not option.lacking]
-    name = {"redis": "requirepass", "kafka": "ssl.key.password", "rabbit": "default_pass"}.get(row.name)
+    name = {"redis": "requirepass", "kafka": "listener.name.other.ssl.key.password", "rabbit": "default_pass"}.get(
+        row.name
+    )
     name = name or next((each for each in ("admin-password", "store") if each in usable), None)
     if name is None:
         assert usable == []
@@ -154,13 +156,13 @@ def test_a_named_server_refuses_to_overwrite_a_file(mini):
 
 
 @pytest.mark.slow
-def test_the_folder_of_an_earlier_release_is_taken_and_its_copy_is_no_config(mini):
+def test_a_lab_knows_its_files_without_their_marks_and_its_copy_is_no_config(mini):
     named_server()
-    mini(UP)
-    mini("down")
-    os.unlink("data/cache/.lab")
-    mini(UP)
-    mini("down")
+    for missing in ([], ["cache/.lab"], ["cache/.lab", "cache/.gitignore", ".gitignore", "lab.lock"]):
+        for name in missing:
+            os.unlink(f"data/{name}")
+        mini(UP)
+        mini("down")
 
     named_server('config = "data/cache/redis.conf"\n')
     check = plant(Path("data"), ["cache/redis.conf"])

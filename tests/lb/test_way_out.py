@@ -13,7 +13,7 @@ from tests.waiting import eventually
 def refusing(number):
     """Return a function that fails with the error `number`, as a write to a file would."""
 
-    def refuse(*arguments):
+    def refuse(*arguments, **options):
         raise OSError(number, errno.errorcode[number])
 
     return refuse
