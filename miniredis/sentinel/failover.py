@@ -135,7 +135,7 @@ def _candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
         if replica.priority != 0  # 0 means that it must never be promoted
         and replica.is_reachable
         and holdings.data_age_ms(group, replica, now) <= data_age_max
-        and not holdings.is_blank(replica)
+        and not holdings.is_blank(group, replica)
     ]
 
 

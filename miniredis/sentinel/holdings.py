@@ -11,6 +11,7 @@ Redis's sentinel looks only at roles and offsets, and loses the data in all thre
 """
 
 from miniredis.sentinel.group import MASTER, Group, Instance
+from miniredis.sentinel.link import NEVER
 
 
 def refuses_master(group: Group, replica: Instance) -> bool:
@@ -25,17 +26,26 @@ def data_age_ms(group: Group, replica: Instance, now: int) -> int:
     return replica.link_down_ms
 
 
-def is_blank(replica: Instance) -> bool:
-    """Return whether `replica` has no keys, and no master has told it since its start that there are none."""
-    return not replica.has_keys and not replica.has_followed and not replica.is_loading
+def is_blank(group: Group, replica: Instance) -> bool:
+    """Return whether `replica` has no keys, and nothing says that the group has none."""
+    if replica.has_keys or replica.has_followed or replica.is_loading:
+        return False
+    master = group.master
+    is_as_empty_as_master = master.info_at != NEVER and not master.has_keys and replica.origin == master.origin
+    return not is_as_empty_as_master
 
 
 def note_member(group: Group, server: Instance) -> None:
     """Remember the origin of `server` if its last INFO shows that it belongs to the group."""
     # Clients were sent to a process that ran before the failover.  So its keys are the group's, whatever their origin.
     was_master = server.kind == MASTER or server.started_at <= server.replaced_at
-    if was_master or group.has_master_at(server.follows):
+    # A replaced master that returns without its files must be demoted too, or it would take writes for good.
+    has_returned_empty = server.replaced_at != NEVER and server.began_empty
+    is_following = group.has_master_at(server.follows)
+    if was_master or has_returned_empty or is_following:
         server.member_origin = server.origin
+    if is_following:
+        server.replaced_at = NEVER
 
 
 def is_stranger(group: Group, replica: Instance) -> bool:

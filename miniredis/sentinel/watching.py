@@ -220,6 +220,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     sign_of_master = "master_link_down_since_seconds" if role == REPLICA else "second_repl_offset"
     instance.has_followed = number(sign_of_master, 0) != -1
     instance.origin = fields.get("data_origin", "")
+    instance.began_empty = fields.get("data_began_empty") == "1"
     is_just_promoted = role == MASTER and instance.kind == REPLICA and not has_restarted
     if not is_just_promoted:  # a promotion ends the refusal, but another leader may have to finish that failover
         instance.refused_origin = fields.get("master_link_refused_origin", "")

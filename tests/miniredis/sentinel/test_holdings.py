@@ -135,6 +135,17 @@ def test_a_replica_that_has_restarted_is_promoted_only_with_data(follows, info, 
     assert master_of(harness) == master
 
 
+@pytest.mark.parametrize(("origin", "master"), [(OURS, TWO), ("", ONE)], ids=["with its files", "without them"])
+def test_a_group_without_keys_fails_over_to_a_replica_that_has_restarted(origin, master):
+    harness = Harness(replicas=[TWO])
+    harness.peers[ONE].info["data_origin"] = OURS
+    harness.run(10_100)
+    restart(harness.peers[TWO], ONE, master_link_down_since_seconds=-1, data_origin=origin)
+    harness.peers[ONE].kill()
+    harness.run(20_000)
+    assert master_of(harness) == master
+
+
 # A stranger
 
 
@@ -168,8 +179,15 @@ def test_a_stranger_belongs_to_the_group_once_an_operator_lets_it_follow():
         {"data_origin": EMPTY},
         KEYS,
         {"data_origin": EMPTY, "uptime_in_seconds": 9, **KEYS},
+        {"data_origin": EMPTY, "data_began_empty": 1, **KEYS},
     ],
-    ids=["with its files", "empty", "without an origin", "empty before the failover, and written to"],
+    ids=[
+        "with its files",
+        "empty",
+        "without an origin",
+        "empty before the failover, and written to",
+        "empty, and written to",
+    ],
 )
 def test_a_replaced_master_is_demoted(info):
     harness = group_with_keys()
@@ -178,6 +196,16 @@ def test_a_replaced_master_is_demoted(info):
     restart(harness.peers[ONE], **info)
     harness.run(30_000)
     assert harness.peers[ONE].info["master_host"] == master_of(harness)
+
+
+def test_a_stranger_with_older_files_is_left_alone_at_the_address_of_a_replaced_master():
+    harness = group_with_keys()
+    harness.peers[ONE].kill()
+    harness.run_to("+failover-end")
+    harness.run(5000)
+    restart(harness.peers[ONE], data_origin=OTHER, **KEYS)
+    harness.run(30_000)
+    assert harness.peers[ONE].times("SLAVEOF") == []
 
 
 def test_a_new_sentinel_demotes_a_server_whose_origin_the_master_may_have_dropped():
