@@ -33,6 +33,8 @@ MEMBER_ID_REQUIRED = 79
 FENCED_INSTANCE = 82
 OUT_OF_STEP = (ILLEGAL_GENERATION, UNKNOWN_MEMBER, REBALANCE, FENCED_INSTANCE)
 """The errors which say that the group has gone on without this member, or is about to."""
+STARVED_S = 15.0
+"""After so long without a commit, the members of a group are left alone, so that they can make progress."""
 
 
 @dataclass(frozen=True)
@@ -288,6 +290,8 @@ class Crew:
         self.members: dict[asyncio.Task[None], Member] = {}
         self.read = self.shares = self.resumed = self.started = 0
         self.counts: dict[str, int] = {}
+        self._commits = 0
+        self._committed_at = 0.0
 
     async def run(self) -> None:
         """Start and end members until the run is over.  Raises Violated."""
@@ -301,12 +305,22 @@ class Crew:
                     self._ended(task)
                     task.result()
                 if not ended and not self.place.draining:
-                    await self._change_members()
+                    if not self._is_starved():
+                        await self._change_members()
                 elif not self.members:
                     self._start()
         finally:
             for task in list(self.members):
                 await self._kill(task)
+
+    def _is_starved(self) -> bool:
+        """Return whether no commit was answered for long.  On a slow network, members may be ended before they ask."""
+        now = asyncio.get_running_loop().time()
+        commits = self.group.mark().answers
+        if commits != self._commits or not commits:
+            self._commits = commits
+            self._committed_at = now
+        return now - self._committed_at > STARVED_S
 
     def _start(self, name: str = "") -> None:
         member = self.kind(
