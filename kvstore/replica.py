@@ -67,7 +67,7 @@ as_change = partial(tuple.__new__, Change)
 
 
 class Hiding(NamedTuple):
-    """What a write lacks to replace a sibling whose later timestamp hides it.  requests/overwrite.py explains that.
+    """What a write lacks to replace a sibling whose later timestamp hides it.  requests/write.py explains that.
 
     headers    keep HTTP's Last-Modified from going back
     """

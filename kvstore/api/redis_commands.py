@@ -241,7 +241,7 @@ def get(session: Session, name: bytes) -> None:
 
 @command("SET key value [option ...]")
 def set_(session: Session, name: bytes, value: bytes, *options: bytes) -> None:
-    """Write the value.  It replaces all earlier writes, as requests/overwrite.py explains."""
+    """Write the value.  It replaces all earlier writes, as requests/write.py explains."""
     if options:
         raise BadRequest(f"SET takes no options here; {INSTEAD.get(options[0].upper(), NO_EXPIRY)}")
     key = key_of(session.prefix, name)

@@ -13,8 +13,7 @@ A node of 0.16.0 or older does not know the message, so the next owner decides i
 conditions of its own clients without a lock.  So the guarantee holds only when all nodes are upgraded.
 """
 
-import asyncio
-from collections import Counter
+from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -46,8 +45,7 @@ class ConditionalWrites:
         self._coordinator = coordinator
         self._peers = coordinator.peers
         self._view = coordinator.view
-        self._locks: dict[bytes, asyncio.Lock] = {}
-        self._writes: Counter[bytes] = Counter()  # how many writes hold or await the lock of each key
+        self._locks: dict[bytes, deque[Reply]] = {}  # for each locked key, the writes that wait for it
         self._peers.serve_in_task(PUT_IF, self._on_put_if)
 
     @property
@@ -111,19 +109,25 @@ class ConditionalWrites:
     @asynccontextmanager
     async def _locked(self, key: bytes) -> AsyncIterator[None]:
         """Run the block when the earlier conditional writes of `key` have ended.  Raises Unavailable if they are slow."""
-        lock = self._locks.setdefault(key, asyncio.Lock())
-        self._writes[key] += 1
         deadline = self._peers.now() + self._peers.request_timeout
+        if key in self._locks:
+            await result_of(self._locks[key].append)
+        else:
+            self._locks[key] = deque()
         try:
-            async with lock:
-                if self._peers.now() > deadline:  # the client has got a timeout, and the queue must not grow
-                    raise Unavailable(f"{self._peers.name} is overloaded")
-                yield
+            if self._peers.now() > deadline:  # the client has got a timeout, and the queue must not grow
+                raise Unavailable(f"{self._peers.name} is overloaded")
+            yield
         finally:
-            self._writes[key] -= 1
-            if not self._writes[key]:
-                del self._writes[key]
-                del self._locks[key]
+            self._pass_lock_on(key)
+
+    def _pass_lock_on(self, key: bytes) -> None:
+        """Wake the next write of `key`, or unlock the key if none waits."""
+        if self._locks[key]:
+            wake = self._locks[key].popleft()
+            wake(None)
+        else:
+            del self._locks[key]
 
 
 def _after_reading(change: Change, found: Versions) -> Change:

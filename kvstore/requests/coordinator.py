@@ -31,9 +31,8 @@ from ..replica import Change, Replica, as_change
 from ..versions import decode
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
 from .operation import Operation
-from .overwrite import Overwrite
 from .read import Read
-from .write import Write
+from .write import Overwrite, Write
 
 OPERATIONS_MAX = 50_000
 """The most reads and writes that a node coordinates at once.  It is Riak's max_concurrent_requests."""

@@ -10,19 +10,36 @@ of the commit may be left, as in RabbitMQ.  But no acknowledgement counts withou
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from minirabbit.cluster.answers import Answer, Steps, all_of
 from minirabbit.cluster.commands import QueueGone
 
 if TYPE_CHECKING:
-    from minirabbit.cluster.forwarding import Forwarder
+    from minirabbit.cluster.outbox import Outbox
     from minirabbit.cluster.proxies import QueueProxy
     from minirabbit.connections.channel import Channel
     from minirabbit.connections.publications import Publication
     from minirabbit.connections.transaction import Settlement, Transaction
+
+
+class Forwarder(Protocol):
+    """What a commit needs of the client's node.  forwarding.py explains each part."""
+
+    outboxes: dict[int, Outbox]
+
+    def is_open(self, channel: Channel) -> bool: ...
+    def send(
+        self,
+        channel: Channel,
+        message: Any,
+        properties: Any,
+        queues: Any,
+        mandatory: bool,
+        on_answer: Callable[[Any], None],
+    ) -> None: ...
 
 
 def commit_steps(node: Forwarder, transaction: Transaction) -> Steps:

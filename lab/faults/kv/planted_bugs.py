@@ -18,10 +18,9 @@ from kvstore.replica import Replica
 from kvstore.requests.conditional import ConditionalWrites
 from kvstore.requests.coordinator import Coordinator
 from kvstore.requests.operation import Operation
-from kvstore.requests.overwrite import Overwrite
 from kvstore.requests.read import Read
 from kvstore.requests.tally import Tally
-from kvstore.requests.write import Write
+from kvstore.requests.write import Overwrite, Write
 from kvstore.storage import merge
 from kvstore.storage.bitcask import Bitcask
 from lab.faults.kv import scenes

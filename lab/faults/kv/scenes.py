@@ -6,13 +6,9 @@ tells each with its reply.
 
 import asyncio
 
-from kvstore.cluster.buckets import Quorum
-from kvstore.errors import PreconditionFailed
-from kvstore.replica import Change
-from kvstore.wire.conditions import Condition
 from lab.faults.frame import Violated
 from lab.faults.kv.scenario import NODES
-from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
+from lab.faults.kv.simulated_cluster import SimulatedCluster
 from lab.faults.redis.wire import ReplyError
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -41,16 +37,10 @@ class Cart:
 
     async def create(self, who: str, node: str, value: str) -> bool:
         """Write the cart as an HTTP PUT with `If-None-Match: *` does, and return whether that was acknowledged."""
-        change = Change(value.encode(), context={}, overwrite=True)
-        writes = self.cluster.nodes[node].conditional_writes
-        put = writes.put(BUCKET + b"cart", change, Condition(none_match="*"), Quorum(n=3, r=2, w=2), wants_copy=False)
-        try:
-            await self.world.spawn(node, put)
-        except PreconditionFailed as error:
-            self.world.note(f"{who} creates the cart with {value!r} through {node}, and is told that {error}")
-            return False
-        self.world.note(f"{who} creates the cart with {value!r} through {node}, and that is acknowledged")
-        return True
+        is_created = await self.cluster.create(node, b"cart", value.encode())
+        outcome = "that is acknowledged" if is_created else "is told that the key exists"
+        self.world.note(f"{who} creates the cart with {value!r} through {node}, and {outcome}")
+        return is_created
 
     async def get(self, who: str, node: str) -> tuple[bytes, list[str]]:
         """Read the cart with R=2, and return its context and its siblings."""

@@ -7,12 +7,15 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
-from kvstore.errors import KvError
+from kvstore.cluster.buckets import Quorum
+from kvstore.errors import KvError, PreconditionFailed
 from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
 from kvstore.node import Node
 from kvstore.options import OPTIONS
+from kvstore.replica import Change
 from kvstore.server import Server
 from kvstore.stats import stats_of
+from kvstore.wire.conditions import Condition
 from lab.faults.frame import Violated, wait_until
 from lab.faults.midway import crash_midway
 from lab.faults.redis.wire import Client
@@ -206,6 +209,17 @@ class SimulatedCluster(Stage):
             return ring.is_stable and len(node.view.up) == len(ring.members) == count and not node.peers.down
 
         await self.until(lambda: len(self._serving) == count and all(is_formed(self.nodes[n]) for n in self._serving))
+
+    async def create(self, name: str, key: bytes, value: bytes) -> bool:
+        """Write a key through one node with `If-None-Match: *`, and return whether that was acknowledged."""
+        change = Change(value, context={}, overwrite=True)
+        writes = self.nodes[name].conditional_writes
+        put = writes.put(BUCKET + key, change, Condition(none_match="*"), Quorum(n=3, r=2, w=2), wants_copy=False)
+        try:
+            await self.world.spawn(name, put)
+        except PreconditionFailed:
+            return False
+        return True
 
     async def call(self, name: str, *command: bytes | str | int) -> Any:
         """Return the reply of one node to one command.  Raises ReplyError."""
