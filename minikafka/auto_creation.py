@@ -31,10 +31,6 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.broker")
 
 Topic = CreateTopicsRequest.Topic
-REPLICATION_FACTORS = {
-    GROUP_OFFSETS: "offsets.topic.replication.factor",
-    TRANSACTIONS: "transaction.state.log.replication.factor",
-}
 
 
 class AutoCreation:
@@ -76,12 +72,13 @@ class AutoCreation:
 
     def _log_refusal(self, result: CreateTopicsResponse.Topic) -> None:
         """Log why a topic was not created.  If an internal topic waits for brokers, name the remedy."""
-        if result.name not in REPLICATION_FACTORS or result.error_code != ErrorCode.INVALID_REPLICATION_FACTOR:
+        if not is_internal(result.name) or result.error_code != ErrorCode.INVALID_REPLICATION_FACTOR:
             logger.warning("Topic %s cannot be created: %s", result.name, result.error_message)
             return
         text = (
             f"Topic {result.name} waits for more brokers: {result.error_message}  "
-            f"Start them, or restart this broker with a lower {' and '.join(REPLICATION_FACTORS.values())}"
+            "Start them, or restart this broker with a lower offsets.topic.replication.factor and "
+            "transaction.state.log.replication.factor"
         )
         if text not in self._logged:  # each waiting client asks several times a second
             self._logged.add(text)
@@ -103,7 +100,7 @@ class AutoCreation:
             }
         elif name == TRANSACTIONS:
             partitions = settings.transaction_state_log_num_partitions
-            replicas = self._replication_factor(REPLICATION_FACTORS[TRANSACTIONS])
+            replicas = self._replication_factor("transaction.state.log.replication.factor")
             configs = {
                 "cleanup.policy": "compact",
                 "segment.bytes": str(settings.transaction_state_log_segment_bytes),
@@ -120,7 +117,7 @@ class AutoCreation:
 
     def offsets_replication_factor(self) -> int:
         """Return how many replicas __consumer_offsets gets."""
-        return self._replication_factor(REPLICATION_FACTORS[GROUP_OFFSETS])
+        return self._replication_factor("offsets.topic.replication.factor")
 
     def _replication_factor(self, setting: str) -> int:
         """Return the value of `setting`, or 1 if nobody has set it and this node is the whole cluster.
