@@ -13,6 +13,7 @@ import math
 import ssl
 import time
 from dataclasses import dataclass, field
+from typing import Any
 
 from serving.open_files import allow_many_files
 from serving.system import lowest_free_descriptor
@@ -69,8 +70,9 @@ class Reserve:
     def guard_handshakes(self, context: ssl.SSLContext, is_peer: bool = False) -> None:
         """Let a handshake fail if there is no room for its socket.  The server itself would see it only afterwards."""
         reserve = self
+        base: Any = context.sslobject_class  # a server may have a class of its own
 
-        class GuardedTls(ssl.SSLObject):
+        class GuardedTls(base):  # type: ignore[misc]
             def do_handshake(self) -> None:
                 if self.server_side and not reserve.admits_socket(is_peer):
                     raise ssl.SSLError("too many open files")

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import ssl
 from types import SimpleNamespace
 
 import pytest
@@ -71,6 +72,19 @@ async def test_a_listener_closes_a_silent_socket_and_warns_once(next_descriptor,
     finally:
         listener.stop_accepting()
     assert [record.message.partition(",")[0] for record in caplog.records] == ["New connections are closed"]
+
+
+def test_the_guard_keeps_the_checks_that_a_server_has_put_into_its_handshakes(next_descriptor):
+    class Checked(ssl.SSLObject):
+        def do_handshake(self):
+            raise ssl.SSLError("the server's own check")
+
+    next_descriptor(3)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.sslobject_class = Checked
+    reserve.guard_handshakes(context)
+    with pytest.raises(ssl.SSLError, match="own check"):
+        context.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True).do_handshake()
 
 
 async def test_a_site_closes_a_silent_socket(next_descriptor, tls):
