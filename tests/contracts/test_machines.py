@@ -90,6 +90,11 @@ def idle_sockets(machine):
     with machine.running(files_max=FILES_MAX) as server:
         process = psutil.Process(machine.process.pid)
         ports = {each.laddr for each in process.net_connections() if each.status == psutil.CONN_LISTEN}
+
+        def is_exhausted():
+            """The loop has a spare descriptor that it frees now and then, and a server may have ended already."""
+            return machine.process.poll() is not None or process.num_fds() >= FILES_MAX - 1
+
         with ExitStack() as sockets:
 
             def flood():
@@ -99,8 +104,8 @@ def idle_sockets(machine):
                     for _ in range(FILES_MAX):
                         with suppress(ConnectionError):
                             sockets.enter_context(socket.create_connection(address))
-                until(lambda: SOCKETS_ARE_REFUSED in machine.output.read_text() or process.num_fds() == FILES_MAX)
-                assert process.num_fds() < FILES_MAX, "the sockets have taken all descriptors"
+                until(lambda: SOCKETS_ARE_REFUSED in machine.output.read_text() or is_exhausted())
+                assert not is_exhausted(), "the sockets have taken all descriptors"
 
             case_of(machine.row, "IDLE_SOCKETS")(server, flood)
         until(lambda: stays_open((server.host, server.port)))
