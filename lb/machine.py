@@ -100,13 +100,12 @@ def _writer(path: str) -> Callable[[bytes], None] | None:
         return None
 
     def write(lines: bytes) -> None:
-        is_stdout = path == "-"
-        with (
-            open(sys.stdout.fileno(), "wb", closefd=False)
-            if is_stdout
-            else open(path, "ab", opener=open_private) as file
-        ):
-            file.write(lines)
+        if path == "-":
+            with open(sys.stdout.fileno(), "wb", closefd=False) as output:
+                output.write(lines)
+        else:
+            with open(path, "ab", opener=open_private) as file:
+                file.write(lines)
 
     try:
         write(b"")  # a path that cannot be written is reported at the start
