@@ -24,6 +24,7 @@ class Watcher:
         self._nodes: list[Node] = []
         self._writes: dict[tuple[bytes, int, int], Sibling] = {}
         self._ever_seen: defaultdict[tuple[str, bytes], Vector] = defaultdict(dict)
+        self._replaced_unseen: defaultdict[bytes, Vector] = defaultdict(dict)  # a joining node follows such a write too
         self._reaped: defaultdict[bytes, Vector] = defaultdict(dict)
 
     def watch(self, node: Node) -> None:
@@ -36,6 +37,7 @@ class Watcher:
             digests = put(partition, key, kind, value)
             before = held.get(key, NOTHING)
             if key in node.replica.unreadable and self._is_only_owner(node, key):  # a SET may replace that copy unseen
+                self._replaced_unseen[key] = join(self._replaced_unseen[key], before.vector)
                 before = NOTHING
             held[key] = decode(value)
             if kind == DROPPED:
@@ -88,7 +90,8 @@ class Watcher:
 
     def _stored(self, name: str, key: bytes, before: Versions, after: Versions) -> None:
         self._ever_seen[name, key] = join(self._ever_seen[name, key], after.vector)
-        if not all(covers(after.vector, sibling) for sibling in before.siblings):
+        replaced = join(after.vector, self._replaced_unseen[key])
+        if not all(covers(replaced, sibling) for sibling in before.siblings):
             self.violations.append(f"{name} has overwritten {key!r} with a copy that had not seen its own")
         for sibling in after.siblings:
             if self._writes.setdefault((key, *sibling[:2]), sibling) != sibling:

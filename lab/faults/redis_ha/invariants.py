@@ -56,8 +56,11 @@ def _list_after_power_loss(server: Server, writer: int) -> list[bytes]:
     log = LogFolder(disk, folder.directory, server.settings.appenddirname, folder.prefix)
     log.read()
     engine.loading = logger.disabled = True  # no server is starting, so the trace must not tell of loading
+    restore = Restore(engine, disk, engine.persistence.state)
+    snapshot = f"{folder.directory}/{server.settings.dbfilename}"
+    has_only_snapshot = not folder.exists and disk.exists(snapshot)  # a graceful shutdown has deleted the default log
     try:
-        list(Restore(engine, disk, engine.persistence.state).from_log(log))
+        list(restore.from_snapshot(snapshot) if has_only_snapshot else restore.from_log(log))
     finally:
         logger.disabled = False
     database, key = list_of(writer)
