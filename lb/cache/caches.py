@@ -39,7 +39,8 @@ class Cache:
     route: int  # the route's number, which changes with its settings
     name: bytes
     counts: Counter[str]
-    names_client: bool  # an edit tells the backend who the client is
+    client_fields: frozenset[bytes]  # the names of those in which an edit tells the backend who the client is
+    constant_fields: frozenset[Field]  # those that an edit gives to every request; all these names are in lower case
     trusts_proxies: bool
     is_cdn: bool  # the cache works for the backends, and not for the clients
     guesses: bool = False  # a response without a lifetime gets one
@@ -91,6 +92,8 @@ class Caches:
         assert settings
         new_store = Store(settings.size, settings.max_object or settings.size // 8)
         edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
+        filled = [field for each in edits for field in each.fill]
+        constants = [field for each in edits for field in each.set + each.add]
         # The name "sessionid" gives the prefix "sessionid=", and "wp_*" gives "wp_".
         cookie_prefixes = [f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies]
         cache = Cache(
@@ -98,7 +101,8 @@ class Caches:
             route=next(self._numbers),
             name=settings.name.encode(),
             counts=self.counts,
-            names_client=any(each.names_client for each in edits),
+            client_fields=frozenset(name.lower() for name, template in filled if b"{client}" in template),
+            constant_fields=frozenset((name.lower(), value) for name, value in constants),
             trusts_proxies=bool(listener.trusted_proxies),
             is_cdn=listener.forward_proxy is None,
             guesses=settings.guess_lifetimes,

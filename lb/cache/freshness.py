@@ -10,7 +10,7 @@ whether it is still right.
 
 Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
 stores only what a backend offers to it, unless `guess_lifetimes` is set.  Even then it guesses nothing about a request that
-is visibly *personal*: one that has Cookie or Authorization, or whose client is named in a field that the balancer adds.
+is visibly *personal*, such as one with a cookie.  personal.py has the rule for those.
 
 Sources: RFC 9111 §3 (storing), §4.2 (freshness), §5.2 (directives); RFC 5861 (the two stale windows); RFC 9213 (CDNs).
 """
@@ -33,8 +33,13 @@ HEURISTIC_SHARE = 0.1
 HEURISTIC_SECONDS_MAX = 86_400
 FORBID_STALE = frozenset((b"must-revalidate", b"proxy-revalidate", b"s-maxage"))
 """A response with one of these directives is never served stale."""
-ALLOW_AUTHORIZATION = frozenset((b"public", b"must-revalidate", b"s-maxage"))
-"""The response to a request with credentials is stored only if it has one of these directives (§3.5)."""
+ALLOW_AUTHORIZATION = frozenset((b"public", b"s-maxage"))
+"""The response to a request with Authorization is stored only if it has one of these directives.
+
+§3.5 names must-revalidate too, but backends write that for browsers.
+"""
+FOR_SHARED_CACHES = ALLOW_AUTHORIZATION | {b"CDN"}
+"""With one of these, a backend shows that it has thought of shared caches.  `max-age` alone may be meant for a browser."""
 NO_ARGUMENT = b""
 """The value of a directive that stands alone.  With an argument, `private` and `no-cache` concern only the named fields."""
 
@@ -84,6 +89,7 @@ class Freshness:
 
     lifetime: float
     is_heuristic: bool  # the response names no lifetime, so `lifetime` is a guess, or 0
+    is_for_all: bool  # it addresses shared caches, so it may be stored even if its request was personal
     must_revalidate: bool  # it is never served stale
     while_revalidating: int  # the window of stale-while-revalidate, which begins when the lifetime ends
     if_error: int  # the window of stale-if-error, which begins then too
@@ -117,18 +123,20 @@ class Freshness:
 
 
 def directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
-    """Return the directives that a response gives to this cache, with Expires as one of them.
+    """Return the directives that a response gives to this cache.
+
+    Real directives are in lower case.  "Expires" holds that field, and "CDN" says that they come from CDN-Cache-Control.
 
     is_cdn   the cache works for the backend, so a valid CDN-Cache-Control replaces both Cache-Control and Expires
     """
     if is_cdn:
         cdn_directives = syntax.targeted_directives(response.get(b"cdn-cache-control", b""))
         if cdn_directives:
-            return cdn_directives
+            return cdn_directives | {b"CDN": NO_ARGUMENT}
 
     directives = syntax.directives(response.get(b"cache-control", b""))
     if b"expires" in response:
-        directives[b"Expires"] = response[b"expires"]  # real directives are in lower case, so none has this name
+        directives[b"Expires"] = response[b"expires"]
     return directives
 
 
@@ -143,13 +151,14 @@ def freshness_of(head: ResponseHead, said: Directives, date: int, guesses: bool 
     if lifetime is None:
         lifetime = _guessed_lifetime(head, date) if guesses else 0.0
 
+    is_for_all = not FOR_SHARED_CACHES.isdisjoint(said)
     must_revalidate = said.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(said)
     if must_revalidate:
-        return Freshness(lifetime, is_heuristic, must_revalidate, while_revalidating=0, if_error=0)
+        return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating=0, if_error=0)
 
     while_revalidating = seconds(said.get(b"stale-while-revalidate", b""))
     if_error = seconds(said.get(b"stale-if-error", b""))
-    return Freshness(lifetime, is_heuristic, must_revalidate, while_revalidating, if_error)
+    return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating, if_error)
 
 
 def _explicit_lifetime(directives: Directives, date: int) -> float | None:
@@ -191,7 +200,7 @@ def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bo
 def may_store(head: ResponseHead, said: Directives, freshness: Freshness, authorized: bool, personal: bool) -> bool:
     """Return whether a shared cache may store a response to GET, and could ever use it (§3, §3.5).
 
-    authorized   the request had credentials
+    authorized   the request had Authorization
     personal     the request visibly named its user
     """
     values = head.values

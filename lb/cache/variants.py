@@ -29,6 +29,8 @@ STEERING: Names = (b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
 ORIGIN: Names = (b"forwarded", b"x[-_]forwarded[-_](?!for:)[^:]*")
 """The fields in which a trusted proxy reports the scheme and the host.  A backend builds its links from them."""
 VARY_BYTES_MAX = 512
+LIST_OF_NAMES = re.compile(rb"[-\w., \t]*")
+"""A Vary with any other character is `*`, or a mistake such as `Cookie;`, which may hide the name of a credential."""
 UNORDERED = frozenset((b"accept-charset", b"accept-encoding"))
 """Whichever member of these lists a backend picks, the user sees the same.  Of equal languages, it may pick the first."""
 CASELESS = UNORDERED | {b"accept-language"}
@@ -71,7 +73,7 @@ def picked(lines: bytes, names: Names) -> dict[bytes, bytes]:
 
 def can_match(vary: bytes) -> bool:
     """Return whether a response with this Vary field can be reused."""
-    return b"*" not in vary and len(vary) <= VARY_BYTES_MAX
+    return len(vary) <= VARY_BYTES_MAX and LIST_OF_NAMES.fullmatch(vary) is not None
 
 
 def names_in(vary: bytes) -> set[bytes]:

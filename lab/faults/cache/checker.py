@@ -70,8 +70,8 @@ def _noticed_by(failed_at: float, history: History) -> float:
 def _of_content(visit: Visit, note: Note) -> Iterator[str]:
     if note.page is not visit.page or note.language not in ("", visit.sent["accept-language"]):
         yield f"the response to another request, for {note.page.path} in the language {note.language!r}"
-    if note.owner not in ("", visit.sent["x-user"]):
-        yield f"{visit.sent['x-user']} got the private page of {note.owner}"
+    if note.owner not in ("", visit.sent["x-name"]):
+        yield f"{visit.sent['x-name']} got the private page of {note.owner}"
     if visit.status == 304 and visit.sent.get("if-none-match") != f'"{note.tag}"':
         yield "a 304 for a body that the visitor does not have"
     if visit.body is not None and visit.status in (200, 206) and visit.habit != "peeks":

@@ -45,7 +45,7 @@ def fields_of(random: Random, number: int, habit: str) -> dict[str, str]:
     """Return the fields of a request from one of three users, who may be logged in."""
     user = random.choice(("ann", "bob", "eve"))
     login = random.choice(({}, {}, {"cookie": f"user={user}"}, {"authorization": f"Bearer {user}"}))
-    own = {"host": "shop", "x-visit": str(number), "x-user": user, "accept-language": random.choice(("en", "de"))}
+    own = {"host": "shop", "x-visit": str(number), "x-name": user, "accept-language": random.choice(("en", "de"))}
     return own | login | HABITS[habit]
 
 

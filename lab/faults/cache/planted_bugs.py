@@ -11,6 +11,7 @@ from lb.cache.caches import key_of
 from lb.cache.delivery import Delivery
 from lb.cache.fetch import Fetch
 from lb.cache.freshness import Freshness
+from lb.cache.personal import credentials_in
 from lb.cache.step import CachedRequest
 from lb.cache.store import Entry, Store
 from lb.fast.repeated_hits import repeat_hit
@@ -75,13 +76,13 @@ BUGS = [
     Bug("set-cookie-stored", "A response that sets a cookie is stored.",
         Change(freshness.may_store, ' or b"set-cookie" in values', ""),
         verdict="the private page of", needs=under("greeting", "reload"), seed=1),
-    Bug("authorization-ignored", "A response to a request with credentials is stored.",
-        Change(freshness.may_store, "if authorized and", "if False and"),
-        verdict="the private page of", needs=under("account", "purge"), seed=2),
+    Bug("credentials-ignored", "A response with only max-age is stored, although its request had a cookie.",
+        Change(CachedRequest.may_share, "freshness.is_for_all", "True"),
+        verdict="the private page of", needs=under("forgetful", "purge"), seed=2),
     Bug("heuristic-for-cookies", "A request with a cookie gets a guessed lifetime.",
-        Change(CachedRequest.is_personal, 'b"cookie"', 'b"cake"'),
+        Change(credentials_in, "not is_credential(name)", "True"),
         verdict="the private page of", needs=under("careless", "purge", guesses=True), seed=1),
-    Bug("guess-unasked", "A page behind an API key gets a guessed lifetime, although no setting asks for that.",
+    Bug("guess-unasked", "A page behind an unknown credential gets a guessed lifetime, although no setting asks for that.",
         Change(freshness.freshness_of, " if guesses else 0.0", ""),
         verdict="the private page of", needs=under("keyed", "reload"), seed=1),
     Bug("304-shortens-vary", "A 304 that leaves Cookie out of Vary makes one user's page everybody's.",

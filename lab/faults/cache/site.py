@@ -41,11 +41,12 @@ KINDS = {
     "lenient": Kind({"cache-control": "max-age=2, stale-while-revalidate=3"}, 2, while_revalidating=3),
     "robust": Kind({"cache-control": "max-age=1, stale-if-error=60"}, 1, if_error=60),
     "translated": Kind({"cache-control": "max-age=5", "vary": "accept-language"}, 5),
-    "private": Kind({"cache-control": "max-age=500, private"}, personal_by="x-user"),
-    "greeting": Kind({"cache-control": "max-age=500", "set-cookie": "seen=1"}, personal_by="x-user"),
+    "private": Kind({"cache-control": "max-age=500, private"}, personal_by="x-name"),
+    "greeting": Kind({"cache-control": "max-age=500", "set-cookie": "seen=1"}, personal_by="x-name"),
     "account": Kind({"cache-control": "max-age=5"}, 5, personal_by="authorization"),
+    "forgetful": Kind({"cache-control": "max-age=5"}, 5, personal_by="cookie"),
     "careless": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, 86_400, personal_by="cookie"),
-    "keyed": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, personal_by="x-user"),
+    "keyed": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, personal_by="x-name"),
     "session": Kind(
         {"cache-control": "max-age=2", "vary": "accept-language, cookie"},
         2,
@@ -54,7 +55,7 @@ KINDS = {
     ),
     "live": Kind({"cache-control": "max-age=2"}, 2, is_live=True),
 }
-POLL, POLL_S = Kind({"cache-control": "private, no-store"}, personal_by="x-user"), 3
+POLL, POLL_S = Kind({"cache-control": "private, no-store"}, personal_by="x-name"), 3
 """A long poll.  After so many seconds it takes a message out of its user's mailbox, if its connection is still open."""
 
 
@@ -128,7 +129,7 @@ class Site:
         if line[0] == "PUT" or page.kind.is_live:
             self.versions[host, page.path] += 1
         language = asked["accept-language"] if "vary" in page.kind.fields else ""
-        owner = asked["x-user"] if page.kind.personal_by in asked else ""
+        owner = asked["x-name"] if page.kind.personal_by in asked else ""
         note = Note(page, host, self.versions[host, page.path], language, owner, int(asked["x-visit"]), now())
         fields = {**page.kind.fields, "etag": f'"{note.tag}"', "x-note": len(self.notes)}
         fields["date"] = formatdate(wall_ms // 1000, usegmt=True)

@@ -84,11 +84,11 @@ async def test_a_purge_finds_every_spelling_of_a_path_and_refuses_an_inner_star(
 async def test_the_sides_of_a_split_do_not_mix(rig):
     old, new = await rig.several("ab")
     old.answer, new.answer = response(body=b"old"), response(body=b"new")
-    split = 'cache = {}\nsplit = { pool = "new", percent = 50, by = "header:User" }'
+    split = 'cache = {}\nsplit = { pool = "new", percent = 50, by = "header:Visitor" }'
     await rig.start(split, f"[pools.new]\nbackends = [{new.port}]", [old.port])
-    cached = [(await get(rig, f"User: {user}")).body for user in range(10)]
+    cached = [(await get(rig, f"Visitor: {user}")).body for user in range(10)]
     assert (len(old.requests), len(new.requests)) == (1, 1)
-    assert cached == [(await get(rig, f"User: {user} | Cache-Control: no-store")).body for user in range(10)]
+    assert cached == [(await get(rig, f"Visitor: {user} | Cache-Control: no-store")).body for user in range(10)]
 
 
 @simulated
@@ -125,7 +125,12 @@ async def test_what_the_balancer_adds_for_one_client_is_not_stored(rig):
     ("edits", "answer", "fields", "is_reused"),
     [
         ('fill.Who = "{client}"', OLD, "", False),
-        ('fill.Who = "{client}"', FRESH, "", True),
+        ('fill.Who = "{client}"', FRESH, "", False),
+        ('fill.Who = "{client}"', f"{FRESH}, public", "", True),
+        ('fill.Who = "{client}"', f"{FRESH} | Vary: Who", "", True),
+        ('set.X-Origin-Secret = "sesame"', FRESH, "X-Origin-Secret: mine", True),
+        ('add.X-Token = "sesame"', FRESH, "", True),
+        ('add.X-Token = "sesame"', FRESH, "X-Token: mine", False),
         ('fill.Who = "{request_id}"', f"{FRESH} | Vary: Who", "", False),
         ('fill.Where = "{scheme}"', OLD, "", True),
         ('remove = "Cookie"', OLD, "Cookie: a=1", True),
@@ -137,6 +142,21 @@ async def test_what_the_balancer_adds_for_one_client_is_not_stored(rig):
 async def test_the_cache_sees_a_request_after_its_edits(rig, edits, answer, fields, is_reused):
     await start(rig, response(answer), f"request_headers.{edits}", cache=GUESSING)
     assert await hits(rig, fields, fields) == [False, is_reused]
+
+
+@pytest.mark.parametrize(
+    ("cookies", "is_reused"), [("lb_web=1", True), ("lb_web=1; session=ann", False), ("lb_web=1,session=ann", False)]
+)
+@simulated
+async def test_the_sticky_cookie_is_no_credential(rig, cookies, is_reused):
+    await start(rig, pool='sticky.by = "cookie"')
+    assert await hits(rig, f"Cookie: {cookies}", "") == [False, is_reused]
+
+
+@simulated
+async def test_cache_status_says_that_a_response_was_not_stored_because_of_its_request(rig):
+    await start(rig)
+    assert (await get(rig, "Cookie: session=ann"))["cache-status"] == "mini-lb; fwd=uri-miss; detail=personal"
 
 
 @on_sockets
