@@ -208,6 +208,9 @@ class Selector:
             and (self.all_channels or command.name not in CHANNEL_ARGUMENTS)
         )
 
+    def may_read(self, key: bytes) -> bool:
+        return self.all_keys or self._allows_key(key, READ)
+
     def allows_channel(self, channel: bytes, *, is_pattern: bool = False) -> bool:
         """Return whether a channel is allowed.  A pattern of PSUBSCRIBE must be equal to an allowed pattern."""
         if self.all_channels:

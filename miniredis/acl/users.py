@@ -152,6 +152,10 @@ class User:
                 return True
         return False
 
+    def may_read(self, key: bytes) -> bool:
+        """Return whether the patterns of some selector allow reading `key`, whatever its commands are."""
+        return any(selector.may_read(key) for selector in self.selectors)
+
     def allows_channel(self, channel: bytes, *, is_pattern: bool = False) -> bool:
         return any(selector.allows_channel(channel, is_pattern=is_pattern) for selector in self.selectors)
 

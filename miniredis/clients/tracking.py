@@ -6,7 +6,8 @@
 
 The notes cost memory, so `tracking-table-max-keys` bounds them.  If there are more, the oldest keys are invalidated although
 they have not changed.  That is safe: the client only reads them again.  In *broadcast* mode there are no notes, and a client
-hears of every changed key that begins with one of its prefixes.  Both modes go by the key's name, whatever its database is.
+hears of every changed key that begins with one of its prefixes, if its user may read that key.
+Both modes go by the key's name, whatever its database is.
 
 An invalidation must never overtake the reply that it invalidates, or the client would keep the old value forever.  So what a
 client's own command causes is sent after that command's reply (`Session.held_pushes`).
@@ -145,7 +146,8 @@ class Tracking:
             for session in self.listeners.get(prefix, ()):
                 keys = []
                 for key, change in changes:
-                    if change.by_script or not _skipped_by_noloop(session, change.client):
+                    wants_it = change.by_script or not _skipped_by_noloop(session, change.client)
+                    if wants_it and session.account.may_read(key):
                         keys.append(key)
                 if keys:
                     self._send(session, keys)

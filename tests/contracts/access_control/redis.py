@@ -169,7 +169,6 @@ RIGHTS = Rights(
         (
             "monitor: -monitor",
             "monitor: default*",
-            "tracking: resetkeys",
             "tracking: default*",
             "channel: -subscribe",
             "replica: -sync",

@@ -103,3 +103,14 @@ def test_nothing_is_kept_of_clients_that_have_gone(redis):
         client.end()
     table = redis.engine.tracking
     assert (table.readers, table.listeners, table.keys_of, redis.engine.tracked) == ({}, {}, {}, False)
+
+
+def test_a_broadcast_names_only_the_keys_that_the_user_may_read(redis):
+    redis.ask("ACL SETUSER limited on nopass ~public:* %W~log:* (%R~shared:*) +@all")
+    client = redis.connect()
+    client.speak(3)
+    redis.ask("AUTH limited any", client=client)
+    redis.ask("CLIENT TRACKING ON BCAST", client=client)
+    redis.ask("MSET public:1 a secret:1 a log:1 a shared:1 a")
+    redis.advance(1)
+    assert redis.heard(client) == ["invalidate", ["public:1", "shared:1"]]
