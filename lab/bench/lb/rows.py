@@ -95,7 +95,7 @@ ORIGIN = """server {{ {listen} root .; sendfile on;
     location /small {{ return 200 "hello, world\\n"; }}
     location /pages {{ add_header ETag '"$request_id"'; add_header Cache-Control "private, max-age=$request_length";
         add_header Vary Accept-Encoding; add_header X-Content-Type-Options nosniff; return 200 "hello $http_cookie\\n"; }}
-    location /cached {{ add_header ETag '"$request_id"'; add_header Cache-Control max-age=3600;
+    location /cached {{ add_header ETag '"$request_id"'; add_header Cache-Control "public, max-age=3600";
         add_header Vary Accept-Encoding; return 200 "hello $uri\\n"; }}
     location /varied {{ add_header X-Asked $request_uri; return 200 "hello, world\\n"; }} }}"""
 
