@@ -10,9 +10,10 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from ratelimit.config.watched_file import read_text, signature
+from ratelimit.config.watched_file import signature
 from serving.clock import SystemClock, steady_clock
 from serving.dialling import dialling_context
+from serving.encodings import read_text
 from serving.listener import ListenError, tls_context
 from serving.open_files import allow_many_files, open_private
 from serving.resolver import look_up

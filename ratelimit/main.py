@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from serving.advancing import jumps
 from serving.config import Given, SettingError
-from serving.encodings import decode_utf8
+from serving.encodings import decode_utf8, read_text
 from serving.logs import LEVELS
 from serving.open_files import allow_many_files
 from serving.program import Process, Program, StartError, include_files
@@ -20,7 +20,6 @@ from serving.program import main as run
 from .clock import steady_ms
 from .config.reload import RulesFile
 from .config.rules_file import RulesError
-from .config.watched_file import read_text
 from .service.options import OPTIONS, read_file
 from .service.typed_settings import ServiceSettings
 

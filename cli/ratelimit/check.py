@@ -90,7 +90,7 @@ def parsed(headers: tuple[str, ...]) -> dict[str, str]:
 def read(rules: Path) -> Any:
     """Return the RuleSet of a file.  Raises click.ClickException with every mistake in it."""
     from ratelimit.config.rules_file import RulesError, read_rules
-    from ratelimit.config.watched_file import read_text
+    from serving.encodings import read_text
 
     try:
         return read_rules(read_text(str(rules)), str(rules))

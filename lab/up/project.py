@@ -39,9 +39,8 @@ from ratelimit.config.toml_reading import (
     text,
     truth,
 )
-from ratelimit.config.watched_file import read_text
 from serving.config import Given, SettingError
-from serving.encodings import decode_bytes, decode_properties
+from serving.encodings import decode_bytes, decode_properties, read_text
 
 PORT = number(0, 65500)
 NODES_MAX = 9

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Any
 
 from mini_former import keep_former_names
+from serving.encodings import read_text
 
 from ..clock import steady_ms
 from ..matching.rules import RuleSet
@@ -24,7 +25,7 @@ from ..stores.failing import Guard
 from ..stores.memory import MemoryStore
 from .pitfalls import outside_the_service
 from .rules_file import RulesError, read_rules
-from .watched_file import WatchedFile, read_text, signature
+from .watched_file import WatchedFile, signature
 
 logger = logging.getLogger("ratelimit")
 

@@ -10,30 +10,12 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 LOOK_MS = 1000
 SETTLE_MS = 100
 """How long a changed file must stay the same before it is read."""
-
-
-def read_text(path: str) -> str:
-    """Read a UTF-8 file, with or without a byte order mark.  Raises OSError, or ValueError for another encoding.
-
-    No bad byte is replaced, because a rule with a misread path would never apply.
-    """
-    data = Path(path).read_bytes().removeprefix(BOM_UTF8)
-    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        raise ValueError("the file is UTF-16: save it as UTF-8")
-    try:
-        return data.decode().replace("\r\n", "\n").replace("\r", "\n")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        wrong = data[error.start]
-        raise ValueError(f"line {line} holds the byte {wrong:#04x}, which is not UTF-8: save it as UTF-8") from None
 
 
 def signature(path: str) -> Any:

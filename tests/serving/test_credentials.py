@@ -8,7 +8,9 @@ CREDENTIALS = (
     "Cookie Authorization Proxy-Authorization X-Api-Key X-Auth-Token X-Session-Id X-Origin-Secret X-Password "
     "X-Forwarded-User X-User-Id X-Email Cf-Access-Jwt-Assertion X-Amzn-Oidc-Identity X-Client-Cert"
 )
-OTHERS = "Host Accept Accept-Language User-Agent Idempotency-Key Sec-Fetch-User Sec-WebSocket-Key X-Request-Id Keep-Alive"
+OTHERS = (
+    "Host Accept Accept-Language User-Agent Idempotency-Key Sec-Fetch-User Sec-WebSocket-Key X-Request-Id Keep-Alive"
+)
 
 
 @pytest.mark.parametrize("name", CREDENTIALS.split())

@@ -14,7 +14,7 @@ def test_the_byte_order_mark_is_not_a_part_of_the_text(decode):
 
 @pytest.mark.parametrize("decode", [decode_utf8, decode_properties, decode_bytes])
 def test_utf16_is_refused_with_the_remedy(decode):
-    with pytest.raises(ValueError, match="the file is UTF-16: save it as UTF-8"):
+    with pytest.raises(ValueError, match="not text in UTF-8: save it as UTF-8"):
         decode(TEXT.encode("utf-16"))
 
 
@@ -23,8 +23,8 @@ def test_java_properties_that_are_not_utf8_are_latin1():
 
 
 def test_toml_that_is_not_utf8_is_refused_by_line():
-    with pytest.raises(ValueError, match="line 2 holds the byte 0xf6, which is not UTF-8"):
-        decode_utf8(b"# rules\n" + TEXT.encode("latin-1"))
+    with pytest.raises(ValueError, match="line 2 holds the byte 0xf6, which is not text in UTF-8"):
+        decode_utf8("#\n".encode("utf-8-sig") + TEXT.encode("latin-1"))
 
 
 def test_values_of_redis_conf_keep_their_bytes():

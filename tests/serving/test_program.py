@@ -139,7 +139,10 @@ def test_standard_input_is_decoded_as_a_file_is():
             "port x\n".encode("utf-8-sig"),
             "standard input, line 1: 'port x': argument couldn't be parsed into an integer",
         ),
-        ("port 1\n".encode("utf-16"), "standard input: the file is UTF-16: save it as UTF-8"),
+        (
+            "port 1\n".encode("utf-16"),
+            "standard input: line 1 holds the byte 0x00, which is not text in UTF-8: save it as UTF-8",
+        ),
     ):
         done = subprocess.run(command, cwd=ROOT, input=text, capture_output=True, timeout=DEADLINE_SECONDS)
         assert (done.returncode, done.stderr.decode()) == (1, f"lines: {said}\n")

@@ -8,6 +8,7 @@ from collections import ChainMap
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from serving.encodings import decode_bytes, decode_utf8
 from serving.readers import lines_of
 
 TEXT_MAX = 1_000_000
@@ -21,6 +22,8 @@ ASSIGNMENT = re.compile(
 )
 """A name, and a value in single quotes, in double quotes or without any."""
 BETWEEN_ASSIGNMENTS = re.compile(r"(?:\s|#.*)*")
+UNDECODED_BYTE = re.compile("[\udc80-\udcff]")
+"""What `decode_bytes` makes of a byte that is not UTF-8."""
 ESCAPE = re.compile(r"\\(0[0-3][0-7]{2}|.)")
 ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"', "$": "$$"}
 
@@ -29,19 +32,18 @@ class ComposeError(Exception):
     """A compose file cannot be read or honoured.  The text has a line for each reason."""
 
 
-def read_text(path: Path, errors: str = "strict") -> str:
+def read_text(path: Path, decode: Callable[[bytes], str] = decode_utf8) -> str:
     """Return the text of a file, with line feeds for all line ends.  Raises ComposeError."""
     try:
         with path.open("rb") as file:
             content = file.read(TEXT_MAX + 1)
         if len(content) > TEXT_MAX:
             raise ComposeError(f"{path}: is larger than {TEXT_MAX} bytes")
-        encoding = "utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
-        return "\n".join(lines_of(content.decode(encoding, errors)))
+        return "\n".join(lines_of(decode(content)))
     except OSError as error:
         raise ComposeError(f"{path}: {error.strerror}") from None
-    except ValueError:
-        raise ComposeError(f"{path}: is not text in UTF-8: save it in that encoding") from None
+    except ValueError as error:
+        raise ComposeError(f"{path}: {error}") from None
 
 
 def interpolate(text: str, variables: Mapping[str, str], on_unset: Callable[[str], None] = lambda name: None) -> str:
@@ -90,7 +92,7 @@ def read_env_file(path: Path, outer: Mapping[str, str], earlier: Mapping[str, st
 
     A value may refer to `outer`, or else to an earlier variable.  A name without a value takes it from `outer`.
     """
-    text = read_text(path, errors="replace")  # a comment may be in any encoding
+    text = read_text(path, decode_bytes)  # a comment may be in any encoding
     found = dict(earlier or {})
     known = ChainMap(dict(outer), found)
     position = 0
@@ -120,8 +122,8 @@ def _value_of(line: re.Match[str], known: Mapping[str, str]) -> str | None:
         value = interpolate(bare.partition(" #")[0].strip(), known)
     else:
         return known.get(name)
-    if "\N{REPLACEMENT CHARACTER}" in value:
-        raise ComposeError("is not text in UTF-8: save the file in that encoding")
+    if UNDECODED_BYTE.search(value):
+        raise ComposeError("is not text in UTF-8: save the file as UTF-8")
     return value
 
 

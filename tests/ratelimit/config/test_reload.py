@@ -186,7 +186,7 @@ def test_a_real_file(tmp_path):
 def test_a_file_in_another_encoding_is_refused_by_its_line(tmp_path):
     path = tmp_path / "rules.toml"
     path.write_bytes(rule("1/s").encode() + 'path = "/bücher"\n'.encode("cp1252"))
-    with pytest.raises(RulesError, match="line 4 holds the byte 0xfc, which is not UTF-8"):
+    with pytest.raises(RulesError, match="line 4 holds the byte 0xfc, which is not text in UTF-8"):
         RulesFile(str(path))
     path.write_text(rule("1/s"), encoding="utf-8-sig")  # as Notepad saves it
     assert limits(RulesFile(str(path)).rules) == ["1 per second"]

@@ -29,12 +29,19 @@ def test_a_required_or_malformed_variable_is_an_error(text):
         interpolate(text, {"EMPTY": ""})
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_an_env_file_has_quotes_comments_and_references(tmp_path, encoding):
     text = "# a\nA=1 # b\nexport B = x#y\nC='$A # c'\nD=\"$A\\t\\$A\n2\" # d\nE=\nF\nG=${OUTER}\n"
     (tmp_path / ".env").write_bytes(text.replace("\n", "\r\n").encode(encoding))
     found = read_env_file(tmp_path / ".env", {"OUTER": "o"})
     assert found == {"A": "1", "B": "x#y", "C": "$A # c", "D": "1\t$A\n2", "E": "", "G": "o"}
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+def test_an_env_file_in_another_encoding_is_refused_with_the_remedy(tmp_path, encoding):
+    (tmp_path / ".env").write_bytes("CITY=Köln\n".encode(encoding))
+    with pytest.raises(ComposeError, match=r"\.env.*line 1.* save (it|the file) as UTF-8"):
+        read_env_file(tmp_path / ".env", {})
 
 
 def test_the_environment_wins_over_dot_env(translate, monkeypatch):
