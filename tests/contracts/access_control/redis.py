@@ -169,7 +169,6 @@ RIGHTS = Rights(
         (
             "monitor: -monitor",
             "monitor: default*",
-            "tracking: default*",
             "channel: -subscribe",
             "replica: -sync",
         ): ("`MONITOR`, `CLIENT TRACKING`, subscriptions and replicas continue when their user loses the command"),
