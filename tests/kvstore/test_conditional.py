@@ -1,4 +1,4 @@
-"""Of two conditional writes that exclude each other, one fails."""
+"""Conditional writes: if two of them exclude each other, one fails."""
 
 import asyncio
 from asyncio import sleep
