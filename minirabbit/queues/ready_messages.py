@@ -22,7 +22,7 @@ from array import array
 from collections import deque
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from itertools import chain, repeat
+from itertools import chain, islice, repeat
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -256,6 +256,21 @@ class Line:
             return None
         return next(self.in_memory(), None)
 
+    def first_few(self, count: int) -> list[Entry]:
+        """Return the `count` messages that leave next, or all if there are fewer.  They stay in the line."""
+        returned: list[Entry] = []
+        try:
+            while len(returned) < count and (self.returned or self.returned_far):
+                returned.append(self.take())  # a heap shows its order only as it is emptied
+        finally:  # a read that fails must lose no message
+            for entry in returned:
+                heappush(self.returned, entry)
+
+        missing = count - len(returned)
+        while len(self.near) < missing and self.far.count:
+            self._fetch()
+        return [*returned, *islice(self.near, missing)]
+
     def count_far(self) -> int:
         """How many messages wait as numbers."""
         return self.far.count + len(self.returned_far)
@@ -360,6 +375,13 @@ class PriorityLines:
             return None
         highest = self.filled.bit_length() - 1
         return self.lines[highest].peek()
+
+    def first_few(self, count: int) -> list[Entry]:
+        """Return the `count` messages that leave next, or all if there are fewer.  They stay in their lines."""
+        entries: list[Entry] = []
+        for priority in sorted(self.lines, reverse=True):
+            entries += self.lines[priority].first_few(count - len(entries))
+        return entries
 
     def count_far(self) -> int:
         """How many messages wait as numbers."""

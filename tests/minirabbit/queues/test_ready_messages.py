@@ -1,5 +1,7 @@
 """Long queues: most messages wait in the log as numbers, and come back in order."""
 
+from random import Random
+
 import pytest
 
 from minirabbit.queues import ready_messages
@@ -7,6 +9,7 @@ from minirabbit.queues.queue import Queue
 from minirabbit.queues.timers import Timers
 from minirabbit.store.contract import Recovered
 from minirabbit.store.no_log import NoLog
+from minirabbit.versions import VERSIONS
 from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_message, drain, publish
 
 
@@ -198,3 +201,23 @@ def test_a_disk_that_takes_nothing_refuses_persistent_messages_only(host):
     queue = host.queue(durable=True)
     host.store.refusing = OSError("disk full")
     assert [*publish(queue, "a", persistent=True), *publish(queue, "b")] == [False, True]
+
+
+@pytest.mark.parametrize("arguments", [{}, {"max_priority": 9}, {"queue_type": "quorum", "delivery_limit": 9}])
+def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, monkeypatch):
+    monkeypatch.setattr("minirabbit.queues.quorum_queue.counted", lambda message, _: message)  # these have no header
+    host.version = VERSIONS["4.2"]
+    for seed in range(200):
+        random = Random(seed)
+        queue = host.queue(durable=True, **arguments)
+        for body in bodies(random.randrange(20)):
+            publish(queue, body, persistent=True, priority=random.choice([0, 1, 9]))
+        delivered = [queue.get(no_ack=False) for _ in range(random.randint(0, queue.ready // 2))]
+        queue.requeue(random.sample(delivered, random.randint(0, len(delivered))))
+        for _ in range(random.randrange(20)):
+            queue.page_out()
+
+        ready = queue.ready
+        first_few = [entry.message.body.decode() + "*" * entry.redelivered for entry in queue.waiting.first_few(5)]
+        drained = drain(queue)
+        assert (first_few, len(drained), queue.far_bytes) == (drained[:5], ready, 0), seed
