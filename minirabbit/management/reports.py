@@ -80,11 +80,16 @@ class Reporter:
         return rates
 
     def answer(self, question: bytes) -> bytes:
-        """Return the next piece of a report, or close the connections that the question names.  Raises NotFound."""
+        """Return the next piece of a report or the first messages of a queue, or close connections.  Raises NotFound."""
         subject, *arguments = json.loads(question)
         if subject == "close":
             close_sessions(self.server, *arguments)
             return b"null"
+
+        if subject == "peek":
+            queue = self.member.home.queues.get(arguments[0])
+            messages = [] if queue is None else views.first_messages(queue)  # it may have been deleted meanwhile
+            return json.dumps(messages, default=views.plain).encode()
 
         if subject == "more":
             earlier_ticket = arguments[0]
@@ -140,16 +145,16 @@ class Reporter:
                     yield key, partial(views.consumer_view, self.broker, channel.vhost, queue, consumer)
 
     def waiting(self) -> Report:
-        """Yield the keys of consumers that wait behind a single active one.  Only the node of the queue knows them."""
+        """Yield which consumers wait, and which is the single active one.  Only the node of the queue knows that."""
         of_quorum_queues = self.member.replica.incarnations.items()
         of_classic_queues = self.member.home.origins.items()
         for node, origin in (*of_quorum_queues, *of_classic_queues):
             consumers = (each for channel in origin.channels.values() for each in channel.consumers.values())
             for consumer in consumers:
                 queue = consumer.queue
-                if queue is not None and queue.active not in (None, consumer):
+                if queue is not None and queue.active is not None:
                     key = key_of(queue.host.name, queue.name, str(node), str(consumer.number))
-                    yield key, partial(dict, active=False, activity_status="waiting")
+                    yield key, partial(views.activity_view, queue, consumer)
 
     def _tally(self, queue: Queue) -> Tally:
         """Copy the counts of a queue, whose attributes have the names of the tally's fields."""

@@ -93,6 +93,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
     ("GET", "/queues/{vhost}/{name}/bindings", ANY, objects.bindings_of_queue),
     ("DELETE", "/queues/{vhost}/{name}/contents", ANY, objects.purge),
     ("POST", "/queues/{vhost}/{name}/get", ANY, messages.get),
+    ("GET", "/queues/{vhost}/{name}/peek", ANY, messages.peek),
     ("GET", "/bindings", ANY, objects.bindings),
     ("GET", "/bindings/{vhost}", ANY, objects.bindings),
     ("GET", BETWEEN, ANY, objects.bindings_between),

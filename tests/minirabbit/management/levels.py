@@ -19,7 +19,7 @@ from minirabbit.management.site import ROUTES
 from tests.minirabbit.management.story import ALL
 
 RECORDED = Path(__file__).with_name("levels.txt")
-OURS = ("/summary", "/health/checks/metadata-store/", "/health/checks/quorum-queues-")
+OURS = ("/summary", "/queues/{vhost}/{name}/peek", "/health/checks/metadata-store/", "/health/checks/quorum-queues-")
 """How the routes begin that RabbitMQ 3.13 lacks."""
 TAGS = ("management", "policymaker", "monitoring")
 PARTS = {"kind": "q", "port": "1", "within": "1", "unit": "days", "user": "guest"}

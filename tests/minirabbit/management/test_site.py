@@ -306,6 +306,44 @@ async def test_definitions_go_out_and_come_back():
         assert (await ask("GET", "/queues/%2F/jobs"))[0] == 200
 
 
+@pytest.mark.parametrize("kind", ["classic", "quorum"])
+async def test_the_single_active_consumer_is_called_so(kind):
+    async with site() as (live, ask, _):
+        client = await live.client()
+        arguments = {"x-queue-type": kind, "x-single-active-consumer": True}
+        await client.call(QueueDeclare(queue="single", durable=True, arguments=arguments))
+        await client.call(QueueDeclare(queue="usual", durable=True))
+        for queue in "single", "single", "usual":
+            await client.call(BasicConsume(queue=queue))
+        _, consumers = await ask("GET", "/consumers")
+        activity = [(each["active"], each["activity_status"]) for each in consumers]
+        assert activity == [(True, "single_active"), (False, "waiting"), (True, "up")]
+
+
+async def test_peek_shows_what_get_would_and_needs_the_same_rights():
+    async with site() as (live, ask, _):
+        client = await live.client()
+        await client.call(QueueDeclare(queue="jobs", durable=True))
+        await client.call(QueueDeclare(queue="mine", exclusive=True))
+        for number in range(7):
+            publish(live.broker.virtual_hosts["/"], "jobs", b"%d" % number)
+        peeked = await ask("GET", "/queues/%2F/jobs/peek")
+        assert peeked == await ask("POST", "/queues/%2F/jobs/get", GET)
+
+        await ask("PUT", "/users/ann", {"password": "x", "tags": "administrator"})
+        assert (await ask("GET", "/queues/%2F/jobs/peek", login="ann:x"))[0] == 401
+        await ask("PUT", "/permissions/%2F/ann", {**ALL, "read": "^other$"})
+        assert (await ask("GET", "/queues/%2F/jobs/peek", login="ann:x"))[0] == 401
+        assert [(await ask("GET", f"/queues/%2F/{name}/peek"))[0] for name in ("mine", "none")] == [400, 404]
+
+
+async def test_a_tilde_in_a_name_is_an_escape_only_if_the_query_says_so():
+    async with site() as (live, ask, _):
+        await ask("PUT", "/queues/~2F/a~2Fb~7E2F?escaped=true", {"durable": True})
+        await ask("PUT", "/queues/%2F/c~2Fd", {"durable": True})
+        assert list(live.broker.virtual_hosts["/"].queues) == ["a/b~2F", "c~2Fd"]
+
+
 async def test_the_page_loads_nothing_from_elsewhere_and_shows_no_text_as_html():
     async with site() as (_, _, base), ClientSession() as session:
         for name in ("", "page.js", "page.css", "drawing.js"):
