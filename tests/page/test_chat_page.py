@@ -18,7 +18,10 @@ def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
             enter(page, "Password", "a long password")
             expect(page.get_by_role("status")).to_contain_text("served by")
         bob.get_by_label("Transport").select_option("long polling")
-        enter(ann, "New group", "#team bob")
+        enter(ann, "New group", "#My-Team bob")
+        expect(ann.get_by_role("alert")).to_contain_text("small letters and digits")
+        ann.get_by_label("New group").fill("#team bob")
+        ann.locator("#group").evaluate("form => { form.requestSubmit(); form.requestSubmit(); }")  # a double Enter
         bob.get_by_role("button", name="#team").click()
         enter(bob, "Message", "<img src=x onerror=alert(1)>")
         expect(ann.get_by_role("log")).to_contain_text("<img src=x")
@@ -27,6 +30,9 @@ def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
         mini("kill", ann.get_by_role("status").inner_text().split()[-1], "redis")
         enter(ann, "Message", "Are you still there?")
         expect(ann.get_by_role("log")).to_contain_text("not yet acknowledged")
+        ann.reload()
+        expect(ann.get_by_text("Redis is down")).to_be_visible()
+        expect(ann.get_by_label("Password")).to_be_hidden()
         mini("start", "redis")
         expect(bob.get_by_role("log")).to_contain_text("still there?")
         ann.get_by_label("Transport").select_option("long polling")
@@ -35,5 +41,18 @@ def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
             expect(page.locator("bdi")).to_contain_text(["made this group", "<img", "still there?", "poll too"])
             expect(page.locator("bdi")).to_have_count(4)
             assert page.locator("img").count() == 0
+        expect(ann.get_by_text("Redis is down")).to_be_hidden()
+
+        # A message in another room leaves a reader who has scrolled back where she is.
+        enter(ann, "Message", "long " * 190)
+        expect(ann.get_by_role("log")).not_to_contain_text("not yet acknowledged")
+        expect(ann.locator("bdi")).to_have_count(5)
+        assert ann.get_by_role("log").evaluate("log => log.scrollTop") > 0
+        ann.get_by_role("log").evaluate("log => log.scrollTop = 0")
+        bob.get_by_role("button", name="ann").click()
+        enter(bob, "Message", "Only for you.")
+        expect(ann.get_by_role("navigation")).to_contain_text("bob ●")
+        assert ann.get_by_role("log").evaluate("log => log.scrollTop") == 0
+
         bob.get_by_role("button", name="Log out").click()
         expect(bob.get_by_label("Password")).to_be_visible()
