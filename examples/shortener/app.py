@@ -53,13 +53,16 @@ def create_app(redis_url: str, kv_urls: Sequence[str], data: Path, node: str = "
             raise HTTPException(404, "there is no such link")
         return link
 
-    # The route for codes comes last, because it matches every path.
+    # The route for codes comes last, because it matches every path.  Link checkers ask with HEAD, which FastAPI
+    # does not add to a GET by itself.
 
     @app.get("/")
+    @app.head("/")
     async def page() -> Response:
         return FileResponse(HERE / "page.html")
 
     @app.get("/health")
+    @app.head("/health")
     async def health() -> str:
         return "well"
 
@@ -71,10 +74,12 @@ def create_app(redis_url: str, kv_urls: Sequence[str], data: Path, node: str = "
         return {"code": code, "url": str(new.url), "node": node}
 
     @app.get("/links/{code}")
+    @app.head("/links/{code}")
     async def look_up(code: str) -> dict[str, str]:
         return {**(await found(code))._asdict(), "node": node}
 
     @app.get("/{code}")
+    @app.head("/{code}")
     async def follow(code: str) -> Response:
         """Redirect with 302.  A browser would remember a 301, and never ask again."""
         return Response(status_code=302, headers={"Location": (await found(code)).url})

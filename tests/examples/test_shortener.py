@@ -43,6 +43,14 @@ async def test_a_burst_waits_for_the_cache_and_spares_the_store(redis_url, redis
 
 
 @pytest.mark.slow
+def test_head_is_answered_like_get(browser):
+    code = shorten(browser).json()["code"]
+    assert browser.head(f"/{code}").headers["Location"] == LONG
+    statuses = [browser.head(path).status_code for path in ("/", "/health", f"/links/{code}", "/unknown")]
+    assert statuses == [200, 200, 200, 404]
+
+
+@pytest.mark.slow
 def test_a_miss_is_not_cached(browser):
     assert browser.get("/1000000").status_code == 404
     assert shorten(browser).json()["code"] == "1000000"

@@ -19,11 +19,22 @@ def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
             expect(newest).to_contain_text(f"from the {source}")
         shorten("javascript:alert(1)")
         expect(page.get_by_role("alert")).to_contain_text("'http' or 'https'")
+        shorten("https://example.org/" + "x" * 11_000)
+        expect(page.get_by_role("alert")).to_have_text("That address is too long.")
+
+        # A double click makes one link, even if the first response has come before the second click.
+        shorten("https://example.org/twice")
+        expect(newest).to_contain_text("twice")
+        page.mouse.down(click_count=2)
+        page.mouse.up(click_count=2)
 
         mini("kill", "redis", "kv-1", "shortener-1")
         page.get_by_label("Kind of id").select_option("snowflake")
         shorten(f"{page.url}health")
         expect(newest).to_contain_text("healthshortener-2")
+        expect(page.locator("tbody tr")).to_have_count(3)
+        page.set_viewport_size({"width": 390, "height": 700})
+        assert newest.locator("td").first.evaluate("cell => cell.scrollWidth <= cell.clientWidth")
         with page.expect_popup() as opened:
             newest.get_by_role("link").click()
         expect(opened.value.locator("body")).to_contain_text("well")
