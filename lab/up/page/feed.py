@@ -6,13 +6,15 @@
     events    what has happened since the last such message
     traffic   the counters and rates of the traffic, and its experiments
     status    what one server says of itself (readers.py), or why it says nothing
-    clock     the lab's time; a write is also how a closed dashboard is noticed
+    clock     the lab's time, each second.  As a heartbeat, it reveals a frozen lab, and also a closed dashboard
+    full      the only message if too many dashboards are open: how many are allowed
 
 Each server is read by a task of its own, in a thread.  So a frozen node delays only the picture of its own server.
 """
 
 import asyncio
 import json
+import threading
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -51,16 +53,26 @@ class Story:
         self._since = since
         self._events: deque[dict[str, Any]] = deque(maxlen=EVENTS_KEPT)
         self._count = 0
-        self._reading = asyncio.Lock()
+        self._reading = threading.Lock()
 
     async def after(self, number: int) -> list[dict[str, Any]]:
         """Return the events whose `number` is higher than the given one.  The first event has the number 1."""
-        async with self._reading:
-            for event in await asyncio.get_running_loop().run_in_executor(threads, self._logs.new_events):
+        return await asyncio.get_running_loop().run_in_executor(threads, self._read_after, number)
+
+    def _read_after(self, number: int) -> list[dict[str, Any]]:
+        # The logs yield each event only once, and a feed is cancelled whenever its view is left.  So the thread that
+        # reads an event also stores it, because a thread cannot be cancelled.
+        with self._reading:
+            for event in self._logs.new_events():
                 if event.time >= self._since:
                     self._count += 1
                     self._events.append(event._asdict() | {"number": self._count, "fault": event.node == SUPERVISOR})
-        return [event for event in self._events if event["number"] > number]
+            return [event for event in self._events if event["number"] > number]
+
+
+def message(kind: str, content: Any) -> bytes:
+    """Return one server-sent event."""
+    return f"event: {kind}\ndata: {json.dumps(content, separators=(',', ':'))}\n\n".encode()
 
 
 class Feed:
@@ -82,6 +94,7 @@ class Feed:
         last_event = 0
         async with asyncio.TaskGroup() as tasks:
             while True:
+                await self._send_if_new("clock", int(time.time()))
                 answer = await self._act("ps", "")
                 self._rows = [_as_drawn(row) for row in answer["servers"]]
                 await self._send_if_new("exercise", answer.get("exercise"))
@@ -92,7 +105,6 @@ class Feed:
                 if events := await self._story.after(last_event):
                     last_event = events[-1]["number"]
                     await self._send("events", events)
-                await self._send_if_new("clock", int(time.time()))
 
                 # A lab can grow, so a server may be new.  A fault can concern any server.
                 for server in {*servers.values()} & ({view} if view in READERS else {*READERS}):
@@ -131,7 +143,7 @@ class Feed:
             await self._send(kind, content)
 
     async def _send(self, kind: str, content: Any) -> None:
-        await self._write(f"event: {kind}\ndata: {json.dumps(content, separators=(',', ':'))}\n\n".encode())
+        await self._write(message(kind, content))
 
 
 def _as_drawn(row: Row) -> Row:

@@ -6,6 +6,9 @@
     GET  /TOKEN/read/FILE     the book, with its search at /TOKEN/search (book.py)
     POST /TOKEN/act           {"do": "kill", "name": "kafka-2"}, as on the control socket
 
+A frozen lab finds its requests when it runs again, perhaps hours later.  So a button also sends "clock", the lab's time as
+the dashboard last heard it, and the request expires soon after that.
+
 The token is in the path and not in a cookie, because a browser sends a cookie of 127.0.0.1 to all its ports.  Files are
 looked up in lists that are made at the start, so no path in a request ever reaches the file system.
 """
@@ -13,6 +16,7 @@ looked up in lists that are made at the start, so no path in a request ever reac
 import json
 import secrets
 import socket
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,7 +25,7 @@ from aiohttp import web
 from lab.up.events import Logs
 from lab.up.page.address import Act
 from lab.up.page.book import Book
-from lab.up.page.feed import Feed, Story
+from lab.up.page.feed import Feed, Story, message
 from lab.up.page.responses import HEADERS, STATIC, TYPES, plain, send_file, serve_forever
 from mini_infra.our_packages import NAMES
 from serving.logs import ROOT
@@ -29,6 +33,8 @@ from serving.site import Request, host_of, is_from_another_site
 
 ACTIONS = ("kill", "pause", "resume", "start", "cut", "slow", "heal", "traffic")
 FEEDS_MAX = 8
+PRESS_LIFETIME_S = 10
+"""This exceeds the silence after which lab.js disables the buttons, so a press on a live dashboard has time to arrive."""
 
 
 def served_files() -> dict[str, Path]:
@@ -78,6 +84,8 @@ class Page:
         with suppress(ValueError, RecursionError):
             command = json.loads(await request.read())
         match command:
+            case {"clock": int(pressed)} if pressed < time.time() - PRESS_LIFETIME_S:
+                answer = {"ok": False, "text": "this request has reached the lab too late.  Press the button again."}
             case {"do": "slow", "name": str(name), "delay_ms": int(delay_ms)}:
                 answer = await self._act("slow", name, delay_ms=delay_ms)
             case {"do": "traffic", "name": "round", "loop": str(loop), "position": str(position)}:
@@ -91,9 +99,11 @@ class Page:
         return web.json_response({"ok": answer["ok"], "text": answer["text"]}, headers=HEADERS)
 
     async def _stream(self, request: Request) -> web.StreamResponse:
+        headers = HEADERS | {"Content-Type": "text/event-stream"}
         if self._count_open_feeds() >= FEEDS_MAX:
-            return plain(503, f"{FEEDS_MAX} dashboards are open already.")
-        response = web.StreamResponse(headers=HEADERS | {"Content-Type": "text/event-stream"})
+            # The status is not 503, because a browser's EventSource tells a script neither the status nor the body.
+            return web.Response(body=message("full", FEEDS_MAX), headers=headers)
+        response = web.StreamResponse(headers=headers)
         feed = Feed(self._data, self._act, self._story, response.write)
         self._feed_requests[feed] = request
         try:

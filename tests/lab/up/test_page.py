@@ -5,6 +5,7 @@ import json
 import socket
 import stat
 import threading
+import time
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 
@@ -15,6 +16,7 @@ from yarl import URL
 
 from cli.main import main
 from lab.up.control import LOCK
+from lab.up.events import Event
 from lab.up.page import feed, readers, routes
 from lab.up.page.address import ADDRESS_FILE, serving_page
 
@@ -130,6 +132,39 @@ async def test_only_the_actions_of_the_page_reach_the_supervisor(page):
     assert page.asked == [("kill", "redis", {}), ("slow", "kv-1 kv-2", {"delay_ms": 200})]
 
 
+async def test_a_press_that_has_waited_for_a_frozen_lab_is_not_carried_out(page):
+    async def press(clock):
+        async with page.client.post(f"{page.address}act", json=KILL["json"] | {"clock": clock}) as response:
+            return await response.json()
+
+    late = await press(int(time.time()) - 60)
+    assert not late["ok"] and "too late" in late["text"]
+    assert page.asked == []
+    assert (await press(int(time.time())))["ok"]
+    assert page.asked == [("kill", "redis", {})]
+
+
+async def test_no_event_is_lost_if_a_feed_is_cancelled_while_it_reads_the_logs(tmp_path):
+    unread = [Event(1.0, "lab", "killed", "Killed redis", "lab/up/actions.py:1")]
+    is_reading = threading.Event()
+    is_cancelled = threading.Event()
+
+    def new_events():
+        events = unread.copy()
+        unread.clear()
+        is_reading.set()
+        is_cancelled.wait(20)
+        return events
+
+    story = feed.Story(tmp_path, 0, SimpleNamespace(new_events=new_events))
+    reading = asyncio.create_task(story.after(0))
+    await asyncio.to_thread(is_reading.wait, 20)
+    reading.cancel()
+    await asyncio.wait([reading])
+    is_cancelled.set()
+    assert [event["text"] for event in await story.after(0)] == ["Killed redis"]
+
+
 async def test_a_server_that_hangs_or_fails_stalls_nothing_else(page, monkeypatch):
     thaw = threading.Event()
     monkeypatch.setitem(readers.READERS, "rabbit", lambda *_: thaw.wait() and 1 / 0)
@@ -150,7 +185,8 @@ async def test_servers_are_read_only_while_a_page_is_open_and_pages_are_few(page
     assert page.readings == []
     async with listening(page) as next_of:
         await next_of("status")
-        assert (await fetch(page, "feed")).status == 503
+        async with listening(page) as next_of_second:
+            assert await next_of_second("full") == 1
     async with asyncio.timeout(20):
         while any("Feed." in task.get_coro().__qualname__ for task in asyncio.all_tasks()):
             await fetch(page)
@@ -160,8 +196,7 @@ async def test_a_visitor_who_changes_views_quickly_counts_as_one_dashboard(page,
     monkeypatch.setattr(feed, "TICK_S", 3600)  # so no failed write shows that a feed was closed
     for _ in range(3 * routes.FEEDS_MAX):
         async with page.client.get(f"{page.address}feed?view=kafka") as response:  # no Kafka, so no status is written
-            assert response.status == 200
-            await response.content.readuntil(b"event: clock")
+            assert (await response.content.readuntil(b"event: nodes")).startswith(b"event: hello")
 
 
 async def test_the_feed_tells_the_events_of_this_run_and_marks_the_faults(page, tmp_path):

@@ -10,7 +10,8 @@ export const SLOW_MS = 200;
 export function actButton(selector, actions, ...content) {
   const disabled = !actions.length || actions.some((action) => lab.busy.has(wordsOf(action))) || Boolean(lab.feedError);
   const onclick = async () => {
-    if (!disabled) for (const action of actions) await act(action);
+    const pressed = lab.clock; // all actions of one press expire together
+    if (!disabled) for (const action of actions) await act(action, pressed);
   };
   return h(selector, { onclick, "aria-disabled": disabled }, content);
 }

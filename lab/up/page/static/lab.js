@@ -2,6 +2,7 @@
 
 const EVENTS_KEPT = 1000;
 const RECONNECT_MS = 1000;
+const SILENCE_MS = 5000; // a lab that runs sends its clock each second
 const TYPING_MS = 200;
 
 export const lab = {
@@ -11,7 +12,7 @@ export const lab = {
   events: [],
   traffic: null,
   exercise: null,
-  clock: Date.now() / 1000,
+  clock: Math.floor(Date.now() / 1000),
   readings: {}, // for each server: {status, time, old}, and in `earlier` a reading of some seconds ago
   errors: {}, // for each server, why its last reading has failed
   feedError: "", // why the feed is silent
@@ -45,7 +46,7 @@ export function perSecond(server, counter) {
 }
 
 const RECEIVERS = {
-  hello: (hello) => ({ hello, feedError: "" }),
+  hello: (hello) => ({ hello }),
   nodes: (nodes) => ({ nodes: nodes.filter((node) => !node.left) }), // a node that has left its cluster is not drawn
   traffic(traffic) {
     const { round } = traffic, last = lab.traffic?.round;
@@ -53,7 +54,10 @@ const RECEIVERS = {
     return { traffic, snapshot: hasEnded ? { loop: round.loop, moment: "during" } : lab.snapshot };
   },
   exercise: (exercise) => ({ exercise }),
-  clock: (clock) => ({ clock }),
+  clock(clock) {
+    expectHeartbeat();
+    return { clock, feedError: "" };
+  },
   events(events) {
     const known = new Set(lab.events.map((event) => event.number));
     const all = [...lab.events, ...events.filter((event) => !known.has(event.number))];
@@ -68,23 +72,41 @@ const RECEIVERS = {
   },
 };
 
-let feed, reconnecting;
+let feed, reconnecting, silence;
 
 /** Open the feed for the current view.  A hidden page has no feed, so it costs the lab nothing. */
 export function listen() {
   feed?.close();
   clearTimeout(reconnecting);
+  clearTimeout(silence);
   if (document.hidden) return;
+  expectHeartbeat();
   feed = new EventSource(`feed?${new URLSearchParams({ view: lab.view, about: lab.about[lab.view] ?? "" })}`);
   for (const [kind, receive] of Object.entries(RECEIVERS)) {
     feed.addEventListener(kind, (message) => change(receive(JSON.parse(message.data))));
   }
+  feed.addEventListener("full", ({ data }) => reconnect(`${data} dashboards are open already. Close one, and this one starts.`));
   feed.onerror = () => {
-    const refused = feed.readyState === EventSource.CLOSED;
-    change({ feedError: refused ? `The lab refuses this page. “${commandOf({ do: "open" })}” opens a new one.` : "The lab does not answer." });
-    feed.close();
-    reconnecting = setTimeout(listen, RECONNECT_MS);
+    // Each start of the lab has a new token, and perhaps another port.
+    const advice = `“${commandOf({ do: "dashboard" })}” opens a new page.`;
+    const isRefused = feed.readyState === EventSource.CLOSED;
+    reconnect(isRefused ? `The lab refuses this page. ${advice}` : `The lab does not answer. Once it runs again, ${advice}`);
   };
+}
+
+/** Show why the feed has ended, and open it again after a pause. */
+function reconnect(feedError) {
+  feed.close();
+  clearTimeout(silence);
+  change({ feedError });
+  reconnecting = setTimeout(listen, RECONNECT_MS);
+}
+
+/** Report an error unless the lab's clock comes soon.  The connection to a frozen lab stays open, so only silence reveals it. */
+function expectHeartbeat() {
+  const feedError = "The lab does not answer. If you have pressed Ctrl-Z in its terminal, type “fg” there.";
+  clearTimeout(silence);
+  silence = setTimeout(() => change({ feedError }), SILENCE_MS);
 }
 
 /** Tell the lab what the current view is about, such as a key or a topic. */
@@ -106,12 +128,12 @@ export function commandOf(action) {
   return `${lab.hello.program} ${wordsOf(action)}${lab.hello.where}`;
 }
 
-/** Ask the lab to carry out an action, and show its answer. */
-export async function act(action) {
+/** Ask the lab to carry out an action, and show its answer.  The lab refuses it if `clock`, the time of the press, is long past. */
+export async function act(action, clock) {
   const words = wordsOf(action), command = words === "traffic cancel" ? "" : commandOf(action); // in a terminal, that is Ctrl-C
   lab.busy.add(words);
   change({ snapshot: null, outcome: { command, text: "…", ok: true } });
-  const answer = await fetch("act", { method: "POST", body: JSON.stringify(action) })
+  const answer = await fetch("act", { method: "POST", body: JSON.stringify({ ...action, clock }) })
     .then((response) => response.json())
     .catch(() => ({ ok: false, text: "The lab does not answer." }));
   lab.busy.delete(words);
