@@ -1,9 +1,15 @@
-"""`mini dashboard` prints the address of the lab's dashboard, and opens it in a browser."""
+"""`mini dashboard` prints the address of the lab's dashboard, and opens it in a browser.
+
+The address has the lab's token.  Other users can see a browser's arguments, so the browser gets a one-time ticket instead.
+"""
 
 import os
 import sys
 import webbrowser
+from http.client import HTTPException
 from pathlib import Path
+from urllib.parse import urljoin
+from urllib.request import ProxyHandler, build_opener
 
 import click
 
@@ -11,6 +17,8 @@ from cli.up import data_option
 from lab.terminal import mini
 from lab.up import control
 from lab.up.page.address import address_of
+
+TICKET_TIMEOUT_S = 30
 
 
 @click.command("dashboard")
@@ -26,8 +34,21 @@ def open_page(data: Path, only_print: bool) -> None:
     if not address:
         raise click.ClickException(f"the lab in {data} has no dashboard, because the disk was full at its start")
     click.echo(address)
-    if not only_print:
-        open_in_browser(address)
+    if only_print:
+        return
+    try:
+        control.ask(data, "ps")  # this fails at once if the lab is suspended
+        open_in_browser(address_with_ticket(address))
+    except (control.NotRunning, OSError, HTTPException) as error:
+        raise click.ClickException(f"no browser was opened, because the lab gave no ticket for it: {error}") from None
+
+
+def address_with_ticket(address: str) -> str:
+    """Ask the dashboard at `address` for an address that leads to it once.  Raises OSError, HTTPException."""
+    without_proxy = build_opener(ProxyHandler({}))  # a proxy would learn the token
+    with without_proxy.open(f"{address}ticket", data=b"", timeout=TICKET_TIMEOUT_S) as response:
+        path: str = response.read().decode().strip()
+    return urljoin(address, path)
 
 
 def open_in_browser(address: str) -> None:

@@ -5,6 +5,8 @@
     GET  /TOKEN/source/FILE   one of our Python files, as text
     GET  /TOKEN/read/FILE     the book, with its search at /TOKEN/search (book.py)
     POST /TOKEN/act           {"do": "kill", "name": "kafka-2"}, as on the control socket
+    POST /TOKEN/ticket        the path of a new ticket, for `mini dashboard` (tickets.py)
+    GET  /ticket/TICKET       a redirect to /TOKEN/
 
 A frozen lab finds its requests when it runs again, perhaps hours later.  So a button also sends "clock", the lab's time as
 the dashboard last heard it, and the request expires soon after that.
@@ -27,6 +29,7 @@ from lab.up.page.address import Act
 from lab.up.page.book import Book
 from lab.up.page.feed import Feed, Story, message
 from lab.up.page.responses import HEADERS, STATIC, TYPES, plain, send_file, serve_forever
+from lab.up.page.tickets import Tickets
 from mini_infra.our_packages import NAMES
 from serving.logs import ROOT
 from serving.site import Request, host_of, is_from_another_site
@@ -52,6 +55,7 @@ class Page:
         self._data = data
         self._act = act
         self._story = Story(data / "logs", since, logs)
+        self._tickets = Tickets(time.monotonic)
         self._files = served_files()
         self._book = Book(in_lab=True)
         self._feed_requests: dict[Feed, Request] = {}
@@ -66,18 +70,30 @@ class Page:
         # The site's own guard checks only browsers, and lets them read.  These rules hold for every request.
         if host_of(request) not in ("127.0.0.1", "localhost") or is_from_another_site(request):
             return plain(403, "The dashboard accepts only same-origin requests, at 127.0.0.1 or localhost.")
+        if request.method == "GET" and token == "ticket":
+            return self._redeem(path)
         if not secrets.compare_digest(token.encode(errors="replace"), self._token.encode()):
             return plain(403, "This address lacks the lab's token.  `mini dashboard` prints and opens the right one.")
         if not slash:
-            return web.Response(status=302, headers=HEADERS | {"Location": f"/{token}/"})
+            return self._redirect_to_dashboard()
         match request.method, path:
             case "POST", "act":
                 return await self._carry_out(request)
+            case "POST", "ticket":
+                return plain(200, f"/ticket/{self._tickets.issue()}")
             case "GET", "feed":
                 return await self._stream(request)
             case "GET", _ if file := self._files.get(path):
                 return await send_file(file)
         return await self._book.answer(request, path)
+
+    def _redeem(self, ticket: str) -> web.Response:
+        if not self._tickets.redeem(ticket):
+            return plain(403, "This address has expired, or was used already.  `mini dashboard` opens a new one.")
+        return self._redirect_to_dashboard()
+
+    def _redirect_to_dashboard(self) -> web.Response:
+        return web.Response(status=302, headers=HEADERS | {"Location": f"/{self._token}/"})
 
     async def _carry_out(self, request: Request) -> web.Response:
         command = None

@@ -8,6 +8,7 @@ import threading
 import time
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from urllib.request import ProxyHandler, build_opener
 
 import aiohttp
 import pytest
@@ -15,9 +16,10 @@ from click.testing import CliRunner
 from yarl import URL
 
 from cli.main import main
+from cli.open import address_with_ticket
 from lab.up.control import LOCK
 from lab.up.events import Event
-from lab.up.page import feed, readers, routes
+from lab.up.page import feed, readers, routes, tickets
 from lab.up.page.address import ADDRESS_FILE, serving_page
 
 ROWS = [{"name": name, "server": name, "state": "running"} for name in ("redis", "rabbit")]
@@ -63,7 +65,14 @@ async def listening(page, view="stack"):
 
 
 KILL = {"method": "POST", "json": {"do": "kill", "name": "redis"}}
-REQUESTS = [("", {}), ("page.js", {}), ("feed", {}), ("source/raft/driver.py", {}), ("act", KILL)]
+REQUESTS = [
+    ("", {}),
+    ("page.js", {}),
+    ("feed", {}),
+    ("source/raft/driver.py", {}),
+    ("act", KILL),
+    ("ticket", {"method": "POST"}),
+]
 
 
 @pytest.mark.heavy
@@ -91,6 +100,27 @@ async def test_nothing_is_served_without_the_token(page):
 async def test_a_foreign_origin_or_host_is_refused_even_with_the_token(page, headers):
     assert [(await fetch(page, path, headers=headers, **how)).status for path, how in REQUESTS] == [403] * len(REQUESTS)
     assert page.asked == []
+
+
+async def test_a_ticket_leads_to_the_dashboard_once(page, monkeypatch):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")  # it must not be asked
+    address = await asyncio.to_thread(address_with_ticket, page.address)
+    assert URL(page.address).path not in address
+    assert (await fetch(page, "0", base=address)).status == 403
+    assert (await fetch(page, base=address, headers={"Host": "rebound.example"})).status == 403
+    assert (await fetch(page, base=address)).url == URL(page.address)
+    assert (await fetch(page, base=address)).status == 403
+
+
+def test_a_ticket_expires():
+    now = 0
+    issued = tickets.Tickets(lambda: now)
+    first = issued.issue()
+    second = issued.issue()
+    now = tickets.LIFETIME_S - 1
+    assert issued.redeem(first)
+    now = tickets.LIFETIME_S
+    assert not issued.redeem(second)
 
 
 async def test_no_response_may_be_framed_or_load_anything_from_elsewhere(page):
@@ -222,7 +252,11 @@ def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monk
         started = mini(f"up -d redis --port redis=0 --port page={port}")
     try:
         address = mini("open").stdout.strip()
-        assert opened == [address] and address in started.stdout and URL(address).port != port
+        assert address in started.stdout and URL(address).port != port
+        (argument,) = opened
+        assert URL(address).path not in argument
+        with build_opener(ProxyHandler({})).open(argument) as response:
+            assert response.url == address
         token = URL(address).path.encode()
         holders = [path for path in tmp_path.rglob("*") if path.is_file() and token in path.read_bytes()]
         assert tmp_path / ADDRESS_FILE in holders
