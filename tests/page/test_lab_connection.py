@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 from contextlib import ExitStack, contextmanager
 from urllib.request import ProxyHandler, build_opener
 
@@ -30,10 +31,11 @@ def test_a_frozen_lab_turns_the_page_grey_and_a_press_expires(page, lab):
     expect(kill).to_be_enabled()
     with frozen(lab):
         kill.dispatch_event("click")
+        expiry = time.time() + PRESS_LIFETIME_S
         expect(page.get_by_role("alert")).to_contain_text("type “fg”")
         expect(page.locator("body")).to_have_class("silent")
         expect(page.get_by_role("button", name="Pause")).to_be_disabled()
-        page.wait_for_timeout(PRESS_LIFETIME_S * 1000)
+        until(lambda: time.time() > expiry)
     expect(page.locator(".outcome")).to_contain_text("too late")
     expect(page.get_by_role("alert")).to_have_count(0)
     assert lab.rows()["redis"]["state"] == "running"

@@ -1,6 +1,7 @@
 """The dashboard with all ten views, on a laptop and on a phone."""
 
 from tests.page.accessibility import violations
+from tests.page.geometry import collisions
 from tests.page.visitor import expect, node, press, visit
 
 SERVERS = ()  # those of a bare `mini up`
@@ -46,6 +47,22 @@ def test_buttons_start_the_further_clusters_and_all_ten_views_fit_a_laptop_and_a
             expect(page.locator(".node").first).to_be_visible()
             assert page.evaluate(smallest_letters_px) > 9
             assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_no_label_covers_another_when_all_clusters_run_and_fail(page):
+    draw_all_failing = """async () => {
+        const { lab } = await import("./lab.js");
+        const failing = { outage_s: 1, longest_outage_s: 1, rate: [], lost_at: [] };
+        const servers = Object.fromEntries(lab.hello.views.map((name) => [name, failing]));
+        const traffic = { ...lab.traffic, running: true, servers };
+        Object.defineProperty(lab, "traffic", { get: () => traffic, set() {} }); // the feed must not replace it
+    }"""
+    expect(node(page, "rabbit-1")).to_be_visible()
+    expect(page.locator(".node .note", has_text="controller")).to_be_visible()
+    assert collisions(page) == []
+    page.evaluate(draw_all_failing)
+    expect(page.locator(".picture").get_by_text("failing")).to_have_count(9)
+    assert collisions(page) == []
 
 
 def test_each_view_passes_axe_core(page):

@@ -64,6 +64,21 @@ def test_the_sentinels_replace_a_killed_master_and_it_returns_as_a_replica(page)
     expect(node(page, killed, "replica")).to_be_visible()
 
 
+def test_the_master_to_kill_is_the_one_that_most_sentinels_name(page, lab):
+    def target(*named):
+        """Return the node that the experiment kills, if ha-1 and ha-2 both call themselves the master."""
+        masters = [{"address": rows[name]["address"], "role": "master"} for name in ("ha-1", "ha-2")]
+        sentinels = [{"role": "sentinel", "master": rows[name]["address"]} for name in named]
+        script = "async (status) => (await import('./views/redis-ha.js')).experiments(status)[0].action.name"
+        return page.evaluate(script, {"nodes": masters + sentinels})
+
+    rows = lab.rows()
+    expect(node(page, "ha-1")).to_be_visible()
+    assert target("ha-1", "ha-2", "ha-2") == "ha-2"
+    assert target("ha-1", "ha-2") is None
+    assert target() is None
+
+
 def test_a_loss_shows_in_the_counter_and_the_timeline_without_a_press_of_check(page, lab):
     start_healthy(page)
     expect_nothing_lost(page)

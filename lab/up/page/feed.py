@@ -131,9 +131,9 @@ class Feed:
                     await changed.wait()
 
     def _data_of_traffic(self, server: str) -> str:
-        """Return the name of the topic or bucket that the traffic writes to.  A round of an experiment has its own."""
+        """Return the name of the topic or bucket that the traffic has written to last.  A round has its own."""
         last = self._traffic["round"]
-        if last and last["server"] == server and (last["running"] or not self._traffic["running"]):
+        if self._traffic["round_is_latest"] and last["server"] == server:
             return str(last["data"])
         return self._traffic["name"] or ""
 

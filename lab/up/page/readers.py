@@ -4,9 +4,11 @@ A reader gets the rows of the server's running nodes, and what the view is about
 in the first view, which needs only a summary.  A reader may block, and it raises an exception if no node answers.
 """
 
+import asyncio
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import lru_cache
 from typing import Any
 
@@ -54,7 +56,20 @@ def read_kafka(rows: Sequence[Row], topic: str | None) -> Status:
     if len(names) > 1:
         status["partitions"] = kafka.read(brokers, PATIENCE_S, PARTITIONS_DRAWN, topic)["partitions"]
     records = kafka.last_records(brokers, topic, RECORDS_DRAWN, PATIENCE_S)
-    return status | {"topic": topic, "partitions": status["partitions"][:PARTITIONS_DRAWN], "records": records}
+    status |= {"topic": topic, "partitions": status["partitions"][:PARTITIONS_DRAWN], "records": records}
+
+    # The view advises a rebalance if a healthy cluster has an empty broker.  Only one that leads nothing can be empty.
+    if not status["totals"]["under_replicated"] and not all(broker["leads"] for broker in status["brokers"]):
+        status["replica_counts"] = asyncio.run(count_replicas(brokers))
+    return status
+
+
+async def count_replicas(brokers: Sequence[str]) -> Counter[int]:
+    """Return how many replicas of all topics each broker has, by its id.  Raises ConnectionError."""
+    with closing(kafka.Nodes(PATIENCE_S)) as nodes:
+        await nodes.find(brokers)
+        partitions = [partition for topic in await nodes.topics() for partition in topic.partitions]
+    return Counter(broker for partition in partitions for broker in partition.replica_nodes)
 
 
 def read_kv(rows: Sequence[Row], about: str | None) -> Status:

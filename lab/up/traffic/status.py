@@ -16,6 +16,7 @@ The status, in which a knob is a setting, a position is its value, and a loop is
     knobs              a list of {name, server, positions, default, setting, whole_server, position}
     loops              a list of LOOP
     round              null, or the ROUND that runs or has run last
+    round_is_latest    whether that round runs, or has ended with no steady traffic after it
 
     FIGURES  acknowledged, failed, limited, doubled, outage_s, longest_outage_s, error
              lost         what all checks have proved so far, also the automatic ones; null if nothing is stored.

@@ -37,8 +37,9 @@ export function icon({ shape, words }) {
  * Draw a node as a button that selects it.  With Shift, it joins the selection.
  * `role` stands under the name of a healthy node, `leads` fills the node, and `side` is where its name stands.
  * `hue` is the class of a colour, for a picture that tells the nodes apart by colours.
+ * `terse` is for a node with little room.  It cuts the note at its comma, so that “slow, 200 ms” becomes “slow”.
  */
-export function drawNode(node, x, y, { role = "", leads = false, side = "below", hue = "" } = {}) {
+export function drawNode(node, x, y, { role = "", leads = false, side = "below", hue = "", terse = false } = {}) {
   const { shape, words } = conditionOf(node), selected = lab.selected.includes(node.name);
   const select = (event) => {
     const others = event.shiftKey ? lab.selected.filter((name) => name !== node.name) : [];
@@ -60,7 +61,7 @@ export function drawNode(node, x, y, { role = "", leads = false, side = "below",
     glyph(shape),
     label(dx, dy, node.name, `bold ${anchor}`, 16),
     " ", // without a space, the name and the note would be read as one word, which the button's label does not have
-    label(dx, dy + 13, note, `note small ${anchor}`, 24));
+    label(dx, dy + 13, terse ? note.split(",")[0] : note, `note small ${anchor}`, 24));
 }
 
 /** Return the places of `count` nodes on a circle around the origin. */

@@ -44,6 +44,27 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
     assert (asked, setting) == (["cut toy-1", "heal toy-1"] * 2, "fast")
 
 
+def test_the_status_says_whether_a_round_or_the_steady_traffic_has_written_last(tmp_path):
+    async def story(lab):
+        async def after(verb):
+            return (await lab.traffic.act(verb))["round_is_latest"]
+
+        assert not await after("status")
+        await lab.play("fast")
+        assert await after("status")
+        assert await after("stop")  # no traffic has run
+        assert not await after("start")
+        assert not await after("stop")
+
+        await lab.traffic.act("start")
+        await lab.begin("fast")
+        assert await after("stop")
+        await lab.until("done")
+        assert await after("status")
+
+    in_toy_lab(tmp_path, story)
+
+
 def test_a_round_keeps_its_outage_and_three_snapshots_in_which_a_silent_node_is_unknown(tmp_path):
     async def read(node):
         await asyncio.sleep(100 if node["cut"] else 0)

@@ -67,8 +67,20 @@ function pointer(sentinel, master) {
   return h("path.wire", { key: sentinel.node.name, d, class: sentinel.state.opinion !== "ok" && "detour" });
 }
 
+/**
+ * Return the server that most of the answering sentinels name, or else the only master if no sentinel answers.
+ * A server's own word is not enough: an old master that returns calls itself the master until a sentinel demotes it.
+ */
+function agreedMasterOf(status) {
+  const sentinels = status.nodes.filter(({ role }) => role === "sentinel");
+  const masters = mastersOf(status);
+  if (!sentinels.length) return masters.length === 1 ? masters[0] : undefined;
+  const votesFor = (node) => sentinels.filter(({ master }) => master === node.address).length;
+  return nodesOf("redis-ha").find((node) => votesFor(node) > sentinels.length / 2);
+}
+
 export function experiments(status) {
-  const master = status && mastersOf(status)[0]?.name;
+  const master = status && agreedMasterOf(status)?.name;
   return [
     {
       title: "Kill the master",

@@ -14,6 +14,7 @@ const CLUSTERS = { y: 4, height: 222 };
 const SINGLES = { y: 258, height: HEIGHT - 262 };
 const CLIENTS_Y = 242;
 const COLUMN_WIDTH = 340;
+const NARROW_WIDTH = 200;
 
 const isCluster = (panel) => panel.nodes.length + panel.behind.length > 1;
 
@@ -70,11 +71,17 @@ function clients(panels) {
 function frame({ server, view, width, height }, lineY) {
   const reading = lab.readings[server];
   const line = reading ? view.summary(reading.status) : "";
+  const isNarrow = width < NARROW_WIDTH;
+  const left = isNarrow ? 8 : 14;
+  const summary = label(left, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 20 : 120)) / 5.6));
+
+  // A narrow panel has no room beside its title, so there the word "failing" replaces the summary.
+  const failing = isNarrow ? label(left, lineY, "failing", "small bold bad")
+    : [summary, label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end")];
   return [
     box(0, 0, width, height, "panel", 8),
-    view.draw ? h("a", { href: `#${server}` }, label(14, lineY - 16, `${view.title} ›`, "bold")) : label(14, lineY - 16, view.title, "bold"),
-    flowTo(server) === "failing" && label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end"),
-    label(14, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 20 : 120)) / 5.6)),
+    view.draw ? h("a", { href: `#${server}` }, label(left, lineY - 16, `${view.title} ›`, "bold")) : label(left, lineY - 16, view.title, "bold"),
+    flowTo(server) === "failing" ? failing : summary,
   ];
 }
 
@@ -93,14 +100,14 @@ function clusterPanel(panel) {
   const hasRoom = panel.width >= (panel.behind.length > 3 ? 310 : 256);
   return at(panel.x, panel.y, { key: panel.server },
     frame(panel, 38),
-    hasRoom ? at(panel.width / 2, 132, { key: "graph" }, draw(nodes, roles(panel))) : list(nodes, roles(panel)));
+    hasRoom ? at(panel.width / 2, 132, { key: "graph" }, draw(nodes, roles(panel))) : list(nodes, roles(panel), panel.width < NARROW_WIDTH));
 }
 
 /** Draw nodes one under the other, in a panel that is too narrow for their links. */
-function list(nodes, roleOf) {
+function list(nodes, roleOf, terse) {
   const step = Math.min(44, 172 / nodes.length), scale = Math.min(1, step / 31);
   return h("g", { transform: `translate(30 ${46 + step / 2}) scale(${scale})` },
-    nodes.map((node, index) => drawNode(node, 0, (index * step) / scale, { ...roleOf(node), side: "right" })));
+    nodes.map((node, index) => drawNode(node, 0, (index * step) / scale, { ...roleOf(node), side: "right", terse })));
 }
 
 /** Draw nodes around the origin, each linked to each other.  Up to five stand on a circle, and more in two rows. */
@@ -114,7 +121,7 @@ export function cluster(nodes, roleOf = () => ({})) {
   };
   return [
     drawLinks(nodes, places),
-    nodes.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: sideOf(places[index]) })),
+    nodes.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: sideOf(places[index]), terse: nodes.length > 3 })),
   ];
 }
 
