@@ -5,8 +5,10 @@ import json
 import socket
 import stat
 import threading
+import time
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
+from urllib.request import ProxyHandler, build_opener
 
 import aiohttp
 import pytest
@@ -14,8 +16,10 @@ from click.testing import CliRunner
 from yarl import URL
 
 from cli.main import main
+from cli.open import address_with_ticket
 from lab.up.control import LOCK
-from lab.up.page import feed, readers, routes
+from lab.up.events import Event
+from lab.up.page import feed, readers, routes, tickets
 from lab.up.page.address import ADDRESS_FILE, serving_page
 
 ROWS = [{"name": name, "server": name, "state": "running"} for name in ("redis", "rabbit")]
@@ -61,7 +65,14 @@ async def listening(page, view="stack"):
 
 
 KILL = {"method": "POST", "json": {"do": "kill", "name": "redis"}}
-REQUESTS = [("", {}), ("page.js", {}), ("feed", {}), ("source/raft/driver.py", {}), ("act", KILL)]
+REQUESTS = [
+    ("", {}),
+    ("page.js", {}),
+    ("feed", {}),
+    ("source/raft/driver.py", {}),
+    ("act", KILL),
+    ("ticket", {"method": "POST"}),
+]
 
 
 @pytest.mark.heavy
@@ -89,6 +100,27 @@ async def test_nothing_is_served_without_the_token(page):
 async def test_a_foreign_origin_or_host_is_refused_even_with_the_token(page, headers):
     assert [(await fetch(page, path, headers=headers, **how)).status for path, how in REQUESTS] == [403] * len(REQUESTS)
     assert page.asked == []
+
+
+async def test_a_ticket_leads_to_the_dashboard_once(page, monkeypatch):
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")  # it must not be asked
+    address = await asyncio.to_thread(address_with_ticket, page.address)
+    assert URL(page.address).path not in address
+    assert (await fetch(page, "0", base=address)).status == 403
+    assert (await fetch(page, base=address, headers={"Host": "rebound.example"})).status == 403
+    assert (await fetch(page, base=address)).url == URL(page.address)
+    assert (await fetch(page, base=address)).status == 403
+
+
+def test_a_ticket_expires():
+    now = 0
+    issued = tickets.Tickets(lambda: now)
+    first = issued.issue()
+    second = issued.issue()
+    now = tickets.LIFETIME_S - 1
+    assert issued.redeem(first)
+    now = tickets.LIFETIME_S
+    assert not issued.redeem(second)
 
 
 async def test_no_response_may_be_framed_or_load_anything_from_elsewhere(page):
@@ -130,6 +162,39 @@ async def test_only_the_actions_of_the_page_reach_the_supervisor(page):
     assert page.asked == [("kill", "redis", {}), ("slow", "kv-1 kv-2", {"delay_ms": 200})]
 
 
+async def test_a_press_that_has_waited_for_a_frozen_lab_is_not_carried_out(page):
+    async def press(clock):
+        async with page.client.post(f"{page.address}act", json=KILL["json"] | {"clock": clock}) as response:
+            return await response.json()
+
+    late = await press(int(time.time()) - 60)
+    assert not late["ok"] and "too late" in late["text"]
+    assert page.asked == []
+    assert (await press(int(time.time())))["ok"]
+    assert page.asked == [("kill", "redis", {})]
+
+
+async def test_no_event_is_lost_if_a_feed_is_cancelled_while_it_reads_the_logs(tmp_path):
+    unread = [Event(1.0, "lab", "killed", "Killed redis", "lab/up/actions.py:1")]
+    is_reading = threading.Event()
+    is_cancelled = threading.Event()
+
+    def new_events():
+        events = unread.copy()
+        unread.clear()
+        is_reading.set()
+        is_cancelled.wait(20)
+        return events
+
+    story = feed.Story(tmp_path, 0, SimpleNamespace(new_events=new_events))
+    reading = asyncio.create_task(story.after(0))
+    await asyncio.to_thread(is_reading.wait, 20)
+    reading.cancel()
+    await asyncio.wait([reading])
+    is_cancelled.set()
+    assert [event["text"] for event in await story.after(0)] == ["Killed redis"]
+
+
 async def test_a_server_that_hangs_or_fails_stalls_nothing_else(page, monkeypatch):
     thaw = threading.Event()
     monkeypatch.setitem(readers.READERS, "rabbit", lambda *_: thaw.wait() and 1 / 0)
@@ -150,7 +215,8 @@ async def test_servers_are_read_only_while_a_page_is_open_and_pages_are_few(page
     assert page.readings == []
     async with listening(page) as next_of:
         await next_of("status")
-        assert (await fetch(page, "feed")).status == 503
+        async with listening(page) as next_of_second:
+            assert await next_of_second("full") == 1
     async with asyncio.timeout(20):
         while any("Feed." in task.get_coro().__qualname__ for task in asyncio.all_tasks()):
             await fetch(page)
@@ -160,8 +226,7 @@ async def test_a_visitor_who_changes_views_quickly_counts_as_one_dashboard(page,
     monkeypatch.setattr(feed, "TICK_S", 3600)  # so no failed write shows that a feed was closed
     for _ in range(3 * routes.FEEDS_MAX):
         async with page.client.get(f"{page.address}feed?view=kafka") as response:  # no Kafka, so no status is written
-            assert response.status == 200
-            await response.content.readuntil(b"event: clock")
+            assert (await response.content.readuntil(b"event: nodes")).startswith(b"event: hello")
 
 
 async def test_the_feed_tells_the_events_of_this_run_and_marks_the_faults(page, tmp_path):
@@ -187,7 +252,11 @@ def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monk
         started = mini(f"up -d redis --port redis=0 --port page={port}")
     try:
         address = mini("open").stdout.strip()
-        assert opened == [address] and address in started.stdout and URL(address).port != port
+        assert address in started.stdout and URL(address).port != port
+        (argument,) = opened
+        assert URL(address).path not in argument
+        with build_opener(ProxyHandler({})).open(argument) as response:
+            assert response.url == address
         token = URL(address).path.encode()
         holders = [path for path in tmp_path.rglob("*") if path.is_file() and token in path.read_bytes()]
         assert tmp_path / ADDRESS_FILE in holders
