@@ -2,13 +2,13 @@
 
 A signal cancels the command's task, so that the task can still acknowledge or commit what it has printed.  But a
 cancellation arrives only at an `await`, and a write to a reader such as `less` may never get there.  So the signal also
-starts a timer, whose SIGALRM ends the blocked call.
+starts a timer, whose SIGALRM ends the blocked call.  A write that waits in the event loop gets the same time to finish.
 """
 
 import asyncio
 import signal
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TypeVar
 
@@ -16,6 +16,9 @@ from cli._reporting import OutputFailed
 
 Argument = TypeVar("Argument")
 Result = TypeVar("Result")
+
+_RETRY_S = 0.01
+"""How often a cancellation that waits for a write is tried again."""
 
 
 class Interrupts:
@@ -26,6 +29,8 @@ class Interrupts:
         self._grace_s = grace_s
         self._cancellation: asyncio.Handle | None = None
         self._is_blocked = False
+        self._is_writing = False
+        self._is_grace_over = False
         self._is_ending = False
 
     @contextmanager
@@ -37,7 +42,9 @@ class Interrupts:
             return
 
         def cancel() -> None:
-            if not self._is_ending:
+            if self._is_writing and not self._is_grace_over:
+                self._cancellation = task.get_loop().call_later(_RETRY_S, cancel)
+            elif not self._is_ending:
                 task.cancel()
 
         def on_signal(number: int, _: object) -> None:
@@ -49,6 +56,7 @@ class Interrupts:
             self._cancellation = task.get_loop().call_soon_threadsafe(cancel)
 
         def on_alarm(*_: object) -> None:
+            self._is_grace_over = True
             if self._is_blocked:
                 raise TimeoutError
 
@@ -74,6 +82,18 @@ class Interrupts:
             raise
         finally:
             self._is_blocked = False
+
+    async def finishing(self, write: Callable[[bytes], Awaitable[None]], data: bytes) -> None:
+        """Await a write that waits in the event loop.  Raises CancelledError if a signal prevents it."""
+        self._raise_if_interrupted()
+        self._is_writing = True
+        try:
+            await write(data)
+        except OutputFailed:
+            self._raise_if_interrupted()
+            raise
+        finally:
+            self._is_writing = False
 
     def _raise_if_interrupted(self) -> None:
         if self._cancellation is not None:

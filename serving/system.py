@@ -1,13 +1,14 @@
-"""The calls about processes and sockets that differ between Linux and macOS.  durable/system.py has those about files.
+"""The calls about processes, pipes and sockets that differ between Linux and macOS.  durable/system.py has those about files.
 
 No other module makes such a call, and tests/test_systems.py checks that.  psutil knows both systems.  It is imported only
 where it is needed, so that a server starts without waiting for it.
 
-Sources: prctl(2), proc(5), tcp(7) and <linux/inet_diag.h> of Linux; getsockopt(2) and setrlimit(2) of macOS.
-docs/macos.md has the limits.
+Sources: prctl(2), proc(5), pipe(7), tcp(7) and <linux/inet_diag.h> of Linux; getsockopt(2), setrlimit(2) and
+sys_pipe.c of macOS.  docs/macos.md has the limits.
 """
 
 import ctypes
+import errno
 import fcntl
 import os
 import platform
@@ -18,9 +19,10 @@ import signal
 import socket
 import struct
 import sys
+import termios
 import time
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -186,6 +188,57 @@ def highest_descriptor() -> int:
         return max(map(int, os.listdir("/dev/fd")))
     except OSError:  # a Linux without /proc, where the limit is finite
         return file_limits()[0]
+
+
+# Pipes
+
+PIPE_PAGE = 4096
+"""An empty pipe takes this many bytes without blocking."""
+_PIPE_PAUSE_S = 0.0001
+
+
+@contextmanager
+def pipe_of_one_page(pipe: int) -> Iterator[None]:
+    """Shrink a pipe on Linux for the block.  It is then writable only when it is empty, so `poll` can wait for that."""
+    with ExitStack() as at_the_end:
+        if sys.platform == "linux":  # mypy knows only this form
+            at_the_end.callback(_resize_pipe, pipe, fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ))
+            _resize_pipe(pipe, PIPE_PAGE)
+        yield
+
+
+def _resize_pipe(pipe: int, size_bytes: int) -> None:
+    if sys.platform == "linux":  # mypy knows only this form
+        with suppress(OSError):  # it holds more than that; `is_pipe_read` is still right, but does not wait
+            fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, size_bytes)
+
+
+def is_pipe_read(pipe: int, wait_s: float) -> bool:
+    """Return whether the reader has taken all that was written into a pipe of one page.  Wait up to `wait_s` for that.
+
+    Raises BrokenPipeError if the reader has left before.  macOS discards the rest when the reader leaves, so there
+    a reader that has left never counts as having taken all.
+    """
+    if LINUX:
+        has_left = _has_reader_left(pipe, wait_s)
+        is_read = fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)) == bytes(4)
+    else:
+        deadline = time.monotonic() + wait_s
+        while (unread_bytes := os.fstat(pipe).st_size) and time.monotonic() < deadline:
+            time.sleep(_PIPE_PAUSE_S)
+        has_left = _has_reader_left(pipe, 0)
+        is_read = not unread_bytes and not has_left
+    if has_left and not is_read:
+        raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE))
+    return is_read
+
+
+def _has_reader_left(pipe: int, wait_s: float) -> bool:
+    """Wait up to `wait_s` until a pipe is writable, or has lost its reader.  Return whether it has lost it."""
+    watched = select.poll()
+    watched.register(pipe, select.POLLOUT)
+    ready = watched.poll(wait_s * 1000)
+    return any(events & (select.POLLERR | select.POLLHUP) for _pipe, events in ready)
 
 
 # Sockets

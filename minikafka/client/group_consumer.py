@@ -119,6 +119,11 @@ class GroupConsumer(Consumer):
                 self._unfinished = list(records)
                 return records
 
+    def put_back(self, records: Sequence[Consumed]) -> None:
+        """Put records back, like Consumer.put_back.  The other records of the latest poll count as processed."""
+        super().put_back(records)
+        self._unfinished = []
+
     async def commit(self) -> None:
         """Commit the positions.  Raises KafkaError, with a code in AGAIN if the assignment is no longer ours."""
         self._unfinished = []

@@ -1,14 +1,18 @@
 """`mini rabbit publish, consume, get, purge` against a server of ours."""
 
 import json
+import select
 import socket
+import subprocess
 
 import pytest
 from click.testing import CliRunner
 
 from cli.rabbit.messages import consume, get, publish, purge
+from lab.processes.child import ROOT, our_program
 from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import connect
+from tests.systems import only_linux
 
 
 @pytest.fixture(scope="module")
@@ -161,3 +165,42 @@ def test_json_shows_a_number_that_it_lacks_as_a_text(run):
     assert run(publish, "--key", "jobs", "--header", "limit:=1e400", "one") == (0, "")
     _, output = run(get, "jobs", "--json")
     assert json.loads(output)["properties"]["headers"] == {"limit": "Infinity"}
+
+
+def into_a_pipe(url, *words):
+    """Start a command.  Its output has no buffer, so `readline` takes only one line, as `read` in a shell does."""
+    command = our_program("cli.main", "rabbit", *words, "--url", url)
+    return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0)
+
+
+def numbers(first, last):
+    return "".join(f"{number}\n" for number in range(first, last + 1))
+
+
+@only_linux
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "taken"), [("consume", 3), ("consume", 150), ("get --ack --count 200", 3), ("reject", 0)]
+)
+def test_a_reader_that_leaves_takes_only_what_it_has_read(run, url, line, taken):
+    run(publish, "--key", "jobs", "--lines", input=numbers(1, 200))
+    with into_a_pipe(url, *line.split(), "jobs") as command:
+        lines = [command.stdout.readline().decode() for _ in range(taken)]
+        select.select([command.stdout], [], [], 60)  # the next message is in the pipe
+        command.stdout.close()
+    assert (command.returncode, "".join(lines)) == (1, numbers(1, taken))
+    assert run(get, "jobs", "--ack", "--count", "200") == (0, numbers(taken + 1, 200))
+
+
+@only_linux
+@pytest.mark.slow
+@pytest.mark.parametrize(("words", "taken", "given_back"), [([], 3, 1), (["--count", "150"], 150, 0)])
+def test_a_pipe_uses_up_the_delivery_limit_of_few_messages(run, url, words, taken, given_back):
+    run(publish, "--key", "jobs", "--lines", input=numbers(1, 300))
+    with into_a_pipe(url, "consume", "jobs", *words) as command:
+        for _ in range(taken):
+            command.stdout.readline()
+        select.select([command.stdout], [], [], 60)  # the next message is in the pipe, or the command has ended
+        command.stdout.close()
+    _, rest = run(get, "jobs", "--ack", "--count", "300", "--json")
+    assert sum(json.loads(line)["redelivered"] for line in rest.splitlines()) == given_back
