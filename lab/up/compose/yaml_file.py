@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from ruamel.yaml import YAML, MappingNode, Node, ScalarNode
 from ruamel.yaml.error import YAMLError
+from ruamel.yaml.scanner import Scanner
 from ruamel.yaml.tokens import ScalarToken
 
 from lab.up.compose.variables import ComposeError, read_text
@@ -38,7 +39,7 @@ class YamlFile:
         self.documents: list[Document] = []
         self._size = 0
         self._text = read_text(path)
-        yaml = YAML(typ="safe", pure=True)
+        yaml = _new_parser()
         yaml.composer.warn_double_anchors = False
         try:
             for root in yaml.compose_all(_without_separating_tabs(self._text)):
@@ -102,13 +103,37 @@ class YamlFile:
         return inherited | own
 
 
+class _Scanner(Scanner):
+    """The library's scanner, which here also takes a block whose first line has only a few spaces, as YAML allows."""
+
+    def scan_block_scalar_indentation(self) -> tuple[list[str], int, Any]:
+        """Skip the blank lines at the start of a block.  Return their line ends, the block's indentation, and its start."""
+        line_ends = []
+        indentation = 0
+        start = self.reader.get_mark()
+        while self.reader.peek() in " \r\n":
+            if self.reader.peek() == " ":
+                self.reader.forward()
+                indentation = max(indentation, self.reader.column)
+            else:
+                line_ends.append(self.scan_line_break())
+                start = self.reader.get_mark()
+        return line_ends, indentation, start
+
+
+def _new_parser() -> YAML:
+    yaml = YAML(typ="safe", pure=True)
+    yaml.Scanner = _Scanner
+    return yaml
+
+
 def _without_separating_tabs(text: str) -> str:
     """Return `text` with a space for each tab, except in indentation, quotes and blocks.  The library refuses those tabs."""
     spaced = re.sub(r"\S.*", lambda line: line[0].replace("\t", " "), text)
     if spaced == text:
         return text
     characters = list(spaced)
-    for token in YAML(typ="safe", pure=True).scan(spaced):
+    for token in _new_parser().scan(spaced):
         if isinstance(token, ScalarToken) and not token.plain:
             span = slice(token.start_mark.index, token.end_mark.index)
             characters[span] = text[span]

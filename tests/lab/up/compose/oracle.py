@@ -120,6 +120,14 @@ CASES = {
         app("command: a\tb\t# c", "environment:\t", "  A:\t1\t", "  B: 'x\t# y:\t'\t# c", "ports:", "  - 1:1\t")
     ),
     "tabs in a block": Case(app("environment:", "  A: |", "    a:\tb\t# c", "    \td\t", "  B: x\ty\t")),
+    **{
+        f"a block {header} that begins with a line of spaces": Case(
+            app("environment:", f"  A: {header}", "", "  ", "    a |", "     ", "      b", "  B: x\ty")
+        )
+        for header in (">", "|-", "|+ # comment", "|2", ">2-", ">-1 # comment")
+    },
+    "a block whose first line has too many spaces": Case(app("command: >", "    ", "  a")),
+    "a block of only spaces": Case(app("environment:", "  A: |", "", "     ", "  B: b")),
     "a tab as indentation": Case("services:\n\tapp: {image: x}"),
     "several documents": Case(app("environment: [A=1, B=1]") + "---\n" + app("environment: [B=2]")),
     "an override with only comments": Case(app(), {"compose.override.yaml": "# nothing\n"}),
@@ -139,6 +147,11 @@ CASES = {
     "a required variable": Case(app("environment: ['A=${N:?}']")),
     # Commands, ports and merges
     "a command with quotes": Case(app("command: a 'b c' \"d \\\" e\" f\\ g '' h#i")),
+    "a command with a backslash in double quotes": Case(app(r'command: redis-server --requirepass "pa\$$s"')),
+    "a command with a variable for its shell": Case(app(r'command: sh -c "redis-server --requirepass \$$PW"')),
+    "a command with escapes": Case(app(r"""command: a\tb "c\nd\\" 'e\n\' \'f "it's" x""y "" \q""")),
+    "a command that ends with a backslash": Case(app("command: a b\\")),
+    "a command with an open double quote": Case(app('command: a "b')),
     "a command with an open quote": Case(app("command: a it's")),
     "ports": Case(app("ports: [1, '2:3', '127.0.0.1:4:5', '6-7:8-9', '10:10/udp', '[::1]:11:12', '127.0.0.1::13']")),
     "ports in the long form": Case(app("ports: [{target: 1, published: 2}, {target: 3}, '${N-}:4']")),
