@@ -146,6 +146,13 @@ def project_of(
     reading = _Reading(str(path), lines or {}, for_up=for_up)
     tables = {name: table for name, table in document.items() if isinstance(table, dict) and "kind" in table}
     rest = {name: table for name, table in document.items() if name not in tables}
+    for name, table in document.items():
+        lacks_its_kind = name in rest and isinstance(table, dict) and name not in ROWS and not meant(name, ROWS)
+        if lacks_its_kind:
+            reading.error(
+                (name,), f"a server with a name of your own needs a `kind`, which is one of {', '.join(KINDS)}"
+            )
+            del rest[name]
     sections = reading.section((), rest, dict.fromkeys(ROWS, anything))
     own = _read_named_servers(reading, tables)
     if isinstance(ha := sections.get("redis-ha"), dict) and ha.keys() & {"password", "sentinel_port"}:
