@@ -37,6 +37,7 @@ def parsed_ports(_: click.Context, __: click.Parameter, words: tuple[str, ...]) 
     type=click.Path(exists=True, dir_okay=False),
     help="A compose file, or a mini.toml.  Compose files may be repeated.",
 )
+@click.option("--no-compose", is_flag=True, help="Read no compose file, even if it has a service with a given name.")
 @click.option(
     "--profile", "profiles", multiple=True, metavar="NAME", help="Also start this profile of the compose file."
 )
@@ -68,8 +69,11 @@ def parsed_ports(_: click.Context, __: click.Parameter, words: tuple[str, ...]) 
 def run(ctx: click.Context, /, dry_run: bool, **wanted: Any) -> None:
     """Start empty servers, run COMMAND with variables such as REDIS_URL, and remove the servers.
 
-    Without names, the servers are those of mini.toml, or else of the compose file.  Inside COMMAND, `mini kill` and the
-    other verbs act on them.  The exit code is COMMAND's, or 125 if the servers do not start.
+    Without names, the servers are those of mini.toml, or else of the compose file.  A name such as `redis` means its
+    table in mini.toml, or else the compose service of that name, or else a plain server.
+
+    Inside COMMAND, `mini kill` and the other verbs act on the servers.  The exit code is COMMAND's, or 125 if the servers
+    do not start.
 
     \b
       mini run -- npm test

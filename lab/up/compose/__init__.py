@@ -25,11 +25,11 @@ from lab.up.compose.files import ERRORS, read_services, unset_variables
 from lab.up.compose.locating import locate
 from lab.up.compose.selecting import Services
 from lab.up.compose.service import Network
-from lab.up.compose.translating import Translator
+from lab.up.compose.translating import Translator, has_broker_image
 from lab.up.compose.variables import ComposeError
 from mini_former import keep_former_names
 
-__all__ = ["Application", "ComposeError", "Translation", "read_compose"]
+__all__ = ["Application", "ComposeError", "Translation", "read_compose", "services_called"]
 
 
 class Translation(NamedTuple):
@@ -96,6 +96,16 @@ def read_compose(
         notes += [f"{as_service}: {remark}" for remark in dict.fromkeys(remarks)]
     clients = [] if as_service else list(_clients(translator))
     return Translation(paths[0], document, notes, tomli_w.dumps(document), servers, application, clients)
+
+
+def services_called(names: Sequence[str], folder: Path, env_files: Sequence[str] = ()) -> dict[str, bool]:
+    """Return those `names` that are services of the compose files of `folder`, each with whether it is a broker.
+
+    Raises ComposeError.
+    """
+    paths, variables = locate(folder.absolute(), (), env_files, os.environ)
+    services = read_services(paths, variables) if paths else {}
+    return {name: has_broker_image(services[name]) for name in names if name in services}
 
 
 def _needed_by(name: str, services: Services) -> set[str]:

@@ -106,7 +106,7 @@ class Translator:
     def _read(self, name: str, description: Description) -> None:
         """Read a service if it is ours, or else note what becomes of it."""
         is_built = "build" in description
-        image = _base_image(description) if is_built else description.get("image", "")
+        image = _image_of(description)
         row = None if is_built else image_named(image)
         errors = [error for error in description[ERRORS] if row or error.startswith(("image:", "extends:"))]
         if errors:
@@ -193,6 +193,16 @@ def _module_of(service: Service) -> ModuleType:
     """Return the module with `read` and `table_of` for a service.  Each imports its server, which takes time."""
     module = {"sentinel": "redis", "redis-cluster": "redis_cluster"}.get(service.kind, service.kind)
     return import_module(f"lab.up.compose.{module}")
+
+
+def has_broker_image(description: Description) -> bool:
+    """Return whether a service is known to be a Redis, a Kafka or a RabbitMQ, whether we can stand in for it or not."""
+    return is_broker(_image_of(description))
+
+
+def _image_of(description: Description) -> str:
+    """Return the image of a service, or the one on which it is built."""
+    return _base_image(description) if "build" in description else str(description.get("image", ""))
 
 
 def _base_image(description: Description) -> str:

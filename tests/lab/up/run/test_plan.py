@@ -1,5 +1,6 @@
 """Which servers a run starts, which services can stop it, and what a dry run prints.  Nothing is started here."""
 
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -106,9 +107,71 @@ def test_a_dry_run_of_a_whole_file_keeps_its_comments():
     assert plan_of(Wanted(), print).toml == TOML
 
 
-def test_a_known_name_ignores_the_compose_file():
+NAMESAKES = """
+services:
+  redis: {image: "redis:7", command: --requirepass secret}
+  kafka: {image: shop/our-kafka}
+  rabbit: {image: cloudamqp/lavinmq}
+"""
+OF_THE_SERVICE = {"redis": {"kind": "redis", "port": 0, "lines": ["requirepass secret"]}}
+
+
+def tables_and_notes(wanted):
+    notes = []
+    tables = tomllib.loads(plan_of(wanted, notes.append).toml)
+    return tables, "\n".join(notes).strip()
+
+
+@pytest.mark.parametrize(
+    ("wanted", "toml", "tables", "note"),
+    [
+        (Wanted(["redis"]), "", OF_THE_SERVICE, "The compose file describes redis."),
+        (Wanted(["redis", "kv"]), "", OF_THE_SERVICE | {"kv": {}}, "The compose file describes redis."),
+        (Wanted(["redis"]), "[kv]", OF_THE_SERVICE, "The compose file describes redis."),
+        (Wanted(["redis"]), "[redis]\nport = 7002", {"redis": {"port": 7002}}, None),
+        (
+            Wanted(["redis", "kv"]),
+            "[kv]",
+            {"kv": {}, "redis": {}},
+            "not used for redis, because mini.toml describes kv",
+        ),
+        (Wanted(["redis"], no_compose=True), "", {"redis": {}}, None),
+        (Wanted(["kv"]), "", {"kv": {}}, None),
+        (Wanted(["kafka"]), "", {"kafka": {"nodes": 1}}, "kafka: is mini's own server"),
+        (Wanted(["redis", "kafka"]), "", OF_THE_SERVICE | {"kafka": {"nodes": 1}}, "kafka: is mini's own server"),
+    ],
+)
+def test_a_name_means_its_table_or_else_its_service_or_else_a_plain_server(wanted, toml, tables, note):
+    Path("compose.yaml").write_text(NAMESAKES)
+    if toml:
+        Path("mini.toml").write_text(toml)
+    found, notes = tables_and_notes(wanted)
+    assert found == tables
+    assert note in notes if note else not notes
+
+
+def test_a_service_with_one_of_our_names_is_found_through_compose_file(monkeypatch):
+    Path("other.yaml").write_text(NAMESAKES)
+    monkeypatch.setenv("COMPOSE_FILE", "other.yaml")
+    assert tables_and_notes(Wanted(["redis"]))[0] == OF_THE_SERVICE
+
+
+def test_a_broker_with_one_of_our_names_that_cannot_start_stops_the_run(capsys):
+    Path("compose.yaml").write_text(NAMESAKES)
+    with pytest.raises(ProjectError, match="rabbit: mini cannot stand in for the image cloudamqp/lavinmq"):
+        plan_of(Wanted(["rabbit"]), print)
+    assert "`--no-compose`" in capsys.readouterr().out
+
+
+def test_a_compose_file_that_cannot_be_read_does_not_stop_a_plain_server():
     Path("compose.yaml").write_text("{")
-    assert plan_of(Wanted(["redis"]), print).toml == "[redis]\n"
+    tables, notes = tables_and_notes(Wanted(["redis"]))
+    assert (tables, notes.startswith("The compose file cannot be read")) == ({"redis": {}}, True)
+
+
+def test_no_compose_contradicts_a_compose_file():
+    with pytest.raises(ProjectError, match="either --no-compose"):
+        plan_of(Wanted(files=["compose.yaml"], no_compose=True), print)
 
 
 def test_the_option_is_suggested_and_the_other_brokers_stay_on_offer(capsys):
