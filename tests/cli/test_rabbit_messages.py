@@ -204,3 +204,14 @@ def test_a_pipe_uses_up_the_delivery_limit_of_few_messages(run, url, words, take
         command.stdout.close()
     _, rest = run(get, "jobs", "--ack", "--count", "300", "--json")
     assert sum(json.loads(line)["redelivered"] for line in rest.splitlines()) == given_back
+
+
+@pytest.mark.slow
+async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(url):
+    async with await connect(url) as connection:
+        channel = await connection.channel()
+        await channel.declare_queue("fleeting", auto_delete=True)
+        for line in numbers(1, 200).split():
+            await channel.send(line.encode(), routing_key="fleeting")
+    with into_a_pipe(url, "consume", "fleeting", "--count", "200") as command:
+        assert command.stdout.read().decode() == numbers(1, 200)
