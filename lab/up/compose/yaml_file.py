@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from ruamel.yaml import YAML, MappingNode, Node, ScalarNode
 from ruamel.yaml.error import YAMLError
+from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner
 from ruamel.yaml.tokens import ScalarToken
 
@@ -38,7 +39,7 @@ class YamlFile:
         self.path = path
         self.documents: list[Document] = []
         self._size = 0
-        self._text = read_text(path)
+        self._text = read_text(path, _decode)
         yaml = _new_parser()
         yaml.composer.warn_double_anchors = False
         try:
@@ -101,6 +102,15 @@ class YamlFile:
                 if value.tag != "!reset":
                     own[name] = self._value(value, (*place, name))
         return inherited | own
+
+
+def _decode(data: bytes) -> str:
+    """Decode a file with the library's reader, since YAML may be UTF-16 too.  Raises ValueError."""
+    try:
+        text: str = Reader(data).prefix(len(data))
+    except ReaderError as error:
+        raise ValueError(f"is not text in UTF-8 at position {error.position}: save it as UTF-8") from None
+    return text.removeprefix("\N{BYTE ORDER MARK}").removesuffix("\0")  # the reader ends a text with a zero
 
 
 class _Scanner(Scanner):

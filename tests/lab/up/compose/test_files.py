@@ -6,6 +6,7 @@ import pytest
 
 from lab.up.compose import ComposeError, read_compose
 from lab.up.compose.variables import interpolate, read_env_file
+from lab.up.compose.yaml_file import YamlFile
 
 REDIS = "  cache: {image: redis}"
 
@@ -42,6 +43,19 @@ def test_an_env_file_in_another_encoding_is_refused_with_the_remedy(tmp_path, en
     (tmp_path / ".env").write_bytes("CITY=Köln\n".encode(encoding))
     with pytest.raises(ComposeError, match=r"\.env.*line 1.* save (it|the file) as UTF-8"):
         read_env_file(tmp_path / ".env", {})
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_yaml_file_may_have_each_encoding_of_its_standard(tmp_path, encoding):
+    (tmp_path / "compose.yaml").write_bytes("city: Köln\r\n".encode(encoding))
+    [document] = YamlFile(tmp_path / "compose.yaml").documents
+    assert document.content == {"city": "Köln"}
+
+
+def test_a_yaml_file_in_a_code_page_is_refused_with_the_remedy(tmp_path):
+    (tmp_path / "compose.yaml").write_bytes("city: Köln\n".encode("latin-1"))
+    with pytest.raises(ComposeError, match=r"compose\.yaml: .* save it as UTF-8"):
+        YamlFile(tmp_path / "compose.yaml")
 
 
 def test_the_environment_wins_over_dot_env(translate, monkeypatch):
