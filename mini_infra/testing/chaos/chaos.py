@@ -204,7 +204,7 @@ class Chaos:
         only            the names of the trials to run; the default is all
         wait_s          how long to wait at the end for jobs that a broker still has
         second_worker   also try a slow and a frozen worker beside a second one, which is started if the test has none
-        strict          do not pass if a connection has no relay, or if `done` cannot show forbidden duplicates
+        strict          do not pass if a connection of a worker has no relay
 
         Raises AssertionError if a trial fails twice, and Inconclusive if one has no verdict.
         """

@@ -208,7 +208,7 @@ def test_the_idle_writes_of_a_worker_that_seldom_gets_a_job_are_no_work(start, e
     assert "holds: 1 ok" in table
 
 
-def test_a_first_job_that_is_lost_or_duplicated_is_named_and_fails_no_test(
+def test_a_first_job_that_is_lost_or_duplicated_is_named_in_a_pass_of_at_least_once(
     start, explore, redis_client, timing, monkeypatch
 ):
     def send(job):
@@ -218,7 +218,7 @@ def test_a_first_job_that_is_lost_or_duplicated_is_named_and_fails_no_test(
 
     monkeypatch.setattr(timing, "probe_s", 1)
     start()
-    table = explore("restart while idle", send=send, strict=True)
+    table = explore("restart while idle", send=send, guarantee="at least once", strict=True)
     assert "the start (job 1 never done), the start (job 2 done more than once)\n" in table
     assert "starts at the newest record" in table
 

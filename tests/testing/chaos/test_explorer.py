@@ -67,6 +67,7 @@ def explore(model, guarantee=Guarantee.EXACTLY_ONCE, strict=False):
     subject = explorer.Explorer(model.harness, guarantee, wait_s=100, second_worker=False, strict=strict)
     subject._decide(subject._try_all(TRIALS, Run(Trial(Fault.RESTART, ""))))
     subject._state_scope()
+    subject._name_first_jobs()
     return subject._result
 
 
@@ -111,16 +112,25 @@ def test_a_stuck_worker_gets_only_the_faults_that_restart_it(model, monkeypatch)
     assert cells(explore(model)) == ["STUCK", "not tried: stuck before", "ok"]
 
 
-@pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("guarantee", Guarantee)
 @pytest.mark.parametrize("container", [set, Counter])
-def test_hidden_duplicates_are_told_and_are_a_gap_if_a_strict_test_forbids_them(container, guarantee, strict, model):
+def test_hidden_duplicates_are_told_and_are_a_gap_if_the_guarantee_forbids_them(container, guarantee, model):
     model.done = lambda: container(model.ledger)
-    result = explore(model, guarantee, strict)
+    result = explore(model, guarantee)
     is_forbidden = guarantee is not Guarantee.AT_LEAST_ONCE
     assert "cannot show duplicates" in result.text(str)
     assert ("duplicates" in result.summary()) == is_forbidden
-    assert result.is_inconclusive == (strict and is_forbidden)
+    assert result.is_inconclusive == is_forbidden
+
+
+@pytest.mark.parametrize("guarantee", Guarantee)
+def test_a_first_job_that_is_done_twice_is_a_gap_if_the_guarantee_forbids_that(guarantee, model):
+    model.ledger += [model.send()]  # the worker does it once more
+    model.sleep(model.job_s)
+    model.harness.first_jobs = range(1, 2)
+    result = explore(model, guarantee)
+    assert "the start (job 1 done more than once)" in result.summary()
+    assert result.is_inconclusive == (guarantee is not Guarantee.AT_LEAST_ONCE)
 
 
 @pytest.mark.parametrize("strict", [False, True])

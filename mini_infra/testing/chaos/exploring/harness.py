@@ -66,7 +66,7 @@ class Harness:
         self.idle = Idle([], [])
         self.records = Records(Counter(), Counter())
         self.baseline: Backlog = Counter()
-        self.first_jobs = range(0)  # they are not judged: a worker may rightly miss what comes before it subscribes
+        self.first_jobs = range(0)  # no trial has them: a worker may rightly miss what comes before it subscribes
         self.job_s = 0.0  # from the call of `send` until `done` lists the job
         self.bypasses: set[tuple[str, str]] = set()  # the worker and the address of each connection without a relay
         self.can_send_while_frozen = False
