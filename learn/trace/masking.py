@@ -5,6 +5,9 @@ Every run of eight bytes from a password is masked.  So it is also found where a
 
 A *common* password, such as `guest` or `1`, is also a part of ordinary text.  Stars there would damage that text, and give
 the password away.  So it is masked only as a whole word, and only in the place where it was found.
+
+A *named value* is that of a cookie, or of an HTTP field such as `X-User`.  It may well be a path or a word of the diagram.
+So it is masked only after its name, as in `theme=****`, and in a variable that holds nothing else.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from lab.terminal import printable
 
-from .values import HIDDEN, SECRET_NAME, Description, encoded
+from .values import DATA_BYTES_MAX, HIDDEN, SECRET_NAME, Description, encoded
 
 RUN_BYTES = 8
 COMMON = re.compile(rb"guest|.{1,3}", re.DOTALL)
@@ -91,6 +94,8 @@ class Mask:
         self._passwords: set[bytes] = set()
         self._runs: dict[int, set[bytes]] = defaultdict(set)  # by their length
         self._words: set[bytes] = set()
+        self._named_values: dict[re.Pattern[bytes], set[bytes]] = defaultdict(set)  # by the pattern of their name
+        self._bare_values: set[bytes] = set()  # the same values, cut as in a variable
 
     def add(self, password: bytes) -> None:
         """Mask this password's hash from now on.  Unless the password is common, also mask each of its encodings."""
@@ -103,6 +108,13 @@ class Mask:
         for form in forms:
             size = min(len(form), RUN_BYTES)
             self._runs[size].update(form[start : start + size] for start in range(len(form) - size + 1))
+
+    def add_named_value(self, name: bytes, separator: bytes, value: bytes) -> None:
+        """Mask this value from now on, wherever it follows its name and the separator, which is `=` or `:`."""
+        # The name is no end of a longer one, and no parameter of a URL.
+        pattern = re.compile(rb"(?i)(?<![\w.?&-])%b\s*%b\s*" % (re.escape(name), separator))
+        self._named_values[pattern].add(value)
+        self._bare_values.add(value[:DATA_BYTES_MAX])
 
     def for_place_of(self, passwords: Iterable[bytes]) -> Mask:
         """Return the mask for the place in which these passwords were found.  It also masks the common ones."""
@@ -122,7 +134,22 @@ class Mask:
         for word in self._words:
             for found in re.finditer(rb"(?<!\w)%b(?!\w)" % re.escape(word), window):
                 result[found.start() : found.end()] = b"*" * len(word)
+        for position, size in self._find_named_values(window):
+            result[position : position + size] = b"*" * size
         return bytes(result[margin : margin + end - start])
+
+    def _find_named_values(self, data: bytes) -> Iterator[tuple[int, int]]:
+        """Yield the position and the size of each named value.  The end of `data` may have cut it short."""
+        for name, values in self._named_values.items():
+            for found in name.finditer(data):
+                rest = data[found.end() :]
+                for value in values:
+                    if rest.startswith(value) or value.startswith(rest):
+                        yield found.end(), min(len(value), len(rest))
+
+    def without_bare_values(self, description: Description) -> Description:
+        """Return a variable's description with stars for each named value that a server has parted from its name."""
+        return [b"*" * len(piece) if piece in self._bare_values else piece for piece in description]
 
     def text(self, description: Description, size_max: int, quote: str = "") -> str:
         """Return a description as printable text.  Each piece of data is masked, and then cut to `size_max` bytes."""

@@ -38,6 +38,9 @@ class Trace:
         self.mask = Mask()
         for password in passwords:
             self.mask.add(password)
+        for message in self.story.messages:
+            for name, separator, value in message.decoded.named_values:
+                self.mask.add_named_value(name, separator, value)
         title_mask = self.mask.for_place_of(passwords)  # the command may name any of them
         self.title = shlex.join(title_mask.text([encoded(word)], WORD_BYTES_MAX) for word in command)
         self.introduction = introduction
@@ -81,7 +84,11 @@ class Trace:
         yield (
             "Masked: the passwords in settings, on the command line, in each protocol's authentication, and in commands that "
             "set one. A secret in your own data is found only in a URL, or after a name such as password, secret or api_key. "
-            "Cookies are not masked. The password guest, and one of up to three bytes, is masked only where it was found."
+            "The password guest, and one of up to three bytes, is masked only where it was found."
+        )
+        yield (
+            "Cookies, and HTTP fields such as X-User, are masked in their fields. Elsewhere, such a value is masked only if "
+            "its name is that of a credential, and it is no short word, URL, path or e-mail address."
         )
         if self.names.actors:
             yield "The actors of vector clocks are random numbers. The first 26 are shown as letters."

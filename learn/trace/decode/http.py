@@ -1,14 +1,7 @@
 """Decodes HTTP/1.  RFC 9112, section 6.3, says where a body ends."""
 
-import base64
-import re
-from collections.abc import Iterator
-from contextlib import suppress
-
+from .credentials import note_credentials
 from .reader import Reader
-
-CREDENTIALS = re.compile(rb"authorization|api-?key|token|password|secret")
-"""The names of the headers that authenticate."""
 
 
 def read(reader: Reader) -> None:
@@ -52,7 +45,7 @@ def _read_headers(reader: Reader) -> dict[bytes, bytes]:
     while not (reader.is_at(b"\r\n") or reader.is_at(b"\n")):
         name, _, value = reader.line("header").partition(b":")
         headers[name.lower()] = value.strip()
-        reader.message.passwords += _passwords_in(name.lower(), value.strip())
+        note_credentials(reader.message, name.lower(), value.strip())
     reader.line("end of the headers")
     return headers
 
@@ -64,13 +57,3 @@ def _read_body(reader: Reader, headers: dict[bytes, bytes], default_size: int) -
     while size := int(reader.line("chunk size").partition(b";")[0], 16):
         reader.add("chunk", reader.peek(size), size + len(b"\r\n"))
     _read_headers(reader)
-
-
-def _passwords_in(name: bytes, value: bytes) -> Iterator[bytes]:
-    """Yield the credentials in a header.  For Basic authentication, also yield the password inside them."""
-    if CREDENTIALS.search(name):
-        scheme, _, credentials = value.partition(b" ")
-        yield credentials or value
-        if scheme.lower() == b"basic":
-            with suppress(ValueError):
-                yield base64.b64decode(credentials + b"==").partition(b":")[2]

@@ -37,6 +37,7 @@ class Decoded:
     doc: str = ""
     fields: list[Field] = field(default_factory=list)
     passwords: list[bytes] = field(default_factory=list)
+    named_values: list[tuple[bytes, bytes, bytes]] = field(default_factory=list)  # each after its name and separator
     unpacked: dict[bytes, Description] = field(default_factory=dict)  # what the bytes of its packed fields mean
     actors: list[int] = field(default_factory=list)  # those of its vector clocks
     request: Decoded | None = None

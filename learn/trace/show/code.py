@@ -99,7 +99,7 @@ class Code:
         hides_data = step.time >= self._trace.hides_data_from or AUTHENTICATION.search(f"{call.file} {call.name}")
 
         def text_of(value: Description) -> str:
-            value = self._trace.names.in_value(value)
+            value = mask.without_bare_values(self._trace.names.in_value(value))
             return mask.text(without_data(value) if hides_data else value, VALUE_BYTES_MAX, quote='"')
 
         def texts_of(values: Mapping[str, Description]) -> dict[str, str]:

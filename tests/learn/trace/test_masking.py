@@ -50,6 +50,9 @@ REQUESTS = {
     "url": command(b"SET broker amqp://ann:%b@host"),
     "basic": b"GET / HTTP/1.1\r\nAuthorization: Basic %b\r\n\r\n" % b64encode(b"ann:" + PASSWORD),
     "bearer": b"GET / HTTP/1.1\r\nAuthorization: Bearer %b\r\n\r\n" % PASSWORD,
+    "session cookie": b'GET / HTTP/1.1\r\nCookie: theme=dark; sessionid="%b"\r\n\r\n' % PASSWORD,
+    "cookie without a name": b"GET / HTTP/1.1\r\nCookie: %b\r\n\r\n" % PASSWORD,
+    "jwt": b"GET / HTTP/1.1\r\nCf-Access-Jwt-Assertion: %b\r\n\r\n" % PASSWORD,
     "json": chunked(b'{"password"  :\n "%b"}' % PASSWORD),
     "json in json": chunked(json.dumps({"payload": json.dumps({"password": PASSWORD.decode()})}).encode()),
     "hash_password": b"GET /api/auth/hash_password/%b HTTP/1.1\r\n\r\n" % PASSWORD,
@@ -177,3 +180,55 @@ def test_a_short_word_after_auth_on_the_command_line_damages_no_number():
     script.ask(b"INCRBY n 1\r\n", b":101\r\n")
     page = script.page("cli set auth 1; cli set n 100")
     assert (page.trace.title, labels(page)) == ("'cli set auth *; cli set n 100'", ["INCRBY n 1", "reply 101"])
+
+
+def shown_fields(page):
+    return [field.value for details in page.details.values() for field in details["fields"]]
+
+
+@pytest.mark.parametrize(
+    ("field", "shown"),
+    [
+        (b"Cookie: back=http://localhost/products; page=1", "Cookie: back=*************************; page=*"),
+        (b"Cookie: user=products", "Cookie: user=********"),
+        (b"X-User-Id: 1", "X-User-Id: *"),
+        (b"X-User: duct", "X-User: ****"),
+        (b"X-Cache-Key: /products?page=1", "X-Cache-Key: ****************"),
+        (b"X-Forwarded-Email: products@localhost", "X-Forwarded-Email: ******************"),
+        (b"User-Agent: products", "User-Agent: products"),
+    ],
+)
+def test_a_cookie_or_a_credential_that_is_ordinary_text_is_masked_only_in_its_field(field, shown):
+    script = Script()
+    script.ask(b"GET /products?page=1 HTTP/1.1\r\nHost: localhost\r\n%b\r\n\r\n" % field)
+    page = script.page()
+    assert labels(page) == ["GET /products?page=1"]
+    assert shown_fields(page)[:3] == ["GET /products?page=1 HTTP/1.1", "Host: localhost", shown]
+
+
+def test_a_new_cookie_is_masked_without_its_attributes():
+    script = Script()
+    script.ask(b"GET / HTTP/1.1\r\n\r\n", b"HTTP/1.1 204 No Content\r\nSet-Cookie: sid=%b; Path=/\r\n\r\n" % PASSWORD)
+    page = script.page()
+    assert "Set-Cookie: sid=****************; Path=/" in shown_fields(page)
+    assert leaked(PASSWORD, page.html()) == []
+
+
+@pytest.mark.parametrize("value", [PASSWORD, PASSWORD * 20], ids=["whole", "cut"])
+def test_a_cookie_is_masked_in_bytes_in_variables_and_on_the_command_line(value):
+    script = Script()
+    cookie = b"connect.sid=" + value
+    calls = [call for data in (cookie, value) for call in recorded(RequestReader().receive, data)]
+    script.ask(b"GET / HTTP/1.1\r\nCookie: %b\r\n\r\n" % cookie, calls=calls)
+    page = script.page("curl", "-b", cookie.decode())
+    assert "connect.sid=****" in repr(page.code.turns)
+    assert leaked(PASSWORD, page.html()) == []
+
+
+@pytest.mark.parametrize(
+    "name", [b"Proxy-Authorization", b"X-Api-Key", b"Apikey", b"X-Token", b"Sec-Token", b"X-Password", b"X-Secret"]
+)
+def test_a_short_password_in_a_field_is_masked_everywhere(name):
+    script = Script()
+    script.ask(b"GET /letmein HTTP/1.1\r\n%b: letmein\r\n\r\n" % name)
+    assert labels(script.page()) == ["GET /*******"]
