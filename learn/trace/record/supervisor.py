@@ -8,6 +8,7 @@ import asyncio
 import json
 import socket
 import sys
+import tomllib
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -21,14 +22,20 @@ from lab.processes.forker import PYTHON
 from lab.processes.links import Links
 from lab.processes.relays import Relay
 from lab.up.members import Lab, Member
+from lab.up.ports import is_listened_on
+from lab.up.project import ProjectError
 from lab.up.run import plan, servers
-from lab.up.servers import Server
+from lab.up.servers import Server, meaning_of
 
 from . import effects, node
 from .effects import Sockets, after, relayed_ports, watch_log, wrap
 from .folder import Folder
 from .records import SUPERVISOR
 from .steps import Recorder
+
+PORT_IS_TAKEN = """{name}: another program listens on port {port}, and a client with its defaults would reach that program.
+Stop it, or add `--port {name}=PORT` and give your client that port.
+If your client reads the variables that `mini run` sets, `--port {name}=0` is enough."""
 
 
 def for_a_trace(
@@ -40,6 +47,20 @@ def for_a_trace(
     if server.written_ports or server.name in wanted.ports:
         return in_a_run
     return replace(server, options=in_a_run.options)
+
+
+def check_usual_ports(planned: plan.Plan, wanted: plan.Wanted, *_: object) -> None:
+    """Raise ProjectError if another program has the usual port of a server that the user has asked for.
+
+    A client with its defaults would write to that program.  A server that only serves another, such as the limiter's
+    Redis, can move to a free port.
+    """
+    names = wanted.names or tomllib.loads(planned.toml)
+    asked_for = {each for name in names for each in meaning_of(name, planned.servers)}
+    for server in planned.servers:
+        has_usual_port = not server.exact_ports  # see `for_a_trace`
+        if server.name in asked_for and has_usual_port and is_listened_on(server.port):
+            raise ProjectError(PORT_IS_TAKEN.format(name=server.name, port=server.port))
 
 
 def start_recorded(run_folder: Path, start: Callable[[Member], None], member: Member) -> None:
@@ -83,6 +104,7 @@ def main() -> None:
     wrap(uvloop, "run", lambda _original, program: asyncio.run(program))  # uvloop would dial without `socket.connect`
     wanted = plan.Wanted(**json.loads(sys.argv[2]))
     wrap(plan, "_for_a_run", partial(for_a_trace, wanted))
+    after(servers, "plan_of", check_usual_ports)
     wrap(Member, "start", partial(start_recorded, run_folder))
     Sockets(recorder).watch_dials()
     watch_log(recorder, "fault")
