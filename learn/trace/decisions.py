@@ -94,6 +94,10 @@ RANKS = {name: rank for rank, name in enumerate(DECIDING)}
 
 HANDLERS = re.compile(r"(miniredis/commands|minirabbit/handlers|minikafka/handlers)/(?!access|table|written)")
 """The files whose functions carry out one kind of request."""
+DECIDING_IN_HANDLERS = {
+    ("miniredis/commands/strings.py", "set_"): ("db.store(", "_put(", "_holds(", 'b"NX" and exists'),
+}
+"""Handlers, each with words of the lines that may decide: those that store, and then those that refuse to."""
 ON_EVERY_PATH = {
     "RequestReader._read_array", "Server._end_turn", "FilePersistence.gating", "ExpiryCycle._walk", "nodes_after",
     "_preference", "partition_for", "Partition.advance_high_watermark",
@@ -179,7 +183,10 @@ class Decisions:
 
 
 def deciding_line(call: Call) -> int | None:
-    """Return the line of a call that DECIDING names, if that has run."""
+    """Return the line of a call that DECIDING names, if that has run.  For a handler, return the first one that has."""
+    for words_in_handler in DECIDING_IN_HANDLERS.get((call.file, call.name), ()):
+        if line := _line_with(words_in_handler, call):
+            return line
     words = DECIDING.get(call.name) if _is_in_book(call.file, call.name) else None
     if not words:
         return None

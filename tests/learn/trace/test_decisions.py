@@ -1,5 +1,7 @@
 """Which steps are open, and at which call.  The scripts hold calls of the servers' own functions."""
 
+import inspect
+import linecache
 from contextlib import suppress
 from unittest.mock import Mock
 
@@ -39,6 +41,18 @@ def test_each_named_function_is_linked_by_the_book_and_has_its_deciding_line():
         words = decisions.DECIDING.get(name, "").replace(decisions.YES, "return")
         assert find_lines((ROOT / files[0]).read_text(), name, words)
         assert find_lines((ROOT / files[0]).read_text(), name, decisions.FINDINGS.get(name, ""))
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [([], "db.store("), ([b"XX"], "_put("), ([b"NX"], "and exists"), ([b"IFEQ", b"other"], "_holds(")],
+)
+def test_a_set_has_a_deciding_line_whether_it_stores_or_not(options, words):
+    script = Script()
+    database = Mock(**{"string.return_value": b"old"})
+    script.ask(b"SET a b\r\n", calls=recorded(set_, database, b"a", b"b", *options))
+    (call,) = deciding_calls(script.page())
+    assert words in linecache.getline(inspect.getfile(set_), call.deciding_line)
 
 
 def test_a_periodic_check_gets_a_row_when_it_first_finds_something():
