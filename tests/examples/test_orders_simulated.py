@@ -58,7 +58,7 @@ async def check_the_books(sim, client):
     assert (ada["paid_cents"], pens["reserved"]) == (15 * 150, 15)
 
 
-@simulated(seeds=100 if THOROUGH else 2, strict=True)
+@simulated(seeds=100 if THOROUGH else 2)
 async def test_each_saga_ends_and_counts_once_under_faults(sim, tmp_path):
     await open_shop(sim, tmp_path)
     async with httpx.AsyncClient() as client:
@@ -67,7 +67,7 @@ async def test_each_saga_ends_and_counts_once_under_faults(sim, tmp_path):
         await check_the_books(sim, client)
 
 
-@simulated(seeds=2, strict=True)
+@simulated(seeds=2)
 async def test_the_shop_goes_on_after_a_broker_has_frozen_while_the_topic_was_created(sim, tmp_path):
     """aiokafka keeps asking a former leader for a first offset, until its metadata expires: see topic.py."""
     await open_shop(sim, tmp_path)
@@ -80,7 +80,7 @@ async def test_the_shop_goes_on_after_a_broker_has_frozen_while_the_topic_was_cr
         await check_the_books(sim, client)
 
 
-@simulated(seeds=1, strict=True)
+@simulated(seeds=1)
 async def test_the_shop_goes_on_after_its_consumers_have_broken(sim, tmp_path, monkeypatch):
     """Under rare faults, aiokafka's task that fetches dies, and `stop` raises the CancelledError of an inner task.
 

@@ -42,7 +42,7 @@ async def worker(servers, ledger, handle):
 @pytest.mark.parametrize(
     "handle", [pytest.param(commit_first, marks=WRONG), pytest.param(no_key, marks=WRONG), idempotent]
 )
-@simulated(seeds=30, strict=True)
+@simulated(seeds=30)
 async def test_each_payment_counts_once(sim, handle):
     servers, ledger = await sim.kafka("payments"), []
     sim.start("worker", worker, servers, ledger, handle)

@@ -57,7 +57,7 @@ async def biller(sentinels, database, new_token):
 @pytest.mark.parametrize(
     "new_token", [pytest.param(no_fence, marks=WRONG), pytest.param(fence_from_incr, marks=WRONG), fence_from_database]
 )
-@simulated(seeds=30, strict=True)
+@simulated(seeds=30)
 async def test_no_number_is_used_twice(sim, new_token):
     sentinels, database = await sim.redis_ha(), Database()
     for name in ("biller-1", "biller-2"):

@@ -25,7 +25,7 @@ async def counter(url, counts):
             await asyncio.sleep(1)
 
 
-@simulated(seeds=10, strict=True, long_outages=True)
+@simulated(seeds=10, long_outages=True)
 async def test_the_counter_recovers_from_a_long_partition(sim):
     url, counts = await sim.redis(), []
     sim.start("counter", counter, url, counts)

@@ -49,7 +49,7 @@ def count_orders(database):
         pytest.param(True, True, id="confirms_and_outbox"),
     ],
 )
-@simulated(seeds=30, strict=True)
+@simulated(seeds=30)
 async def test_each_order_is_announced(sim, tmp_path, confirms, has_outbox):
     url, database = await sim.rabbit(), sqlite3.connect(tmp_path / "shop.sqlite")
     database.executescript("CREATE TABLE orders (number); CREATE TABLE outbox (number)")

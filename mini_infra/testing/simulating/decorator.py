@@ -20,13 +20,14 @@ class Options(NamedTuple):
 
 
 def simulated(
-    *, seeds: int | Iterable[int] = 20, timeout_s: float | None = None, strict: bool = False, long_outages: bool = False
+    *, seeds: int | Iterable[int] = 20, timeout_s: float | None = None, strict: bool = True, long_outages: bool = False
 ) -> Callable[[Test], Callable[..., None]]:
     """Run `async def test_it(sim)` in a simulation, once for each seed, until one fails.
 
     seeds          how many seeds, counted from 0, or the seeds themselves
     timeout_s      a run fails if it is not over after so many virtual seconds: 600, or 7200 with long outages
-    strict         fail if a `sim.faults()` block meets no fault in most seeds, or if a host never gets going
+    strict         fail if a `sim.faults()` block meets no fault in most seeds, if a host never gets going, or if a failed
+                   check was caught; with False, those are only warnings, and hosts that listen get no early faults
     long_outages   let some faults last for minutes, and let TCP wait as long as it does on Linux
     """
     if timeout_s is None:

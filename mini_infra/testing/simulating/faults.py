@@ -61,6 +61,8 @@ MIX = (
     Row(Action.SPLIT_BRAIN,    Moment.ANY_TIME,                             servers=3),
     Row(Action.STOP,           Moment.ANY_TIME,     application=1,          servers=2),
     Row(Action.STOP,           Moment.AFTER_SEND,   application=2, early=2),
+    # The application's files are on the real disk, where a simulated power failure could lose nothing.
+    Row(Action.POWER_FAILURE,  Moment.ANY_TIME,                             servers=3),
 )  # fmt: skip
 
 
@@ -75,13 +77,16 @@ ACTIONS = {
     # A restart is quick.  The others can outlast the timeouts after which the servers elect another leader.
     Action.KILL: Traits("kill", (0.1, 3)),
     Action.STOP: Traits("stop", (0.1, 3)),
+    Action.POWER_FAILURE: Traits("power_failure", (0.1, 3)),
     Action.PAUSE: Traits("pause", (1, 12)),
     Action.ISOLATE: Traits("partition", (1, 12)),
     Action.CUT_FROM_PEERS: Traits("partition", (4, 14)),
     Action.SPLIT_BRAIN: Traits("partition", (4, 14)),
 }
 KINDS = sorted({traits.kind for traits in ACTIONS.values()})
-DEFAULT_KINDS = "kill", "pause", "partition"
+APPLICATION_KINDS = {ACTIONS[row.action].kind for row in MIX if row.application}
+# A test's servers reply before their fsync, as the originals do.  So a power failure would fail a correct application.
+DEFAULT_KINDS = "kill", "pause", "partition", "stop"
 LONGEST_S = max(traits.duration_s[1] for traits in ACTIONS.values())
 
 QUIET_S = 0.5, 2.5  # the hosts get some work done between two faults, and even a block of seconds meets one
@@ -119,6 +124,10 @@ class Block:
     is_open: bool = True  # whether new faults may begin
     victims: set[str] = field(default_factory=set)
 
+    @property
+    def can_hit_application(self) -> bool:
+        return not APPLICATION_KINDS.isdisjoint(self.kinds)
+
     def allowed(self, names: Sequence[str]) -> list[str]:
         """Return those of `names` that faults may hit."""
         return [name for name in names if self.hosts is None or name in self.hosts]
@@ -138,6 +147,7 @@ class Faults:
         self._injector = Injector(hosts, self._steps)
         self.happened: list[int] = []
         self.kinds: list[str] = []  # of each fault that has happened, by seed or by hand
+        self.broken_listeners: set[str] = set()  # the victims that listened on a port, which the test may have called
         self._blocks: list[Block] = []
         self._nemeses: list[asyncio.Task[None]] = []
         self._active: dict[int, Injected] = {}  # by number
@@ -186,7 +196,7 @@ class Faults:
         return quiet_until - self._world.loop.now
 
     def _allows_early_fault(self, names: list[str]) -> bool:
-        """A short test may call a server without retries.  So only a strict test has early faults of hosts that listen."""
+        """Return whether these hosts may get an early fault.  `strict=False` spares those that a short test may call."""
         return self.options.strict or not any(map(self._world.network.has_listener, names))
 
     # 2. Choose
@@ -217,7 +227,7 @@ class Faults:
     def _candidates(self, block: Block, target: Target) -> list[str]:
         """Return the hosts of `target` that faults may hit."""
         if target is Target.APPLICATION:
-            return block.allowed(self._hosts.applications)
+            return block.allowed(self._hosts.applications) if block.can_hit_application else []
         return block.allowed([name for cluster in self._hosts.clusters.values() for name in cluster.hosts])
 
     def _perhaps_long_outage(self, block: Block, fault: Fault, random: Random) -> Fault:
@@ -251,6 +261,8 @@ class Faults:
         is_chosen = self._chosen is None or fault.number in self._chosen
         if not (is_chosen and block.is_open and fault.victim and self._hosts.is_awake(fault.victim)):
             return
+        if self._world.network.has_listener(fault.victim):
+            self.broken_listeners.add(fault.victim)
         injected = self._active[fault.number] = self._injector.inject(fault.action, fault.victim, fault.moment, random)
         self._story.tell(injected.beginning)
         self.happened.append(fault.number)
@@ -277,11 +289,20 @@ class Faults:
             raise ValueError(f"longest must be a number of seconds above 0, but it is {longest_s!r}")
         if longest_s > LONGEST_S and not self.options.long_outages:
             raise ValueError(f"faults of more than {LONGEST_S} s need real TCP timeouts: @simulated(long_outages=True)")
-        self._blocks.append(block := Block(place, hosts, kinds, longest_s, self._world.loop.now))
-        may_spare_application = self.options.long_outages and self._candidates(block, Target.SERVERS)
-        spares_application = may_spare_application and self._world.random("only servers").random() < SERVERS_ONLY_CHANCE
-        targets = [Target.SERVERS] if spares_application else [Target.APPLICATION, Target.SERVERS]
+        block = Block(place, hosts, kinds, longest_s, self._world.loop.now)
+        if not block.can_hit_application and not self._candidates(block, Target.SERVERS):
+            raise ValueError(f"{kinds[0]!r} hits only the servers that sim starts, but this block has none of them")
+        self._blocks.append(block)
+        targets = [Target.SERVERS] if self._spares_application(block) else [Target.APPLICATION, Target.SERVERS]
         self._nemeses = [asyncio.create_task(self._nemesis(block, target)) for target in targets]
+
+    def _spares_application(self, block: Block) -> bool:
+        """Return whether only servers get faults: because of the block's kinds, or in some seeds with long outages."""
+        if not block.can_hit_application:
+            return True
+        if self.options.long_outages and self._candidates(block, Target.SERVERS):
+            return self._world.random("only servers").random() < SERVERS_ONLY_CHANCE
+        return False
 
     async def wind_down(self) -> None:
         """Wait for what outlasts a block's body: the application's first fault, long outages, and graceful shutdowns."""

@@ -17,6 +17,7 @@ class Action(Enum):
 
     KILL = auto()  # SIGKILL, and later a new start
     STOP = auto()  # SIGTERM, and later a new start
+    POWER_FAILURE = auto()  # the disk may lose what is not durable, and the peers get no reset; later a new start
     PAUSE = auto()  # SIGSTOP, and later SIGCONT
     ISOLATE = auto()  # the victim reaches nobody
     CUT_FROM_PEERS = auto()  # a node reaches its clients, but not the other nodes
@@ -57,6 +58,8 @@ class Injector:
                 return Injected(f"{victim} is killed{when}.", f"{victim} starts again.", self._kill(victim))
             case Action.STOP:
                 return Injected(f"{victim} gets SIGTERM{when}.", f"{victim} starts again.", self._stop(victim))
+            case Action.POWER_FAILURE:
+                return Injected(f"{victim} loses its power.", f"{victim} starts again.", self._cut_power(victim))
             case Action.PAUSE:
                 return Injected(f"{victim} is frozen{when}.", f"{victim} goes on.", self._pause(victim))
             case Action.ISOLATE:
@@ -99,6 +102,10 @@ class Injector:
         if signal.SIGTERM not in self._world.host(victim).process.signal_handlers:
             return self._kill(victim)
         self._hosts.stop(victim)
+        return partial(self._hosts.start, victim)
+
+    def _cut_power(self, victim: str) -> Callable[[], None]:
+        self._world.power_loss(victim)
         return partial(self._hosts.start, victim)
 
     def _pause(self, victim: str) -> Callable[[], None]:

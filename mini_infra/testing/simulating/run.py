@@ -13,7 +13,7 @@ import random
 import sys
 import traceback
 import warnings
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NoReturn
@@ -29,7 +29,7 @@ from mini_infra.testing.simulating.hosts import Hosts
 from mini_infra.testing.simulating.loop import ApplicationLoop
 from mini_infra.testing.simulating.runs import Outcome, Run
 from mini_infra.testing.simulating.sim import Sim
-from mini_infra.testing.simulating.story import LINES_MAX, Story, awaiting, users_lines
+from mini_infra.testing.simulating.story import LINES_MAX, Story, awaiting, is_the_users, users_lines
 from mini_infra.testing.simulating.watchdog import Watchdog
 from simulation.disk import DiskOptions
 from simulation.loop import OutOfEvents, OutOfTime
@@ -46,6 +46,10 @@ WAITING_MAX = 6
 BUSY = "A busy loop: {} callbacks have run within one virtual second.  Time passes only while all tasks wait."
 BLOCKED = "{} has not reached an `await` for {} real seconds.  It is in a busy loop, or waits for a lock of threads."
 CAUGHT = "A check has failed, but was caught or cut short: {}"
+WITHOUT_RETRIES = (
+    "The test itself has got this error, after a fault of {}.  If it calls such a host without retries,\n"
+    "add retries, or name only the other hosts: sim.faults(hosts=[...])."
+)
 LATE = "The test is not over after {:g} virtual seconds.  It is in a deadlock, or needs a larger timeout_s."
 
 
@@ -105,7 +109,7 @@ class Running:
             try:
                 await test(sim)
             except BaseException as error:
-                self._fail(error)
+                self._fail(error, self._advice_for(error))
             for task in loop.pending_tasks():
                 for unfinished in in_flight(task):
                     self._caught.add(unfinished)
@@ -159,14 +163,22 @@ class Running:
                     lines[f"  {task.process.host if task.process else 'test'} is at {line}"] = None
         return list(lines)[:WAITING_MAX]
 
-    def _fail(self, error: BaseException) -> NoReturn:
+    def _advice_for(self, error: BaseException) -> list[str]:
+        """Return the lines to add to an exception of the test itself, if a fault may have broken one of its own calls."""
+        victims = sorted(self._faults.broken_listeners)
+        if victims and _is_from_a_library(_shown_member(error)):
+            return ["", WITHOUT_RETRIES.format(", ".join(victims))]
+        return []
+
+    def _fail(self, error: BaseException, advice: Sequence[str] = ()) -> NoReturn:
         if isinstance(error, pytest.skip.Exception | pytest.xfail.Exception):
             self._end("skipped" if isinstance(error, pytest.skip.Exception) else "xfailed", [str(error.msg)])
         if isinstance(error, KeyboardInterrupt | bdb.BdbQuit | pytest.exit.Exception):
             self._end("refused", ["The run was interrupted."])
         if self._is_replay and not isinstance(error, AssertionError):
             traceback.print_exception(error)
-        self._end("failed", *_described(error))
+        lines, cause = _described(error)
+        self._end("failed", [*lines, *advice], cause)
 
     def _leave(self, verdict: str, lines: list[str], cause: str = "") -> None:
         """Leave the simulation with a verdict.  Hooks and fixtures may still fail later, and the first failure stands."""
@@ -208,14 +220,14 @@ class Running:
             elif error.exception:
                 self._story.warn(error.host, f"{error.message}: {error.exception!r}", type(error.exception), error.time)
 
-        # A doubt may explain a failure.  It fails a run only with strict=True.
+        # A doubt may explain a failure.  It also fails a run by itself, except with strict=False.
         doubts = [CAUGHT.format(place) for place in self._caught.places if place not in lines]
         doubts += self._hosts.processes.stale_imports(self._test_module)
         if verdict == "failed":
             lines += [f"\n{each}" for each in (*doubts, *self._hosts.processes.surviving_state(self._test_module))]
         elif verdict == "passed" and doubts and self._faults.options.strict:
             verdict = "failed"
-            lines = [*doubts, "That fails a test with strict=True."]
+            lines = doubts
             cause = doubts[0]
 
         story = self._story.told(None if self._is_replay else LINES_MAX)
@@ -235,10 +247,22 @@ class Running:
         )
 
 
-def _described(error: BaseException) -> tuple[list[str], str]:
-    """Return the lines that show an exception, and its cause.  Of a group, show a failed check or else the first member."""
+def _shown_member(error: BaseException) -> BaseException:
+    """Return the exception to show.  Of a group, that is a failed check or else the first member."""
     while isinstance(error, BaseExceptionGroup):
         error = failed_check(error) or error.exceptions[0]
+    return error
+
+
+def _is_from_a_library(error: BaseException) -> bool:
+    """Return whether an exception is no failed check, and was raised outside of the user's code."""
+    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return not failed_check(error) and not any(map(is_the_users, files[-1:]))
+
+
+def _described(error: BaseException) -> tuple[list[str], str]:
+    """Return the lines that show an exception, and its cause."""
+    error = _shown_member(error)
     places = users_lines(traceback.walk_tb(error.__traceback__))
     lines = "".join(traceback.format_exception_only(error)).splitlines()
     lines = [f"E   {line}"[:300] for line in lines[:ERROR_LINES_MAX]]

@@ -17,7 +17,7 @@ from mini_infra.testing.simulating.link import Link
 from mini_infra.testing.simulating.runs import Outcome, Run, name_in_file, name_to_type
 
 TRIES_MAX = 30
-NO_EVIDENCE = "No seed fails, but strict=True needs evidence that the test has tested something."
+NO_EVIDENCE = "No seed fails, but there is no evidence that the test has tested anything."
 NOT_REPEATABLE = """This run cannot be replayed: in a new process, the same seed took another course from second {} on.
 Something is not under the seed's control.  The usual causes are a random value that is taken at import,
 the process id, a path in a message, a file that outlives the run, and an order that depends on addresses in memory:

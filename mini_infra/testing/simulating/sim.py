@@ -189,7 +189,8 @@ class Sim:
         """Break servers and the application's hosts during an `async with` block.  At its end, restore them all.
 
         hosts     the hosts that faults may hit; by default, all
-        kinds     some of "kill", "pause", "partition" and "stop", which is a graceful restart
+        kinds     by default "kill", "pause", "partition" and "stop", which is a graceful restart; there is also
+                  "power_failure", in which a server may lose the writes that are not yet durable
         longest   the seconds that a fault may last: by default 14, or 300 with `simulated(long_outages=True)`
         """
         caller = sys._getframe(1)

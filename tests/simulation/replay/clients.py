@@ -25,7 +25,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
 from mini_infra.testing import simulated
 
-once = simulated(strict=True)  # test_libraries.py chooses the seed
+once = simulated()  # test_libraries.py chooses the seed
 MANY = range(6)
 
 

@@ -59,9 +59,9 @@ async def cut_short():
         stack.push_async_callback(asyncio.sleep, 100)
         await wrong()
 
-def on_a_host(main, strict=False):
+def on_a_host(main, **options):
     @pytest.mark.filterwarnings("error")
-    @simulated(seeds=1, strict=strict)
+    @simulated(seeds=1, **options)
     async def test(sim):
         sim.start("worker", main)
         await asyncio.sleep(5)
@@ -71,8 +71,8 @@ def on_a_host(main, strict=False):
 for main in group, kept, returned, masked, exited, not_raised, callback, gathered, warned:
     globals()[f"test_{main.__name__}"] = on_a_host(main)
 for main in logged, swallowed, cut_short:
-    globals()[f"test_{main.__name__}"] = on_a_host(main, strict=True)
-test_lenient = on_a_host(logged)
+    globals()[f"test_{main.__name__}"] = on_a_host(main)
+test_lenient = on_a_host(logged, strict=False)
 
 @once
 async def test_own_group(sim):
@@ -120,7 +120,7 @@ async def restarted(sim, *words, **named):
         sim.start("worker")
     await asyncio.sleep(1)
 
-@simulated(seeds=1, strict=True)
+@simulated(seeds=1)
 async def test_forgotten(sim):
     await restarted(sim, "shop.worker:pay", ledger := [], fresh=["common"])
     assert ledger == ["shop", "common", "environment"] * 3
@@ -142,7 +142,7 @@ async def test_two_hosts(sim):
         writer.write(b"?")
         assert await reader.readline() == f"{name} {name}\\n".encode()
 
-@simulated(seeds=1, strict=True)
+@simulated(seeds=1)
 async def test_stale(sim):
     await restarted(sim, "shop.worker:pay", [])
     from shop.worker import SEEN

@@ -7,7 +7,7 @@ import pytest
 from tests.testing.simulating.project import reports_in, run_pytest
 
 PROJECT = """
-import asyncio, pytest, sqlite3
+import asyncio, sqlite3
 from mini_infra.testing import simulated
 
 async def idle_block(sim):
@@ -65,10 +65,17 @@ async def no_retries(sim):
     writer.close()
 
 for each in idle_block, bad_start, late_crash, no_turn, by_hand, burst:
-    globals()[f"test_{each.__name__}"] = simulated(seeds=2)(each)
-    globals()[f"test_strict_{each.__name__}"] = simulated(seeds=2, strict=True)(each)
-test_no_retries = simulated(seeds=1)(no_retries)
-test_strict_no_retries = pytest.mark.xfail(simulated(seeds=1, strict=True)(no_retries))
+    globals()[f"test_{each.__name__}"] = simulated(seeds=2, strict=False)(each)
+    globals()[f"test_strict_{each.__name__}"] = simulated(seeds=2)(each)
+test_no_retries = simulated(seeds=1, strict=False)(no_retries)
+test_strict_no_retries = simulated(seeds=1)(no_retries)
+
+@simulated(seeds=1)
+async def test_own_mistake(sim):
+    await sim.redis()
+    async with sim.faults():
+        await asyncio.sleep(3)
+    raise KeyError("mine")
 """
 
 
@@ -88,18 +95,26 @@ def said(tmp_path_factory):
         ("no_turn", "The host worker never got going: it has never run."),
     ],
 )
-def test_missing_evidence_is_a_loud_line_and_fails_a_strict_test(said, test, doubt):
+def test_missing_evidence_fails_a_test_and_is_a_loud_line_if_that_is_not_strict(said, test, doubt):
     assert re.search(rf"::test_{test}: 2 seeds.*(\n  .*)?\n  NO EVIDENCE: {re.escape(doubt)}", said), said
     assert doubt in reports_in(said.partition("= simulated tests")[0])[f"strict_{test}"]
 
 
 def test_a_pass_counts_its_seeds_faults_and_crashes(said):
     assert "::test_strict_by_hand: 2 seeds; faults: partition 2, pause 2; crashes: worker 8\n" in said, said
-    assert "4 failed, 9 passed, 1 xfailed in" in said
+    assert "6 failed, 9 passed in" in said
 
 
 def test_only_a_strict_test_has_early_faults_of_a_server(said):
-    assert "::test_no_retries: 1 seed (1 met NO FAULT in a block)" in said and "1 xfailed" in said, said
+    assert "::test_no_retries: 1 seed (1 met NO FAULT in a block)" in said, said
+    assert "redis is killed" in reports_in(said)["strict_no_retries"]
+
+
+def test_a_test_that_calls_a_broken_server_without_retries_is_told_to_name_its_hosts(said):
+    reports = reports_in(said)
+    assert "after a fault of redis" in reports["strict_no_retries"]
+    assert "sim.faults(hosts=[...])" in reports["strict_no_retries"]
+    assert "hosts=" not in reports["own_mistake"]
 
 
 def test_a_burst_of_work_meets_a_fault_even_if_it_outlasts_the_body_of_the_block(said):

@@ -5,11 +5,13 @@ import queue
 import signal
 import time
 import uuid
+from contextlib import suppress
 from datetime import datetime
 from itertools import pairwise
 
 import pytest
 import uvicorn
+from redis.asyncio import Redis, RedisError
 
 from mini_infra.testing import simulated
 
@@ -57,6 +59,7 @@ async def test_bad_arguments_of_faults_get_a_clear_error(sim):
         ({"hosts": []}, "at least one host"),
         ({"kinds": ["burn"]}, "kinds must be some of"),
         ({"kinds": []}, "kinds must be some of"),
+        ({"kinds": ["power_failure"]}, "hits only the servers"),
         ({"longest": 0}, "seconds above 0"),
         ({"longest": "5m"}, "seconds above 0"),
         ({"longest": 300}, "long_outages=True"),
@@ -140,13 +143,50 @@ async def test_a_host_that_ignores_sigterm_is_killed_after_the_grace_period(sim)
 
 
 @pytest.mark.parametrize(("host", "port"), [("redis", 6379), ("rabbit", 5672), ("kafka-1", 9092), ("kv-1", 8098)])
-@simulated(seeds=1, strict=True)
+@simulated(seeds=1)
 async def test_a_stopped_server_comes_back(sim, host, port):
     await getattr(sim, host.removesuffix("-1"))(**({"size": 1} if "-" in host else {}))
     async with sim.faults(kinds="stop"):
         await asyncio.sleep(8)
     await asyncio.sleep(2)
     await asyncio.open_connection(host, port)
+
+
+@once
+async def test_a_graceful_restart_is_a_default_kind(sim):
+    sim.start("worker", with_a_handler, events := [])
+    async with sim.faults():
+        await asyncio.sleep(100)
+    assert "shutdown" in events
+
+
+async def lost_writes(sim, appendfsync, **arguments):
+    """Write to Redis during faults, and return the acknowledged writes that it lacks afterwards."""
+    redis = Redis.from_url(await sim.redis(settings={"appendfsync": appendfsync}), socket_timeout=1)
+    acknowledged = set()
+    async with sim.faults(**arguments):
+        for number in range(60):
+            with suppress(RedisError):
+                await redis.sadd("orders", number)
+                acknowledged.add(b"%d" % number)
+            await asyncio.sleep(0.1)
+    await asyncio.sleep(2)
+    await redis.aclose()
+    assert acknowledged
+    return acknowledged - await redis.smembers("orders")
+
+
+@pytest.mark.parametrize(("appendfsync", "loses"), [("no", True), ("always", False)])
+@once
+async def test_a_power_failure_loses_what_is_not_durable_and_spares_the_application(sim, appendfsync, loses):
+    sim.start("worker", tick, times := [])
+    assert bool(await lost_writes(sim, appendfsync, kinds=["power_failure"])) == loses
+    assert longest_gap(times) < 0.11
+
+
+@once
+async def test_the_default_kinds_lose_no_write_without_an_fsync(sim):
+    assert not await lost_writes(sim, "no")
 
 
 @pytest.fixture
