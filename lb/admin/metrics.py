@@ -64,7 +64,7 @@ def metrics_of(server: Server) -> list[Metric]:
         of_pools("retries_denied", "counter", "Retries that the budget refused.", lambda each: each.budget.denied),
         of_backends("up", "gauge", "1 if it is healthy and enabled.", lambda each: each.state(shared.now()) == "up"),
         of_backends("active", "gauge", "Requests or connections in flight.", lambda each: each.active),
-        of_backends("idle_connections", "gauge", "Connections kept for reuse.", lambda each: len(each.idle)),
+        of_backends("idle_connections", "gauge", "Connections kept for reuse.", lambda each: each.unused_connections),
         of_backends("requests", "counter", "Attempts.", lambda each: each.requests),
         of_backends("failures", "counter", "Attempts whose connection failed.", lambda each: each.failures),
         of_backends("response_seconds", "histogram", "The time to first byte, or to connect at L4.", times),

@@ -31,7 +31,7 @@ class FastBackendConnection(BackendConnection):
 
         now = self.now()
         self._may_be_stale = False
-        if not head.keep_alive or head.status >= 500:
+        if (head.status >= 300 or not head.keep_alive) and self._forbids_reuse(forward, head):
             self.reusable = False
         self._response_read(forward, now)
         forward.answer_head(head, data[head.size :], now)

@@ -36,13 +36,14 @@ _NO_ERROR = ""
 class Shortcut(Forward):
     """The attempts of a usual request that has arrived whole, whose Exchange is made only if it is needed."""
 
-    __slots__ = ("_arrived", "_body", "_caller", "_client_side", "_has_exchange", "_head", "_request_id")
+    __slots__ = ("_arrived", "_body", "_client_side", "_has_exchange", "_head", "_request_id")
 
     def __init__(
         self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes = b""
     ) -> None:
         # Set what Forward's constructor would.  It cannot be called without an Exchange.
         Dispatch.__init__(self, frontend, frontend.settings.pool or "")
+        self.caller = caller
         self.deadline = now + self.settings.timeouts.total
         self.repeatable = is_repeatable(head.method, len(body))
         self.sent = False
@@ -52,7 +53,6 @@ class Shortcut(Forward):
 
         # Keep what an Exchange would be made of.
         self._client_side = face
-        self._caller = caller
         self._head = head
         self._body = body
         self._arrived = now
@@ -64,7 +64,7 @@ class Shortcut(Forward):
         if not self._has_exchange:
             self._has_exchange = True
             self._exchange = FastExchange(
-                self._client_side, self.frontend, self._caller, self._head, self._body, self._request_id
+                self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
             )
             self._exchange.adopt(self, self._arrived)
             self.asker = self._exchange  # a Forward hands the response to its asker
@@ -80,7 +80,7 @@ class Shortcut(Forward):
             return
 
         head = self._head
-        caller = self._caller
+        caller = self.caller
         # The backend may be closing an old connection just now.  A request that cannot be repeated must not risk that.
         used_since = -inf if self.repeatable else now - RECENT_SECONDS
         connection = take_idle(backend, used_since, caller)
@@ -118,7 +118,7 @@ class Shortcut(Forward):
         # Log the request and send the response, as an Exchange does.
         shared = self.frontend.shared
         shared.statuses[status] += 1
-        client = self._caller.address
+        client = self.caller.address
         request_id = self._request_id
         entry: access_log.Entry
         entry = (client, self._head.line, status, len(body), self._arrived, now, self.tried, request_id, _NO_ERROR)

@@ -42,7 +42,7 @@ class Http2Forward(Forward):
         """The client whose connection this request takes.  A shared fetch of the cache is a client of its own."""
         if type(self.asker) is Fetch and self.asker.is_shared:
             return self.asker
-        return self._exchange.caller
+        return self.caller
 
     def seek(self, now: float) -> None:
         """Choose a backend, unless the request needs a connection of its own."""

@@ -5,6 +5,9 @@ the start of the next client's response.  So a connection is kept only if both t
 exactly, and it is closed if anything arrives while it is unused.  Nor is it kept after a 5xx, since many servers then
 close it without notice.
 
+Some leftovers cannot be seen from here.  A backend may not read a body, and then takes it for the start of the next request.
+Or it sends a body after its response to HEAD.  So after a body or a HEAD, the connection is private to that client, its `owner`.
+
 A busy connection would stay at its address forever.  So a backend's name is resolved again from time to time, and the
 connection is closed if the name has moved.  No request waits for that lookup, and a failed one changes nothing.
 
@@ -38,7 +41,9 @@ if TYPE_CHECKING:
 HEAD_BYTES_MAX = 64 * 1024
 INTERIM_RESPONSES_PER_TURN = 32
 IDLE_MAX = 512
-"""The most unused connections that are kept for one backend."""
+"""The most unused connections that are shared for one backend.  As many private ones are kept besides."""
+PRIVATE_IDLE_S = 1.0
+"""How long a private connection waits for its owner.  Meanwhile it may hold a thread of the backend that others need."""
 RESOLVE_INTERVAL_S = 5.0
 
 
@@ -47,6 +52,7 @@ class Fault(Enum):
 
     BACKEND = auto()  # it is suspected, and another backend may be tried
     UNKNOWN = auto()  # nobody is blamed, and another backend may be tried
+    SILENT_CONNECTION = auto()  # the same, but the backend may still execute the request
     NOT_THE_BACKEND = auto()  # another backend would not help
     STALE_CONNECTION = auto()  # a connection that had been used before has ended without a byte: see forward.py
 
@@ -54,11 +60,15 @@ class Fault(Enum):
 def take_idle(backend: Backend, used_since: float, caller: Caller | None = None) -> BackendConnection | None:
     """Take the most recently used connection of `backend`, unless it was last used before `used_since`.
 
-    Taking the newest one lets the surplus connections of a past burst grow old and be closed.  A connection on which
-    the client `caller` has logged in, as with NTLM, is private to it and comes first.
+    Taking the newest one lets the surplus connections of a past burst grow old and be closed.  The connections that are
+    private to the client `caller` come first.
     """
-    if backend.private and caller in backend.private:
-        backend.idle[backend.private.pop(caller)] = None  # the loop below takes it out again at once
+    if backend.private and caller is not None:
+        owned = caller.owned.get(backend)
+        if owned:
+            newest = owned.pop()
+            del backend.private[newest]
+            backend.idle[newest] = None  # the loop below takes it out again at once
     while backend.idle:
         connection, _ = backend.idle.popitem()
         assert isinstance(connection, BackendConnection)
@@ -117,7 +127,7 @@ class BackendConnection(Leg):
         self._has_acknowledged = False  # `_acknowledge_at_once` was called for this response
         self.reusable = True
         self.used_at = 0.0
-        self.owner: Caller | None = None  # the only client that may use the connection, since it has logged in on it
+        self.owner: Caller | None = None  # the only client that may use the connection
         self._background = shared.background
         self._resolve_at = inf
 
@@ -250,7 +260,7 @@ class BackendConnection(Leg):
     def _read_final(self, forward: Forward, head: ResponseHead, now: float) -> None:
         """Hand on the head of the final response, with its body if all of that has come."""
         body = self._reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
-        if not head.keep_alive or head.status >= 500:
+        if self._forbids_reuse(forward, head):
             self.reusable = False
         if body is None:
             self._progressed(forward, now)
@@ -258,10 +268,20 @@ class BackendConnection(Leg):
             self._response_read(forward, now)
         forward.answer_head(head, body, now)
 
+    def _forbids_reuse(self, forward: Forward, head: ResponseHead) -> bool:
+        """Return whether no request may follow the response with this `head`, not even one of the same client."""
+        if not head.keep_alive or head.status >= 500:
+            return True
+        # A backend that refuses or redirects a request often leaves its body unread.
+        refuses_body = head.status >= 300 and self._head.length != 0
+        return refuses_body and not forward.caller.logged_in  # NTLM answers 401, and goes on with the same connection
+
     def _malformed(self, error: BadMessage) -> None:
         """Fail the attempt.  A backend that speaks HTTP is not blamed, since its other responses may be good."""
         speaks_http = self._reader.trailers is None or self._reader.buffer.lstrip().startswith(b"HTTP/1.")
-        self._fail(502, f"the answer is malformed: {error}", Fault.UNKNOWN if speaks_http else Fault.BACKEND)
+        may_be_leftover = self.owner is not None  # of the owner's earlier request
+        fault = Fault.UNKNOWN if speaks_http or may_be_leftover else Fault.BACKEND
+        self._fail(502, f"the answer is malformed: {error}", fault)
 
     def go_on(self) -> None:
         if self._forward is not None and self._reader.buffer:
@@ -301,27 +321,42 @@ class BackendConnection(Leg):
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
         self._forward = None
         backend = self._backend
+        may_have_leftovers = self._head.length != 0 or self._head.method == b"HEAD"
+        if may_have_leftovers:
+            self.owner = forward.caller
+        owner = self.owner
         is_clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
-        if not is_clean or backend.mode == "disabled" or len(backend.idle) >= IDLE_MAX:
+        if not is_clean or backend.mode == "disabled":
             self.retire()
             return
 
-        if self.owner is None:
+        seconds = forward.settings.timeouts.keep_alive
+        if owner is None and len(backend.idle) < IDLE_MAX:
             backend.idle[self] = None
-            if now >= self._resolve_at:
-                self._resolve_at = inf
-                self._background.start(self._drain_if_moved(), "resolving a backend's name")
-        else:  # a client has logged in on it, and keeps one such connection
-            older = backend.private.get(self.owner)
-            if older is not None:
-                older.retire()
-            backend.private[self.owner] = self
+        elif owner is not None and self._may_wait_for(owner):
+            backend.private[self] = None
+            owner.owned[backend].append(self)
+            if seconds > PRIVATE_IDLE_S and not owner.logged_in:
+                seconds = PRIVATE_IDLE_S
+        else:
+            self.retire()
+            return
 
+        if now >= self._resolve_at and not forward.caller.logged_in:  # a login would be lost with its connection
+            self._resolve_at = inf
+            self._background.start(self._drain_if_moved(), "resolving a backend's name")
         self._may_be_stale = True
         self.used_at = now
-        self.expire_at(now + forward.settings.timeouts.keep_alive)
+        self.expire_at(now + seconds)
         if self.held:
             self.resume(NOT_YET)
+
+    def _may_wait_for(self, owner: Caller) -> bool:
+        """Return whether this connection may be kept for the next request of `owner`."""
+        if owner.logged_in:
+            return True
+        # The next request of a proxy may be that of another client.
+        return not owner.is_proxy and len(self._backend.private) < IDLE_MAX
 
     # The ends
 
@@ -407,8 +442,9 @@ class BackendConnection(Leg):
     def retire(self) -> None:
         """Close a connection that carries no request."""
         self._backend.idle.pop(self, None)
-        if self.owner is not None and self._backend.private.get(self.owner) is self:
-            del self._backend.private[self.owner]
+        if self.owner is not None and self in self._backend.private:
+            del self._backend.private[self]
+            self.owner.owned[self._backend].remove(self)
         self.close()
 
     def is_pooled_for(self, backends: Container[object]) -> bool:
@@ -417,7 +453,7 @@ class BackendConnection(Leg):
     def drain(self) -> None:
         """Close the connection after the current request, or now if it is unused."""
         self.reusable = False
-        if self in self._backend.idle or self in self._backend.private.values():
+        if self in self._backend.idle or self in self._backend.private:
             self.retire()
 
 

@@ -57,7 +57,7 @@ def logs_in_on_connection(values: dict[bytes, bytes]) -> bool:
 class Carrier(Protocol):
     """The connection of one attempt: a BackendConnection, or a stream of HTTP/2.
 
-    owner        the client that has logged in on the connection, and alone may use it; usually None
+    owner        the only client that may use the connection, or None
     is_crowded   whether too much of the request waits to be sent (backpressure)
     request_*    send the parts of the request; `block` holds header fields that are encoded already
     *_answer     pause and resume reading the response
@@ -82,16 +82,18 @@ class Forward(Dispatch[Carrier]):
     """The attempts of one request.
 
     asker        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
+    caller       the peer of the client's connection
     repeatable   whether the request may be sent again after a backend has got it
     sent         whether any backend may have seen it
     """
 
-    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "asker", "repeatable", "sent")
+    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "asker", "caller", "repeatable", "sent")
 
     def __init__(self, exchange: Exchange, asker: Downstream, pool: str, began: float) -> None:
         Dispatch.__init__(self, exchange.frontend, pool)
         self._exchange = exchange
         self.asker = asker
+        self.caller = exchange.caller
         self.deadline = began + self.settings.timeouts.total  # for all attempts together
         self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
         self.sent = False
@@ -109,14 +111,19 @@ class Forward(Dispatch[Carrier]):
         # The backend may be closing an old connection just now.  A request that cannot be repeated must not risk that.
         surely_repeatable = self.repeatable and self._exchange.head.length is not None
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
-        caller = self._exchange.caller
         connection = None
         if self.settings.send_proxy is None:  # only a new connection can begin with this client's PROXY header
-            connection = take_idle(backend, used_since, caller)
+            connection = take_idle(backend, used_since, self._owner())
         if connection is not None:
             self.connected(connection, now)
         else:
             self.dial(backend)
+
+    def _owner(self) -> Caller | None:
+        """Return the client whose private connections this request may take, or None if it needs a shared one."""
+        # What a client has left on a connection must not shape a response that a cache gives to everybody.
+        may_be_cached = self.frontend.caches is not None and self._exchange.head.method in (b"GET", b"HEAD")
+        return None if may_be_cached and not self.caller.logged_in else self.caller
 
     async def open(self, backend: Backend) -> Carrier:
         """Return a new connection to `backend`.  Raises OSError."""
@@ -124,7 +131,7 @@ class Forward(Dispatch[Carrier]):
         connection_type = FastBackendConnection if shared.fast_paths else BackendConnection
         connection = connection_type(shared, backend)
         proxy_version = self.settings.send_proxy
-        proxy_header = proxy_protocol.encode(proxy_version, self._exchange.caller.endpoints) if proxy_version else b""
+        proxy_header = proxy_protocol.encode(proxy_version, self.caller.endpoints) if proxy_version else b""
         await connection.connect(*backend.address, proxy_header, self.settings.tls)
         if connection.closing:
             raise ConnectionError("the backend has closed the connection at once")
@@ -144,8 +151,8 @@ class Forward(Dispatch[Carrier]):
         head = exchange.head
         body = exchange.body
         if head.block is None and logs_in_on_connection(head.values):  # a fast path's block has no such credentials
-            connection.owner = exchange.caller
-            exchange.caller.logged_in = True
+            connection.owner = self.caller
+            self.caller.logged_in = True
 
         if type(sessions) is CookieSessions:  # the sticky cookie is the balancer's own
             connection.request_head(self, head, without_cookie(exchange.fields, sessions.source.name), body, now)

@@ -9,6 +9,9 @@ are dropped, so a backend can believe what it gets.  Trace context (traceparent,
 Sources: RFC 7239; RFC 9110 §7.6.3 (Via).
 """
 
+from collections import defaultdict
+
+from ..backend import Backend, IdleConnection
 from ..config.values import Address
 from ..frontend import Frontend
 from ..legs.client_leg import is_among
@@ -31,10 +34,11 @@ class Caller:
         "_block",
         "_fields",
         "_frontend",
-        "_trusted",
         "address",
         "endpoints",
+        "is_proxy",
         "logged_in",
+        "owned",
         "secure",
     )
 
@@ -44,11 +48,12 @@ class Caller:
         (host, _), _ = endpoints
         self.address = host.encode()
         self.logged_in = False  # whether a backend may know the user by the connection alone: see forward.py
+        self.is_proxy = False  # whether the peer is among `trusted_proxies`; `block` finds that out
+        self.owned: defaultdict[Backend, list[IdleConnection]] = defaultdict(list)  # its unused private connections
 
         # The cached lines, and what they were made for.
         self._frontend: Frontend | None = None
         self._authority = b""
-        self._trusted = False
         self._block = b""
         self._fields: Fields = ()  # of `_block`, once they have been needed
 
@@ -58,6 +63,12 @@ class Caller:
         _, destination = self.endpoints
         return str(Address(*destination)).encode()
 
+    def close_owned(self) -> None:
+        """Close the unused connections to backends that only this peer may use, since it has left."""
+        for connections in self.owned.values():
+            for connection in list(connections):
+                connection.retire()
+
     def block(self, head: RequestHead, frontend: Frontend) -> bytes:
         """Return X-Forwarded-For and the other header lines that describe this peer.  They are cached for each connection."""
         if frontend is not self._frontend or head.authority != self._authority:
@@ -65,8 +76,8 @@ class Caller:
             self._authority = head.authority
             (peer, _), _ = self.endpoints
             proxies = frontend.settings.trusted_proxies
-            if proxies or self._trusted:  # a reload may have removed the proxies
-                self._trusted = is_among(peer, proxies)
+            if proxies or self.is_proxy:  # a reload may have removed the proxies
+                self.is_proxy = is_among(peer, proxies)
 
             scheme = b"https" if self.secure else b"http"
             host = head.authority or self.own_authority
@@ -84,7 +95,7 @@ class Caller:
         claims_a_client = head.values and CLAIMS.search(b"\n" + b"\n".join(head.values))
         if not claims_a_client:
             return self.address, head.fields + self._fields
-        if not self._trusted:
+        if not self.is_proxy:
             return self.address, self.believable(head.fields) + self._fields
 
         # The peer is a trusted proxy.  Its chains are extended, and its other fields stay in place of ours.
@@ -101,7 +112,7 @@ class Caller:
 
     def value_of(self, head: RequestHead, name: bytes) -> bytes | None:
         """Return the field `name` of `head`.  A forwarding field that is dropped has the value that the balancer writes."""
-        if self._trusted or not CLAIMS.match(b"\n" + name):
+        if self.is_proxy or not CLAIMS.match(b"\n" + name):
             return head.values.get(name)
         for own_name, value in fields_in(self._block):
             if own_name.lower() == name:
@@ -110,6 +121,6 @@ class Caller:
 
     def believable(self, fields: Fields) -> Fields:
         """Return `fields` without those that claim who the client is, unless the peer is trusted."""
-        if self._trusted:
+        if self.is_proxy:
             return tuple(fields)
         return tuple((name, value) for name, value in fields if not CLAIMS.match(b"\n" + name.lower()))

@@ -17,6 +17,7 @@ EXCHANGES = {  # the request, the response, and whether the connection is kept
     "a GET": (request(), ok(), True),
     "a POST with a body": (request("POST", body=b"x"), ok(), True),
     "status 499": (request(), ok(status=499), True),
+    "a refused body": (request("POST", body=b"x"), ok(status=403), False),
     "a GET with a body": (request(body=b"x"), ok(), False),
     "a HEAD with a body": (request("HEAD", body=b"x"), ok(), False),
     "the request has not ended": (request("POST", body=b"xx")[:-1], ok(), False),
@@ -48,7 +49,7 @@ async def test_a_connection_is_kept_only_after_a_clean_exchange(rig, asked, resp
     origin = await rig.origin(script=answering(response))
     await rig.start('idempotency.who = "anyone"')
     answer = await (await rig.connect()).ask(asked)
-    assert (answer.status, len(rig.backend(origin).idle)) == (int(response.split()[1]), kept)
+    assert (answer.status, rig.backend(origin).unused_connections) == (int(response.split()[1]), kept)
 
 
 @simulated
