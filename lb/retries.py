@@ -3,7 +3,11 @@
     how far the request got                     it may be repeated
     no connection was made                      always: no backend has seen it
     it was sent, and no response has begun      if its method is idempotent and its body was kept
+    the same, and the backend is silent         likewise, but not a PUT or a DELETE
     a part of the response has gone out         never
+
+A silent backend may still execute the request.  If a retry had succeeded meanwhile, that late write could undo the client's
+next one.  So the client gets an error, which tells it that the outcome is unknown.
 
 Retries multiply the load just when the backends are overloaded.  A budget prevents that: each request earns its pool a
 fraction of a retry, and a request is repeated only if a whole one has been saved.  A failed connect loads no backend, and is
@@ -18,6 +22,7 @@ Source: RFC 9110 §9.2.2 (idempotent methods).
 from .config.pools import Retry
 
 IDEMPOTENT = frozenset((b"GET", b"HEAD", b"OPTIONS", b"TRACE", b"PUT", b"DELETE"))
+IDEMPOTENT_WRITES = frozenset((b"PUT", b"DELETE"))
 KEPT_BYTES_MAX = 64 * 1024
 """This much of a request's body is kept for another attempt.  A longer request is not repeated."""
 

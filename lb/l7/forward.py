@@ -30,7 +30,7 @@ from ..backend import Backend
 from ..config.values import KeySource
 from ..dispatch import Dispatch
 from ..fast.responses import FastBackendConnection
-from ..retries import KEPT_BYTES_MAX, is_repeatable
+from ..retries import IDEMPOTENT_WRITES, KEPT_BYTES_MAX, is_repeatable
 from ..sticky import CookieSessions
 from ..wire import proxy_protocol
 from ..wire.heads import Body, Fields, RequestHead, ResponseHead
@@ -258,8 +258,10 @@ class Forward(Dispatch[Carrier]):
             self.dial(backend)
             return
 
+        has_timed_out = failure.status == 504 or fault is Fault.SILENT_CONNECTION
+        if has_timed_out and self._exchange.head.method in IDEMPOTENT_WRITES:
+            self.repeatable = False  # the backend may still execute it, even after the client's next write
         if fault is Fault.BACKEND:
-            has_timed_out = failure.status == 504
             self.suspect(failure.reason, now, silent=has_timed_out)
         self.release()
         another_backend_may_help = fault is not Fault.NOT_THE_BACKEND

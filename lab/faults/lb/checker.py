@@ -3,7 +3,7 @@
     intact         A message that looks complete is complete, and reaches the right client or backend.
     at most once   A request that must not be repeated reaches at most one backend.
     retried        A request that may be repeated fails only if a failing backend had begun its response, or if the
-                   settings allow no retry that reaches a healthy backend.
+                   settings allow no retry that reaches a healthy backend.  A PUT may also time out.
     no failure     Any other request fails only if it was in flight while a backend was failing.
     standby        The standby gets nothing while a primary is healthy.
     shutdown       A graceful shutdown may turn a request away, but it finishes each one that a backend has seen.
@@ -133,6 +133,8 @@ def _turned_away(call: Call, faults: Sequence[Fault]) -> bool:
 def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
     """Return whether the faults during a call allow it to fail."""
     if not call.repeatable or not all(fault.masked for fault in meanwhile):
+        return bool(meanwhile)
+    if call.method == "PUT" and call.status == 504:  # it is not repeated, since its backend may still execute it
         return bool(meanwhile)
     if call.habit == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
         return bool(meanwhile)
