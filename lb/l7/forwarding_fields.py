@@ -114,7 +114,9 @@ class Caller:
         """Return the field `name` of `head`.  A forwarding field that is dropped has the value that the balancer writes."""
         if self.is_proxy or not CLAIMS.match(b"\n" + name):
             return head.values.get(name)
-        for own_name, value in fields_in(self._block):
+        assert self._frontend is not None
+        block = self.block(head, self._frontend)  # in HTTP/2, the cached lines may be those of a later request
+        for own_name, value in fields_in(block):
             if own_name.lower() == name:
                 return value
         return None

@@ -340,3 +340,15 @@ async def test_a_reload_turns_it_on_and_reaches_the_next_stream_of_an_open_conne
     assert (await client.ask(fields("GET", "/own"))).body == b"a"
     await rig.reload(ON + OWN)
     assert (await client.ask(fields("GET", "/own"))).body == b"own"
+
+
+@simulated
+async def test_a_stream_that_waits_for_a_limit_is_routed_by_its_own_host(rig):
+    await rig.origin()
+    rule = 'name = "q"\nlimit = "1/s burst 5"\nalgorithm = "leaking_bucket"\nqueue = true'
+    (rig.folder / "rules.toml").write_text(f"[[rules]]\n{rule}")
+    routes = [f'[[listeners.routes]]\nheader.X-Forwarded-Host = "{host}"\nanswer.body = "{host}"\n' for host in "abc"]
+    await rig.start(ON + 'limit_rules = "rules.toml"\n' + "".join(routes))
+    client = await connect(rig)
+    streams = [client.begin(fields(authority=host)) for host in "abc"]
+    assert [(await client.response(stream)).body for stream in streams] == [b"a", b"b", b"c"]
