@@ -6,7 +6,10 @@ from random import Random
 import pytest
 
 from lab.processes.redis import mini_redis
+from lb.config.reading import read_configuration
 from lb.l7.stores import Stores
+from lb.machine import files_in
+from ratelimit.matching.callers import Request
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'
@@ -183,3 +186,35 @@ async def test_a_key_follows_a_redirect_and_both_responses_are_replayed(rig):
     origin.answer = ok(b"done")
     statuses = [(await rig.ask("POST", path, KEY)).status for path in ("/new", "/old", "/new", "/other")]
     assert (statuses, len(origin.requests)) == ([200, 308, 200, 422], 2)
+
+
+async def statuses_at(rig, port, target="/", times=2):
+    """Return the statuses of requests in a row to the listener on `port`."""
+    client = await rig.connect(port)
+    return [(await client.ask(request(target=target))).status for _ in range(times)]
+
+
+@pytest.mark.parametrize("target", ["/", "/login"])
+@pytest.mark.parametrize(("second_file", "first_status"), [("blog.toml", 200), ("./shop.toml", 429)])
+@simulated
+async def test_listeners_share_their_counts_only_if_they_have_one_rules_file(rig, second_file, first_status, target):
+    await rig.origin()
+    rule = '[[rules]]\nname = "all"\nlimit = "1/hour"\nroutes = [{ path = "/login", limit = "1/day" }]'
+    for name in "shop.toml", "blog.toml":
+        (rig.folder / name).write_text(rule)
+    listeners = f'limit_rules = "shop.toml"\n[[listeners]]\nlisten = 81\npool = "web"\nlimit_rules = "{second_file}"'
+    await rig.start(listeners)
+    assert await statuses_at(rig, rig.port, target) == [200, 429]
+    assert await statuses_at(rig, 81, target) == [first_status, 429]
+    await rig.reload(listeners)
+    assert await statuses_at(rig, 81, target) == [429, 429]
+    assert "@" not in (await rig.ask(target=target))["ratelimit"]
+
+
+def test_listeners_on_one_port_count_apart_and_all_others_keep_their_keys(tmp_path):
+    addresses = "127.0.0.1:80", "127.0.0.2:80", "127.0.0.1:81"
+    content = "".join(f'[[listeners]]\nlisten = "{each}"\nanswer.status = 200\nlimit = "1/s"\n' for each in addresses)
+    listeners = read_configuration(content, files_in(tmp_path)).listeners
+    asked = [listener.rules.asks(Request("GET", "/", "10.0.0.1", {})) for listener in listeners]
+    names = [each.asks[0].key.removeprefix("{ip=10.0.0.1}:") for each in asked]
+    assert names == ["port-80@127.0.0.1:80", "port-80@127.0.0.2:80", "port-81"]
