@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from urllib.parse import quote
 
 from ..cache.entrance import ask_cache
 from ..config.listeners import Handling, Route
@@ -169,9 +170,13 @@ class Exchange:
         route = routes.match(candidates, head, self.value_of)
         self.handling = route or listener
 
-        # A backend may read /public/..%2Fadmin as /admin.  Such a path must not get round the route for /admin.
-        if self.handling.pool is not None and routes.is_ambiguous(listener.routes, head, self.value_of, route):
-            return Failure(400, "the route depends on how dots or escaped slashes in the path are read")
+        # A backend may read /public/..%2Fadmin or /Admin as /admin.  Such a path must not get round the route for /admin.
+        if self.handling.pool is not None:
+            if routes.is_ambiguous(listener.routes, head, self.value_of, route):
+                return Failure(400, "the route depends on how dots or escaped slashes in the path are read")
+            closed = routes.closed_reading(listener, head, self.value_of, route, self.client)
+            if closed is not None:
+                return Failure(403, f"some backends read this path as {quote(closed)}, which is closed")
         return None if route is None else self._apply_route(route)
 
     def _apply_route(self, route: Route) -> Failure | None:

@@ -121,3 +121,38 @@ async def test_a_backend_that_sets_the_sticky_cookie_is_reported_once(rig, caplo
         origin.answer = ok(fields=b"Set-Cookie: %b=ann\r\n" % cookie)
         await rig.ask()
         assert caplog.text.count("sets the cookie login") == warnings
+
+
+OFFICE_ONLY = 'pool = "web"\nallow = "10.0.0.0/8"'
+
+
+@pytest.mark.parametrize(
+    ("route", "target", "status"),
+    [
+        (OFFICE_ONLY, "/Admin/users", 403),
+        (OFFICE_ONLY, "/admin;x=1/users", 403),
+        (OFFICE_ONLY, "/admin%5Cusers", 403),
+        (OFFICE_ONLY, "/x/..;/admin", 403),
+        (OFFICE_ONLY, "/Admin/../x", 403),
+        (OFFICE_ONLY, "/reports", 403),
+        (OFFICE_ONLY, "/Administrator", 200),
+        (OFFICE_ONLY, "/admin/login", 200),
+        (OFFICE_ONLY, "/ADMIN", 200),
+        ('pool = "web"\nallow = "127.0.0.1"', "/Admin", 200),
+        ('pool = "web"\ndeny = "127.0.0.1"', "/Admin", 403),
+        (OFFICE_ONLY + '\nhost = "other"', "/Admin", 200),
+        (OFFICE_ONLY + '\nmethod = "POST"', "/Admin", 200),
+        (OFFICE_ONLY + '\nheader.X-Debug = "*"', "/Admin", 200),
+        ("answer.status = 404", "/Admin", 403),
+        ("answer.status = 410", "/Admin", 200),
+    ],
+)
+@on_sockets
+async def test_another_spelling_does_not_get_round_a_route_that_closes_a_path(rig, route, target, status):
+    origin = await rig.origin()
+    public = '[[listeners.routes]]\npath = ["/admin/login", "/ADMIN"]\npool = "web"\n'
+    await rig.start(f'{public}[[listeners.routes]]\npath = ["/admin/**", "/Reports"]\n{route}')
+    answer = await rig.ask(target=target)
+    assert answer.status == status
+    assert (b"some backends read this path as /" in answer.body) == (status == 403)
+    assert len(origin.requests) == (status == 200)
