@@ -36,15 +36,32 @@ Weights need a file: backends = [{ address = "127.0.0.1:8001", weight = 3 }]
 The options below can also be set in the file's table [server] or in the
 environment (MINI_LB_ADMIN_PORT=9000)."""
 
+NEEDS_A_STORE = (
+    'idempotency needs a store for its keys.  Write store = "redis://HOST:PORT" in [server].  '
+    'With store = "memory", a restart forgets the keys, and a retry is then executed again'
+)
+IMPLIED = {"store": "memory"}
+"""A reload may add this to [server], since it changes nothing."""
+
 
 def check(path: Path) -> Configuration:
     """Read a file as a start would, and start nothing.  Raises ConfigError."""
     configuration = read_configuration(text_of(path), files_in(path.parent), path.name)
     try:
-        load(PROGRAM, Arguments(str(path), False, []), os.environ)
+        settings = load(PROGRAM, Arguments(str(path), False, []), os.environ)
     except SettingError as error:
         raise ConfigError(str(error)) from None
+    if "store" not in settings.where:
+        _refuse_idempotency(configuration, path)
     return configuration
+
+
+def _refuse_idempotency(configuration: Configuration, path: Path) -> None:
+    """Raise ConfigError if a listener or a route has `idempotency`.  Call this if the user has named no store."""
+    for listener in configuration.listeners:
+        handlings = (listener.settings, *listener.settings.routes)
+        if any(handling.idempotency for handling in handlings):
+            raise ConfigError(f"{path.name}: {NEEDS_A_STORE}")
 
 
 def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
@@ -66,8 +83,11 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
     def load_file() -> Configuration:
         text = text_of(path)
         configuration = read_configuration(text, files_in(path.parent), path.name)
-        if tomllib.loads(text).get("server", {}) != at_start:  # a new password must not seem to be in force
+        server = tomllib.loads(text).get("server", {})
+        if server not in (at_start, IMPLIED | at_start):  # a new password must not seem to be in force
             raise ConfigError(f"{path.name}: [server] has changed, and that needs a restart")
+        if "store" not in settings.where and "store" not in server:
+            _refuse_idempotency(configuration, path)
         return configuration
 
     return load_file

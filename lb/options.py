@@ -45,7 +45,7 @@ OF_THE_PROCESS = [
         "store",
         Text,
         "memory",
-        "Where limits and idempotency keys are: memory, or a Redis URL.",
+        "Where limits and idempotency keys are: memory, or a Redis URL.  With idempotency, it must be named.",
         check=_store,
         secret=True,
     ),

@@ -101,6 +101,8 @@ def _listener_errors(key_path: Place, listener: ListenerSettings, pools: Pools) 
 
     if listener.limit and listener.limit_rules is not None:
         yield (*key_path, "limit"), "give either limit or limit_rules"
+    if listener.limit_on_failure is not None and not listener.limit:
+        yield (*key_path, "limit_on_failure"), "this needs limit; in a rules file, each rule has its own on_failure"
     if listener.client_authorities is not None and not listener.tls:
         yield (*key_path, "client_authorities"), "clients can show a certificate only if the listener has tls"
     if isinstance(listener.listen, UnixAddress):

@@ -140,6 +140,8 @@ class IdempotentRequest:
                 execution.abandon()
             else:
                 await execution.fail()
+                if failure.status == 504:  # that would tell the client that the outcome is unknown
+                    failure = Failure(503, failure.reason)
             if not self._client_left:
                 exchange.answer_abort(failure)
             return

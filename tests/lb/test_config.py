@@ -5,6 +5,7 @@ import re
 import tomllib
 from contextlib import suppress
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -17,6 +18,9 @@ from lb.config.listeners import ListenerSettings
 from lb.config.pools import PoolSettings
 from lb.config.reading import configuration_of
 from lb.machine import files_in
+from lb.main import PROGRAM, _loader
+from serving.program import load
+from serving.readers import Arguments
 
 LB = Path(__file__).parents[2] / "lb"
 SMALL = '[[listeners]]\nlisten = 8080\npool = "web"\n{}\n[pools.web]\nbackends = [8001]\n{}\n'
@@ -85,6 +89,8 @@ def test_all_mistakes_are_told_at_once(check):
         ('request_headers.set.A = "b\\r\\nC: d"', "", "control characters"),
         ('request_headers.remove = "content-length"', "", "writes content-length itself"),
         ("idempotency = {}", "", "who is missing"),
+        ('idempotency = { who = "anyone", release = "5" }', "", "is not a status"),
+        ('limit_on_failure = "open"', "", "this needs limit"),
         ('routes = [{ pool = "web" }, { pool = "web", path = "/a" }]', "", "never reached"),
         ('[[listeners]]\nlisten = 8080\npool = "web"', "", "another listener"),
         ('[[listeners]]\nlisten = "*:8001"\npool = "web"', "", "the balancer itself"),
@@ -258,6 +264,40 @@ def test_the_example_and_the_files_of_the_reference_are_good(check):
     assert shown
     for code, lines in map(check, [*shown, CliRunner().invoke(main, ["lb", "example"]).output]):
         assert code == 0 and not lines[-1].startswith("warning")
+
+
+KEYED = 'idempotency.who = "anyone"'
+IN_MEMORY = '[server]\nstore = "memory"\n'
+
+
+@pytest.mark.parametrize("listener", [KEYED, f'routes = [{{ pool = "web", {KEYED} }}]'], ids=["listener", "route"])
+def test_check_refuses_idempotency_unless_a_store_is_named(check, listener):
+    content = SMALL.format(listener, "")
+    code, lines = check(content)
+    assert code == 1
+    assert lines[0].startswith("lb.toml: idempotency needs a store")
+    code, _ = check(IN_MEMORY + content)
+    assert code == 0
+
+
+def test_a_start_and_a_reload_refuse_idempotency_until_a_store_is_named(tmp_path):
+    path = tmp_path / "lb.toml"
+    content = SMALL.format(KEYED, "")
+    path.write_text(content)
+
+    def loader_with(environment):
+        settings = load(PROGRAM, Arguments(str(path), False, []), environment)
+        return _loader(SimpleNamespace(settings=settings, config_file=str(path)))
+
+    assert loader_with({"MINI_LB_STORE": "memory"})()
+    read = loader_with({})
+    with pytest.raises(ConfigError, match="idempotency needs a store"):
+        read()
+    path.write_text(IN_MEMORY + content)
+    assert read()
+    path.write_text(IN_MEMORY.replace("memory", "redis://localhost") + content)
+    with pytest.raises(ConfigError, match="needs a restart"):
+        read()
 
 
 def test_settings_lists_every_key():

@@ -218,3 +218,44 @@ def test_listeners_on_one_port_count_apart_and_all_others_keep_their_keys(tmp_pa
     asked = [listener.rules.asks(Request("GET", "/", "10.0.0.1", {})) for listener in listeners]
     names = [each.asks[0].key.removeprefix("{ip=10.0.0.1}:") for each in asked]
     assert names == ["port-80@127.0.0.1:80", "port-80@127.0.0.2:80", "port-81"]
+
+
+@pytest.mark.parametrize(
+    ("release", "status", "retried"),
+    [("", 503, 200), ("", 500, 409), ("", 502, 409), ('idempotency.release = "502 503"', 502, 200)],
+)
+@simulated
+async def test_an_error_frees_its_key_only_if_release_lists_it(rig, release, status, retried):
+    origin = await rig.origin()
+    origin.answer = ok(status=status)
+    await rig.start(f'idempotency.who = "header:User"\n{release}')
+    assert (await rig.ask("POST", "/", KEY)).status == status
+    origin.answer = ok()
+    assert (await rig.ask("POST", "/", KEY)).status == retried
+    assert len(origin.requests) == (2 if retried == 200 else 1)
+
+
+@simulated
+async def test_a_key_whose_time_runs_out_in_the_queue_gets_503_and_is_free(rig):
+    origin = await rig.origin()
+    origin.delay = 3
+    await rig.start(KEYS + '\nroutes = [{ path = "/pay", pool = "web", timeouts.total = 1 }]', "max_requests = 1")
+    blocking = asyncio.create_task(rig.ask())
+    await asyncio.sleep(0.5)
+    assert (await rig.ask("POST", "/pay", KEY)).status == 503
+    origin.delay = 0
+    await blocking
+    assert (await rig.ask("POST", "/pay", KEY)).status == 200
+
+
+@pytest.mark.parametrize(
+    ("on_failure", "statuses"),
+    [(None, [200, 429]), ("local", [200, 429]), ("open", [200, 200]), ("closed", [503, 503])],
+    ids=["default", "local", "open", "closed"],
+)
+@simulated
+async def test_a_limit_without_its_redis_does_what_limit_on_failure_says(rig, on_failure, statuses):
+    await rig.origin()
+    setting = f'limit_on_failure = "{on_failure}"' if on_failure else ""
+    await rig.start(f'limit = "1/hour"\n{setting}', store="redis://127.0.0.1:1")
+    assert await statuses_at(rig, rig.port) == statuses

@@ -119,7 +119,7 @@ def failed(call: Call) -> bool:
 
 
 def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
-    if call.habit == "keyed":  # a response with 500 frees the key
+    if call.habit == "keyed":  # the scenario's `release` lets a response with 500 free the key
         return any(fault.kind == "errors" for fault in meanwhile)
     return call.method != "POST" and not call.habit.startswith("tcp")
 
