@@ -67,6 +67,32 @@ async def test_the_admin_page_shows_backends_and_its_buttons_work(rig):
 
 
 @on_sockets
+async def test_the_admin_page_drops_an_error_with_its_cause_and_shows_that_a_drained_backend_is_down(rig):
+    origin = await rig.origin()
+    pool = "check = { interval = 0.1, timeout = 10, fall = 1 }"
+    await rig.start(pool=pool)
+    async with browsing(await admin_of(rig)) as page:
+        alert = page.get_by_role("alert")
+        rig.configure("typo = 1")
+        await page.get_by_role("button", name="Reload").click()
+        await expect(alert).to_contain_text("The last reload was refused")
+        await rig.reload(pool=pool)
+        await expect(alert).to_be_hidden()
+
+        await page.route("**/api/**", lambda route: route.abort())
+        await page.get_by_role("button", name="Drain").click()
+        await expect(alert).to_have_text("The balancer does not answer.")
+        await page.unroute("**/api/**")
+        await expect(alert).to_be_hidden()
+
+        await page.get_by_role("button", name="Drain").click()
+        await expect(page.locator(".state")).to_have_text("drained")
+        origin.stop()
+        await expect(page.locator("[data-show=note]")).to_contain_text("down; check:")
+        await page.screenshot(path="/tmp/lbw/page.png")
+
+
+@on_sockets
 async def test_the_admin_page_shows_the_cache_and_empties_it(rig):
     await cached.start(rig)
     await rig.who(3)

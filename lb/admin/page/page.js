@@ -4,6 +4,9 @@
 const main = document.querySelector("main");
 let layout = "";        // the pools and backends for which the rows were built
 let refusal = "";       // why the last command was refused
+let refusalTimer;       // forgets the refusal, since the page cannot see when its cause has gone
+const REFUSAL_MS = 10000;
+const REFUSED_RELOAD = 422;  // the status reports this refusal itself, until a reload succeeds
 const rates = new Map();  // for each row: its count of requests, when that was read, and the rate until then
 
 function ask(path, method = "GET") {
@@ -18,10 +21,12 @@ function command(...parts) {
 async function post(path) {
   try {
     const answer = await ask(path, "POST");
-    refusal = answer.ok ? "" : await answer.text();
+    refusal = answer.ok || answer.status === REFUSED_RELOAD ? "" : await answer.text();
   } catch {
     refusal = "The command did not reach the balancer.";
   }
+  clearTimeout(refusalTimer);
+  refusalTimer = setTimeout(() => refusal = "", REFUSAL_MS);
   await refresh();
 }
 
@@ -54,13 +59,24 @@ function rateOf(row, requests) {
   return rates.get(row).rate;
 }
 
+function nameOf(state) {
+  return state.endsWith("open") ? `circuit ${state}` : state;
+}
+
+function troubleOf(backend) {
+  if (backend.condition === "up") return "";
+  if (backend.condition === backend.state) return backend.last_failure;
+  // The state says that the backend is drained or disabled, which would hide that it has failed too.
+  return [nameOf(backend.condition), backend.last_failure].filter(Boolean).join("; ");
+}
+
 function showBackend(row, backend) {
   const ms = (value, prefix = "") => value === null ? "–" : `${prefix}${value} ms`;
   const role = backend.standby && (backend.serving ? "standby, serving" : "standby");
   const values = {
     ...backend,
-    state: backend.state.endsWith("open") ? `circuit ${backend.state}` : backend.state,
-    note: [role, backend.mode === "enabled" && backend.state !== "up" && backend.last_failure].filter(Boolean).join("; "),
+    state: nameOf(backend.state),
+    note: [role, troubleOf(backend)].filter(Boolean).join("; "),
     rate: rateOf(row, backend.requests),
     failures: backend.failures + backend.errors,
     recent: ms(backend.latency_ms), p50: ms(backend.p50_ms, "≤ "), p99: ms(backend.p99_ms, "≤ "),
@@ -103,10 +119,11 @@ function show(status) {
 async function refresh() {
   const status = await ask("api/status").then(answer => answer.json()).catch(() => null);
   if (status) show(status);
+  else refusal = "";  // the page now says that the balancer does not answer, and only for as long as that is true
   main.classList.toggle("stale", !status);
   const trouble = document.getElementById("trouble");
   trouble.textContent = !status ? "The balancer does not answer." :
-    refusal || (status.reload_error && `The old configuration stays.\n${status.reload_error}`);
+    refusal || (status.reload_error && `The last reload was refused, so the old configuration stays.\n${status.reload_error}`);
   trouble.hidden = !trouble.textContent;
 }
 
