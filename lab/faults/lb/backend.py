@@ -39,7 +39,7 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
         writer.writelines(message("HTTP/1.1 200 OK", {}, b"well", False))
         return False
     if target.startswith("/visit/"):
-        return await _respond_to_visitor(name, target.removeprefix("/visit/"), reader, writer)
+        return await _respond_to_visitor(name, method, target.removeprefix("/visit/"), reader, writer)
 
     # Read the request.
     number = int(target[1:])
@@ -76,14 +76,15 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
 
 
 async def _respond_to_visitor(
-    name: str, action: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    name: str, method: str, action: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> bool:
-    """Answer a request of visitors.py, which all backends treat alike.  Returns whether the connection stays open."""
+    """Answer a request of visitors.py, without reading its body.  Returns whether the connection stays open."""
     if action == "poll":
         await reader.read()
     if not action.isdecimal():
         return False
-    writer.writelines(message("HTTP/1.1 200 OK", {"x-backend": name}, content_of(0, int(action)), False))
+    fields = {"x-backend": name, "x-method": method}
+    writer.writelines(message("HTTP/1.1 200 OK", fields, content_of(0, int(action)), False))
     return True
 
 

@@ -3,13 +3,14 @@
     bad_request     every backend hangs up on it    one backend is blamed, until its next check; no session moves
     departure       it closes during a long poll    its request ends, so no backend times out and is blamed
     slow_receiver   it reads slowly but steadily    it gets the whole stream, though that takes several timeouts
+    unread_body     no backend reads its body       the body is no part of another client's request
 
 The times fit the settings in scenario.py.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from typing import Any
 
 from lab.faults.frame import Violated
@@ -17,7 +18,7 @@ from lab.faults.lb.checker import PRIMARIES
 from lab.faults.lb.wire import BROKEN, content_of, message, read_head
 from lab.faults.violations import Gravity, with_story
 
-VISITS = ("bad_request", "departure", "slow_receiver")
+VISITS = ("bad_request", "departure", "slow_receiver", "unread_body")
 READMITTED_S = 2.5
 """A check passes within this time, and an ejection by itself takes longer."""
 TIMED_OUT_S = 4.0
@@ -89,6 +90,21 @@ class Visitors:
                 await asyncio.sleep(len(piece) / BYTES_PER_S)
         if received != content_of(0, STREAM_BYTES):
             raise Violated(f"a slow receiver got {len(received)} of {STREAM_BYTES} bytes")
+
+    async def _unread_body(self) -> None:
+        upload = message("POST /visit/0 HTTP/1.1", {"host": "shop"}, b"password", False)
+        with ExitStack() as visitors:  # they stay connected, since their leaving could close a backend's connection
+            for _ in PRIMARIES * 2:
+                reader, writer = await asyncio.open_connection(*self._http)
+                visitors.enter_context(closing(writer))
+                writer.writelines(upload)
+                await read_head(reader)
+            for _ in PRIMARIES * 2:
+                method = (await self._ask("0")).get("x-method", "GET")
+                if method != "GET":
+                    text = f"the body of one client reached another, whose method became {method}"
+                    title = "A backend has taken one client's body for the start of another client's request."
+                    raise Violated(with_story(text, Gravity.WRONG, title))
 
     async def _ask(self, action: str, **fields: str) -> dict[str, str]:
         """Send one request, and return the fields of its response."""
