@@ -5,7 +5,6 @@ from math import inf
 from typing import Any, NamedTuple
 
 from ratelimit.config.toml_reading import Reader, one_or_more, text
-from ratelimit.idempotency.policy import statuses
 from ratelimit.limit import Limit
 from ratelimit.matching.client_address import Network, pack
 from ratelimit.stores.redis_address import RedisAddress
@@ -312,10 +311,3 @@ def rate(value: Any) -> str:
     """Read a rate limit such as "100/s"."""
     Limit.parse(text(value))
     return str(value)
-
-
-def status_list(value: Any) -> str:
-    """Read statuses and classes of them, such as "429 5xx"."""
-    words = text(value)
-    statuses(words)  # raises ValueError
-    return words

@@ -5,8 +5,9 @@ the start of the next client's response.  So a connection is kept only if both t
 exactly, and it is closed if anything arrives while it is unused.  Nor is it kept after a 5xx, since many servers then
 close it without notice.
 
-Some leftovers cannot be seen from here.  A backend may not read a body, and then takes it for the start of the next request.
-Or it sends a body after its response to HEAD.  So after a body or a HEAD, the connection is private to that client, its `owner`.
+Some leftovers cannot be seen from here.  A backend that does not read a body takes it for the start of the next request.
+Another sends a body after its response to HEAD.  So after a body or a HEAD, the connection is *private* to that client,
+its `owner`.
 
 A busy connection would stay at its address forever.  So a backend's name is resolved again from time to time, and the
 connection is closed if the name has moved.  No request waits for that lookup, and a failed one changes nothing.

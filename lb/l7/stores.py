@@ -44,9 +44,8 @@ class Stores:
         if settings not in self._handlers:
             required = ("/",) if settings.required else ()  # the paths that need a key: all, or none
             size = settings.max_body
-            policy = Policy(
-                required=required, takeover=False, release=settings.release, request_bytes=size, answer_bytes=size
-            )
+            release = " ".join(map(str, sorted(settings.release)))
+            policy = Policy(required=required, takeover=False, release=release, request_bytes=size, answer_bytes=size)
             self._handlers[settings] = Handler(self._keys, field.user, policy, self._random)
         return self._handlers[settings]
 

@@ -89,7 +89,7 @@ def test_all_mistakes_are_told_at_once(check):
         ('request_headers.set.A = "b\\r\\nC: d"', "", "control characters"),
         ('request_headers.remove = "content-length"', "", "writes content-length itself"),
         ("idempotency = {}", "", "who is missing"),
-        ('idempotency = { who = "anyone", release = "5" }', "", "is not a status"),
+        ('idempotency = { who = "anyone", release = "5" }', "", "expected a status"),
         ('limit_on_failure = "open"', "", "this needs limit"),
         ('routes = [{ pool = "web" }, { pool = "web", path = "/a" }]', "", "never reached"),
         ('[[listeners]]\nlisten = 8080\npool = "web"', "", "another listener"),

@@ -222,7 +222,7 @@ def test_listeners_on_one_port_count_apart_and_all_others_keep_their_keys(tmp_pa
 
 @pytest.mark.parametrize(
     ("release", "status", "retried"),
-    [("", 503, 200), ("", 500, 409), ("", 502, 409), ('idempotency.release = "502 503"', 502, 200)],
+    [("", 503, 200), ("", 500, 409), ("", 502, 409), ("idempotency.release = [502, 503]", 502, 200)],
 )
 @simulated
 async def test_an_error_frees_its_key_only_if_release_lists_it(rig, release, status, retried):
