@@ -89,7 +89,6 @@ async def test_the_admin_page_drops_an_error_with_its_cause_and_shows_that_a_dra
         await expect(page.locator(".state")).to_have_text("drained")
         origin.stop()
         await expect(page.locator("[data-show=note]")).to_contain_text("down; check:")
-        await page.screenshot(path="/tmp/lbw/page.png")
 
 
 @on_sockets
