@@ -170,10 +170,10 @@ async def test_a_request_whose_key_the_store_has_lost_gets_the_answer_that_is_st
 @simulated
 async def test_what_has_no_effect_in_a_file_of_rules_is_a_warning(rig):
     await rig.origin()
-    rule = 'name = "a"\nwho = "user"\nlimit = "1/s"\npath = "/users/:id"\nmethod = "ALL"'
+    rule = 'name = "a"\nwho = "user"\nlimit = "1/s"\nmethod = "FETCH"'
     (rig.folder / "rules.toml").write_text(f'[[rules]]\n{rule}\n[client]\ntrusted_proxies = "10.0.0.1"')
     await rig.start('limit_rules = "rules.toml"')
-    expected = "line 5: rules.a.path", "ALL is not a known method", "set user_header", "trusted_proxies"
+    expected = "line 5: rules.a.method: FETCH is not a known method", "set user_header", "trusted_proxies"
     assert all(words in warning for words, warning in zip(expected, rig.server.warnings, strict=True))
 
 
