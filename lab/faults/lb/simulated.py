@@ -19,6 +19,7 @@ from lab.faults.lb.checker import Fault
 from lab.faults.lb.clients import HABITS, layer_of
 from lab.faults.lb.grpc_calls import LB_TOML, GrpcRun
 from lab.faults.lb.invariants import Watcher
+from lab.faults.lb.visitors import Visitors
 from lab.faults.restarts import draw_stops, groups_of, stop_in_order, until_sigterm
 from lab.faults.simulated import Stage, meet_all
 from lab.faults.violations import join_violations
@@ -235,6 +236,7 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
     meet_all(world, "operator", report.operations, OPERATIONS)
     if violations := stage.violations[:3] + report.violations[:10]:
         raise Violated(join_violations(violations))
+    await Visitors(stage.http, stage.tcp, stage.status, plan.lag_s, plan.defaults).unread_body()
 
 
 async def grpc_run(world: World) -> None:

@@ -5,6 +5,7 @@
     slow_receiver   it reads slowly but steadily    it gets the whole stream, though that takes several timeouts
     unread_body     no backend reads its body       the body is no part of another client's request
 
+A round may make one of the first three visits.  Every simulation ends with the last one.
 The times fit the settings in scenario.py.
 """
 
@@ -18,7 +19,7 @@ from lab.faults.lb.checker import PRIMARIES
 from lab.faults.lb.wire import BROKEN, content_of, message, read_head
 from lab.faults.violations import Gravity, with_story
 
-VISITS = ("bad_request", "departure", "slow_receiver", "unread_body")
+VISITS = ("bad_request", "departure", "slow_receiver")
 READMITTED_S = 2.5
 """A check passes within this time, and an ejection by itself takes longer."""
 TIMED_OUT_S = 4.0
@@ -91,7 +92,8 @@ class Visitors:
         if received != content_of(0, STREAM_BYTES):
             raise Violated(f"a slow receiver got {len(received)} of {STREAM_BYTES} bytes")
 
-    async def _unread_body(self) -> None:
+    async def unread_body(self) -> None:
+        """Send bodies that no backend reads, and then requests of other clients.  Raises Violated."""
         upload = message("POST /visit/0 HTTP/1.1", {"host": "shop"}, b"password", False)
         with ExitStack() as visitors:  # they stay connected, since their leaving could close a backend's connection
             for _ in PRIMARIES * 2:
