@@ -181,6 +181,7 @@ def lb_toml(stage: Stage, plan: Plan, algorithm: str, without: str = "") -> str:
         "timeouts.connect = 3\ntimeouts.idle = 4\ntimeouts.queue = 30\nqueue = 10000",
     ]
     lines = [
+        '[server]\nstore = "memory"',
         *(http, 'idempotency = { who = "anyone", max_body = "200KB", release = 500 }', tcp),
         *(web, *common, "timeouts.first_byte = 3\nretry.status = 500\nretry.reserve = 1000", *plan.extras),
         'sticky.by = "cookie"',

@@ -80,6 +80,7 @@ CANDIDATES = (
 """A key gets the first of these texts that it accepts, and that is not its default."""
 CHOSEN = {
     "listener.cache.size": '"2MB"',
+    "listener.limit_on_failure": '"closed"',
     "listener.max_head": '"9KB"',
     "listener.trusted_proxies": '["192.0.2.0/24"]',
     "pool.breaker.max_time": '"9s"',

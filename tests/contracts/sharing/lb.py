@@ -305,7 +305,7 @@ SHARED = {
     "a circuit breaker": Exempt("one client's errors also take out all servers of nginx, if it counts http_500"),
     "the store of idempotency keys": Exempt("to evict a key whose outcome is unknown could execute a request twice"),
 }
-ONE_CONNECTION_FOR_ALL = Change(Http2Forward.client, "self._exchange.caller", '"everybody"')
+ONE_CONNECTION_FOR_ALL = Change(Http2Forward.client, "self.caller", '"everybody"')
 PLANTED_BUGS = [
     ("a pool in HTTP/2, a long cookie", ONE_CONNECTION_FOR_ALL),
     ("a pool in HTTP/2, a slow download", ONE_CONNECTION_FOR_ALL),
