@@ -6,7 +6,10 @@ from random import Random
 import pytest
 
 from lab.processes.redis import mini_redis
+from lb.config.reading import read_configuration
 from lb.l7.stores import Stores
+from lb.machine import files_in
+from ratelimit.matching.callers import Request
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'
@@ -167,10 +170,10 @@ async def test_a_request_whose_key_the_store_has_lost_gets_the_answer_that_is_st
 @simulated
 async def test_what_has_no_effect_in_a_file_of_rules_is_a_warning(rig):
     await rig.origin()
-    rule = 'name = "a"\nwho = "user"\nlimit = "1/s"\npath = "/users/:id"\nmethod = "ALL"'
+    rule = 'name = "a"\nwho = "user"\nlimit = "1/s"\nmethod = "FETCH"'
     (rig.folder / "rules.toml").write_text(f'[[rules]]\n{rule}\n[client]\ntrusted_proxies = "10.0.0.1"')
     await rig.start('limit_rules = "rules.toml"')
-    expected = "line 5: rules.a.path", "ALL is not a known method", "set user_header", "trusted_proxies"
+    expected = "line 5: rules.a.method: FETCH is not a known method", "set user_header", "trusted_proxies"
     assert all(words in warning for words, warning in zip(expected, rig.server.warnings, strict=True))
 
 
@@ -183,3 +186,76 @@ async def test_a_key_follows_a_redirect_and_both_responses_are_replayed(rig):
     origin.answer = ok(b"done")
     statuses = [(await rig.ask("POST", path, KEY)).status for path in ("/new", "/old", "/new", "/other")]
     assert (statuses, len(origin.requests)) == ([200, 308, 200, 422], 2)
+
+
+async def statuses_at(rig, port, target="/", times=2):
+    """Return the statuses of requests in a row to the listener on `port`."""
+    client = await rig.connect(port)
+    return [(await client.ask(request(target=target))).status for _ in range(times)]
+
+
+@pytest.mark.parametrize("target", ["/", "/login"])
+@pytest.mark.parametrize(("second_file", "first_status"), [("blog.toml", 200), ("./shop.toml", 429)])
+@simulated
+async def test_listeners_share_their_counts_only_if_they_have_one_rules_file(rig, second_file, first_status, target):
+    await rig.origin()
+    rule = '[[rules]]\nname = "all"\nlimit = "1/hour"\nroutes = [{ path = "/login", limit = "1/day" }]'
+    for name in "shop.toml", "blog.toml":
+        (rig.folder / name).write_text(rule)
+    listeners = f'limit_rules = "shop.toml"\n[[listeners]]\nlisten = 81\npool = "web"\nlimit_rules = "{second_file}"'
+    await rig.start(listeners)
+    assert await statuses_at(rig, rig.port, target) == [200, 429]
+    assert await statuses_at(rig, 81, target) == [first_status, 429]
+    await rig.reload(listeners)
+    assert await statuses_at(rig, 81, target) == [429, 429]
+    assert "@" not in (await rig.ask(target=target))["ratelimit"]
+
+
+def test_listeners_on_one_port_count_apart_and_all_others_keep_their_keys(tmp_path):
+    addresses = "127.0.0.1:80", "127.0.0.2:80", "127.0.0.1:81"
+    content = "".join(f'[[listeners]]\nlisten = "{each}"\nanswer.status = 200\nlimit = "1/s"\n' for each in addresses)
+    listeners = read_configuration(content, files_in(tmp_path)).listeners
+    asked = [listener.rules.asks(Request("GET", "/", "10.0.0.1", {})) for listener in listeners]
+    names = [each.asks[0].key.removeprefix("{ip=10.0.0.1}:") for each in asked]
+    assert names == ["port-80@127.0.0.1:80", "port-80@127.0.0.2:80", "port-81"]
+
+
+@pytest.mark.parametrize(
+    ("release", "status", "retried"),
+    [("", 503, 200), ("", 500, 409), ("", 502, 409), ("idempotency.release = [502, 503]", 502, 200)],
+)
+@simulated
+async def test_an_error_frees_its_key_only_if_release_lists_it(rig, release, status, retried):
+    origin = await rig.origin()
+    origin.answer = ok(status=status)
+    await rig.start(f'idempotency.who = "header:User"\n{release}')
+    assert (await rig.ask("POST", "/", KEY)).status == status
+    origin.answer = ok()
+    assert (await rig.ask("POST", "/", KEY)).status == retried
+    assert len(origin.requests) == (2 if retried == 200 else 1)
+
+
+@simulated
+async def test_a_key_whose_time_runs_out_in_the_queue_gets_503_and_is_free(rig):
+    origin = await rig.origin()
+    origin.delay = 3
+    await rig.start(KEYS + '\nroutes = [{ path = "/pay", pool = "web", timeouts.total = 1 }]', "max_requests = 1")
+    blocking = asyncio.create_task(rig.ask())
+    await asyncio.sleep(0.5)
+    assert (await rig.ask("POST", "/pay", KEY)).status == 503
+    origin.delay = 0
+    await blocking
+    assert (await rig.ask("POST", "/pay", KEY)).status == 200
+
+
+@pytest.mark.parametrize(
+    ("on_failure", "statuses"),
+    [(None, [200, 429]), ("local", [200, 429]), ("open", [200, 200]), ("closed", [503, 503])],
+    ids=["default", "local", "open", "closed"],
+)
+@simulated
+async def test_a_limit_without_its_redis_does_what_limit_on_failure_says(rig, on_failure, statuses):
+    await rig.origin()
+    setting = f'limit_on_failure = "{on_failure}"' if on_failure else ""
+    await rig.start(f'limit = "1/hour"\n{setting}', store="redis://127.0.0.1:1")
+    assert await statuses_at(rig, rig.port) == statuses
