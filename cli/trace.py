@@ -40,6 +40,7 @@ def complete(ctx: click.Context, parameter: click.Parameter, typed: str) -> list
     type=click.Path(exists=True, dir_okay=False),
     help="A mini.toml or a compose file, as for `mini run`.",
 )
+@click.option("--no-compose", is_flag=True, help="Read no compose file, even if it has a service with a given name.")
 @click.option(
     "--port",
     "ports",
@@ -60,6 +61,7 @@ def trace(
     ctx: click.Context,
     names: Sequence[str],
     files: Sequence[str],
+    no_compose: bool,
     ports: Mapping[str, int],
     output: Path | None,
     no_browser: bool,
@@ -88,7 +90,7 @@ def trace(
 
     typed = ["mini", "trace", *names]
     if command:
-        recorded = running.record({"names": names, "files": files, "ports": ports}, command)
+        recorded = running.record({"names": names, "files": files, "no_compose": no_compose, "ports": ports}, command)
         typed += ["--", *command]
         introduction = ""
         subject = ""

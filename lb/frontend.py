@@ -23,6 +23,7 @@ from serving.open_connections import OpenConnections
 
 from .admin.access_log import AccessLog
 from .cache.caches import Caches
+from .cache.personal import sticky_cookies
 from .config.configuration import ListenerConfig
 from .config.consistency import pools_used
 from .config.listeners import ListenerSettings, RouteTimeouts
@@ -93,6 +94,7 @@ class Frontend:
         "restricts",
         "settings",
         "shared",
+        "sticky_cookies",
     )
 
     def __init__(self, config: ListenerConfig, pools: Mapping[str, tuple[Pool, PoolSettings]], shared: Shared) -> None:
@@ -108,6 +110,7 @@ class Frontend:
         self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
 
         pool_settings = {name: settings for name, (_, settings) in pools.items()}
+        self.sticky_cookies = sticky_cookies(pool_settings)
         self.has_http2_pool = any(pool_settings[name].http2 for name in pools_used(self.settings, pool_settings))
         self.is_simple = not (self.restricts or self.has_http2_pool) and _has_only_simple_keys(self.settings)
         self.forward_types: dict[str, type[Forward]] = {}  # of the pools that speak HTTP/2; server.py fills it

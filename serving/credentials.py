@@ -9,7 +9,7 @@ import re
 
 WORDS = re.compile(rb"cookie|auth|key|token|session|secret|password|user|email|jwt|oidc|cert")
 # These have such a word, but say nothing of the user.  Browsers send fields such as `Sec-Fetch-User` by themselves.
-HARMLESS = re.compile(rb"user-agent|idempotency-key|sec-.*")
+HARMLESS = re.compile(rb"user-agent|idempotency-key|sec-(?:fetch|ch|websocket)-.*")
 
 
 def is_credential(name: bytes) -> bool:

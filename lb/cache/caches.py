@@ -18,6 +18,7 @@ from urllib.parse import unquote_to_bytes
 from ..config.listeners import Handling, ListenerSettings
 from ..wire.heads import Field
 from ..wire.http1 import encode_fields
+from .personal import EditedFields, edited_fields
 from .store import Store
 from .variants import reported_origin, url_of
 
@@ -39,8 +40,7 @@ class Cache:
     route: int  # the route's number, which changes with its settings
     name: bytes
     counts: Counter[str]
-    client_fields: frozenset[bytes]  # the names of those in which an edit tells the backend who the client is
-    constant_fields: frozenset[Field]  # those that an edit gives to every request; all these names are in lower case
+    edited: EditedFields
     trusts_proxies: bool
     is_cdn: bool  # the cache works for the backends, and not for the clients
     guesses: bool = False  # a response without a lifetime gets one
@@ -92,8 +92,6 @@ class Caches:
         assert settings
         new_store = Store(settings.size, settings.max_object or settings.size // 8)
         edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
-        filled = [field for each in edits for field in each.fill]
-        constants = [field for each in edits for field in each.set + each.add]
         # The name "sessionid" gives the prefix "sessionid=", and "wp_*" gives "wp_".
         cookie_prefixes = [f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies]
         cache = Cache(
@@ -101,8 +99,7 @@ class Caches:
             route=next(self._numbers),
             name=settings.name.encode(),
             counts=self.counts,
-            client_fields=frozenset(name.lower() for name, template in filled if b"{client}" in template),
-            constant_fields=frozenset((name.lower(), value) for name, value in constants),
+            edited=edited_fields(edits),
             trusts_proxies=bool(listener.trusted_proxies),
             is_cdn=listener.forward_proxy is None,
             guesses=settings.guess_lifetimes,

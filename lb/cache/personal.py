@@ -11,30 +11,53 @@ serving/credentials.py says which fields are credentials.  The balancer knows mo
     the sticky cookie         none, since it only names a backend
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
 from serving.credentials import is_credential
 
-from ..sticky import CookieSessions
+from ..config.listeners import Edits
+from ..config.pools import PoolSettings
+from ..wire.heads import Field
 from .variants import named
-
-if TYPE_CHECKING:
-    from ..l7.exchange import Exchange
-    from .caches import Cache
 
 ANY_FIELD = named(rb"[^:]+")
 
 
-def credentials_in(lines: bytes, exchange: Exchange, cache: Cache) -> set[bytes]:
-    """Return the names of the credentials among the field `lines` of a request, in lower case."""
-    found = set(cache.client_fields)
+@dataclass(frozen=True, slots=True)
+class EditedFields:
+    """The fields that the edits of one route give to each request.  Their names are in lower case."""
+
+    naming_client: frozenset[bytes]
+    constants: frozenset[Field]
+
+
+def edited_fields(all_edits: Iterable[Edits]) -> EditedFields:
+    naming_client: set[bytes] = set()
+    constants: set[Field] = set()
+    for edits in all_edits:
+        naming_client.update(name.lower() for name, template in edits.fill if b"{client}" in template)
+        constants.update((name.lower(), value) for name, value in edits.set + edits.add)
+    return EditedFields(frozenset(naming_client), frozenset(constants))
+
+
+def sticky_cookies(pools: Mapping[str, PoolSettings]) -> frozenset[bytes]:
+    """Return the names of the sticky cookies of all pools.  A browser sends each of them to every route of a host."""
+    names = set()
+    for name, pool in pools.items():
+        if pool.sticky is not None and pool.sticky.by.kind == "cookie":
+            names.add(pool.sticky.cookie_name(name))
+    return frozenset(names)
+
+
+def credentials_in(lines: bytes, edited: EditedFields, sticky: frozenset[bytes]) -> set[bytes]:
+    """Return the names of the credentials among the field `lines` of a request.  `sticky` names the sticky cookies."""
+    found = set(edited.naming_client)
     for written_name, value in ANY_FIELD.findall(lines):
         name = written_name.lower()
-        if not is_credential(name) or (name, value) in cache.constant_fields:
+        if not is_credential(name) or (name, value) in edited.constants:
             continue
-        if name == b"cookie" and _cookie_names(value) <= _sticky_cookies(exchange):
+        if name == b"cookie" and _cookie_names(value) <= sticky:
             continue
         found.add(name)
     return found
@@ -43,9 +66,3 @@ def credentials_in(lines: bytes, exchange: Exchange, cache: Cache) -> set[bytes]
 def _cookie_names(field: bytes) -> set[bytes]:
     pairs = field.replace(b",", b";").split(b";")  # some backends end a cookie at a comma too
     return {pair.partition(b"=")[0].strip() for pair in pairs if pair.strip()}
-
-
-def _sticky_cookies(exchange: Exchange) -> set[bytes]:
-    """Return the names of the sticky cookies of all pools.  A browser sends each of them to every route of a host."""
-    all_sessions = (pool.sessions for pool, _ in exchange.frontend.pools.values())
-    return {sessions.source.name for sessions in all_sessions if isinstance(sessions, CookieSessions)}

@@ -6,7 +6,7 @@ from serving.credentials import is_credential
 
 CREDENTIALS = (
     "Cookie Authorization Proxy-Authorization X-Api-Key X-Auth-Token X-Session-Id X-Origin-Secret X-Password "
-    "X-Forwarded-User X-User-Id X-Email Cf-Access-Jwt-Assertion X-Amzn-Oidc-Identity X-Client-Cert"
+    "X-Forwarded-User X-User-Id X-Email Cf-Access-Jwt-Assertion X-Amzn-Oidc-Identity X-Client-Cert Sec-Token"
 )
 OTHERS = (
     "Host Accept Accept-Language User-Agent Idempotency-Key Sec-Fetch-User Sec-WebSocket-Key X-Request-Id Keep-Alive"

@@ -36,7 +36,7 @@ def note_credentials(message: Decoded, name: bytes, value: bytes) -> None:
     elif name == b"set-cookie":
         cookie, _, _attributes = value.partition(b";")
         _note_cookie(message, cookie)
-    elif is_credential(name.removeprefix(b"sec-")):  # a browser's own field may hold a token too
+    elif is_credential(name):
         _note_field(message, name, value)
 
 
