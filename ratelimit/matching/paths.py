@@ -14,6 +14,9 @@ Servers also disagree about which page a target means.  These are its *readings*
 
 A limiter cannot know which reading counts.  So a rule applies if any reading matches, and an exemption only if all do.
 
+Some servers are more lenient still, and take `/Login`, `/login;x=1` or `/\\login` for `/login`.  That is the *loose reading*.
+It can bring a request under a rule, but it never exempts one.
+
 Sources: RFC 3986 §5.2.4 (`.` and `..`), §6.2.2 (escapes); UAX #15 (NFC); ASGI specification 3.0, `root_path`.
 """
 
@@ -38,6 +41,7 @@ STEPS_MAX = 100_000
 take up to n**k steps.  A path that could take more than this goes to the slower `fits` of wildcards.py.
 """
 AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3f", re.IGNORECASE)  # a leading dot, a fragment, or an escaped . / or ?
+PARAMETERS = re.compile(r";[^/]*")  # of a segment, as in /cart;jsessionid=1/items
 METHODS = {*HTTPMethod, "QUERY", "PURGE", "PROPFIND", "PROPPATCH", "MKCOL", "COPY", "MOVE", "LOCK", "UNLOCK", "REPORT"}
 """The methods that an option may name without a warning."""
 
@@ -177,6 +181,16 @@ def readings(path: str, root: str = "", target: str = "") -> list[Sequence[str]]
     pages = {_resolved(segments) for segments in splits}
     pages |= {"/" + "/".join(filter(None, segments)) for segments in splits}
     return [_with_and_without(composed(page), root) for page in sorted(pages)]
+
+
+def loose_reading(path: str) -> str:
+    """Return the normal form of a decoded path in lower case, without `;parameters`, and with backslashes as slashes.
+
+    Compare the result with patterns in lower case.
+    """
+    with_slashes = path.replace("\\", "/")
+    without_parameters = PARAMETERS.sub("", with_slashes)
+    return normal_path(without_parameters.lower())
 
 
 def spellings(path: str, root: str = "") -> Sequence[str]:

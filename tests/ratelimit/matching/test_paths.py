@@ -4,7 +4,7 @@ import pytest
 
 from ratelimit.config.rules_file import read_rules
 from ratelimit.matching.callers import Request
-from ratelimit.matching.paths import Where, path_of, spellings
+from ratelimit.matching.paths import Where, loose_reading, path_of, spellings
 
 COMPOSED, DECOMPOSED = "/b\u00fccher", "/bu\u0308cher"
 
@@ -32,6 +32,24 @@ def test_a_path_with_accents_is_found_however_a_file_or_a_client_writes_them(wri
 def test_a_page_below_a_prefix_has_two_names(path, root, expected):
     """Servers disagree whether `path` contains `root_path`."""
     assert tuple(spellings(path, root)) == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"),
+    [
+        ("/admin/users", "/admin/users"),
+        ("/Admin/USERS/", "/admin/users"),
+        ("/admin;x=1/users;jsessionid=2", "/admin/users"),
+        ("/admin\\users", "/admin/users"),
+        ("/;x/admin", "/admin"),
+        ("/public/..;/admin", "/admin"),
+        ("/public\\..\\admin", "/admin"),
+        ("/BU\u0308CHER", COMPOSED),
+        ("/Admin?next=/a;b", "/admin"),
+    ],
+)
+def test_the_loose_reading_ignores_case_parameters_and_the_kind_of_slash(path, expected):
+    assert loose_reading(path) == expected
 
 
 def test_a_percent_sign_that_begins_no_escape_is_a_letter():
