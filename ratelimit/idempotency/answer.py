@@ -1,7 +1,7 @@
 """The responses of the handler: how they are stored and replayed, and its own error responses.
 
     stored     [status, [[name, value], ...], body] in msgpack, header lines in order, without those that belong to one
-               connection; [status, nil, nil] if the response was too long to keep or was an event stream
+               connection; [status, nil, nil] if the response was too long to keep, an event stream, or a server error
     replayed   the same, with `Idempotent-Replayed: true`
     problems   application/problem+json, one row each below
 
@@ -80,10 +80,20 @@ ABANDONED = Problem(
     "The outcome of this Idempotency-Key is not known",
     "Its worker has not come back, so the request may or may not have been executed; find out before using another key.",
 )
+FAILED = Problem(
+    409,
+    ABANDONED.title,
+    "The request ended with {status}, so it may or may not have been executed; find out before using another key.",
+)
 NOT_KEPT = Problem(
     409,
     "The answer for this Idempotency-Key was not kept",
     "The request was executed, and answered with {status}; that answer was too long to be repeated.",
+)
+EVICTED = Problem(
+    409,
+    NOT_KEPT.title,
+    "The request has been answered before; that answer was dropped to make room for newer ones.",
 )
 UNREADABLE = Problem(
     409,
@@ -93,12 +103,11 @@ UNREADABLE = Problem(
 MISMATCH = Problem(
     422,
     "Idempotency-Key is already used",
-    "The key was sent before, with another method, target or body; a new request needs a new key.",
+    "The key was sent before, with another host, method, target or body; a new request needs a new key.",
 )
 UNAVAILABLE = Problem(
     503, "Idempotency keys cannot be checked", "The request was not executed; ask again, with the same key."
 )
-FAILED = Problem(500, "The application failed", "It was executed and ended with an error of its own.")
 
 
 def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: int = 0, detail: str = "") -> Answer:

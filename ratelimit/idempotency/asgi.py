@@ -9,8 +9,8 @@
               early hints, would bypass the store
 
 If a client hangs up, the application is not told.  It finishes, and its response is ready when the client retries.  If
-the application raises, that counts as a 500, which releases the key by default.  If it is cancelled, it has stopped
-halfway, and the outcome is unknown.
+the application raises, that counts as a 500.  Its work may be done by then, so a retry is told that the outcome is
+unknown.  If it is cancelled, it has stopped halfway, and its lease runs out as after a crash.
 
 Source: ASGI specification 3.0, "HTTP connection scope".
 """
@@ -23,8 +23,7 @@ from random import Random
 from typing import Any
 
 from ..late_start import fail_the_start, in_a_loop
-from . import answer as answers
-from .answer import Answer, problem
+from .answer import Answer
 from .field import Request, Who
 from .handler import Execution, Handler
 from .policy import Policy
@@ -138,10 +137,7 @@ class Answering:
         """Handle an application that raised or returned without a response.  Do nothing if it has already answered."""
         if self._over.is_set() or self._passing:
             return
-        if 500 in self._policy.released:
-            await self._execution.fail()
-        else:
-            await self._execution.complete(problem(answers.FAILED, self._policy.documentation))
+        await self._execution.complete(Answer(500, headers=(), body=None))  # the server sends its own 500
 
     async def _until_over(self) -> Message:
         """Report a disconnect only once the response is sent, since an application that hears of one stops sending."""

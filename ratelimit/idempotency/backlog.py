@@ -1,6 +1,6 @@
 """Operations that the store did not answer.  One task retries them, and ends when none is left.
 
-If a response is not stored, the next duplicate is executed again.  If a key is not released, the next duplicate is
+If a response is not stored, the next duplicate cannot get it.  If a key is not released, the next duplicate is
 blocked.  The client does not wait for these retries.  The first one starts at once, so that on a slow connection a
 release directly follows the `begin` that timed out.
 """

@@ -10,6 +10,9 @@ The *fingerprint* is a digest of the request.  The same key with another fingerp
 boundary of a multipart upload does not count, as clients choose a new one for each try.  An application can ignore
 more, such as spaces or a timestamp, with `Policy.fingerprint`.
 
+One application may serve several tenants, each under its own host name.  So the same key for another *host* is a mistake
+too.  The host is not a part of the name, since a retry through another name of the same site would then run twice.
+
 Unlike the draft's parser, this one skips the item's parameters, since none is defined.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2.1, §5; RFC 9651 §3.3.3 (String), §4.2.5 (parsing it).
@@ -29,6 +32,7 @@ KEY_BYTES_MAX = 255
 STRING = re.compile(rb'"((?:[ !#-\[\]-~]|\\["\\])*)"(?: *;[ -+\--~]*)?')
 BARE = re.compile(rb"[!#-+\--:<-\[\]-~]+")  # visible ASCII but " , ; \
 ESCAPED = re.compile(rb"\\(.)")
+PORT = re.compile(rb":\d*$")
 BOUNDARY = re.compile(rb';\s*boundary\s*=\s*(?:"([^"]+)"|([^\s;"]+))', re.IGNORECASE)
 
 
@@ -114,6 +118,18 @@ def fingerprint_of(request: Request, content: Callable[[Request], bytes] = conte
     digest = sha256(b"%b %d:%b" % (request.method.encode(), len(request.target), request.target))
     digest.update(content(request))
     return digest.digest()[:16]
+
+
+def host_digest_of(request: Request) -> bytes:
+    """Return an 8-byte digest of the host that the client asked for.
+
+    The port does not count, since the workers of one application often differ in it.
+    """
+    # A proxy may write each worker's own address into Host.  It then passes the client's on in X-Forwarded-Host.
+    hosts = header("x-forwarded-host")(request) or header("host")(request)
+    first = re.split(rb"[,\n]", hosts)[0].strip()  # further proxies append theirs
+    name = PORT.sub(b"", first).removesuffix(b".").lower()
+    return sha256(name).digest()[:8]
 
 
 def header(name: str) -> Callable[[Request], bytes]:

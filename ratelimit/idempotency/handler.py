@@ -7,7 +7,7 @@ The first request *claims* its key in a store that all workers share.  It then *
                              ├─ Answer       send this HTTP response, and do not execute
                              └─ Execution    execute, then one of:
                                    .complete(answer) ─▶ what to tell the client, now that it is stored
-                                   .fail()           ─▶ the next one may execute
+                                   .fail()           ─▶ nothing was done, so the next one may execute
 
 The response is stored *before* the client sees its first byte, so all duplicates get the response that the first client
 got.  While the application runs, a timer renews the lease; a short request ends before it fires.  If the store fails
@@ -137,6 +137,7 @@ class Handler:
             holder=b"%016x" % self._random.getrandbits(64),
             fingerprint=fingerprint,
             lease_ms=self.policy.lease_ms,
+            host=field.host_digest_of(request),
         )
 
         # The Execution is made before the key is held, because its lease is measured from before we ask.  Also, the store
@@ -227,12 +228,15 @@ class Handler:
 
     def replay(self, stored: bytes) -> Answer:
         """Return the stored response, or a problem that says why it cannot be repeated."""
+        if not stored:
+            return self.problem(answers.EVICTED)
         try:
             response = Answer.decode(stored)
         except ValueError:
             return self.problem(answers.UNREADABLE)
         if response.body is None:
-            return self.problem(answers.NOT_KEPT, detail=answers.NOT_KEPT.detail.format(status=response.status))
+            kind = answers.FAILED if response.status >= 500 else answers.NOT_KEPT
+            return self.problem(kind, detail=kind.detail.format(status=response.status))
         self.counts["replayed"] += 1
         return response.replayed(self.policy.replay_status)
 
@@ -299,7 +303,8 @@ class Execution:
             await self.fail()
             return answer
         encoded = answer.encode()
-        if len(encoded) > self._handler.policy.answer_bytes:  # too large: a retry will learn only the status
+        # Of a server error, a retry learns only the status.  If it got the error itself, it would try again forever.
+        if answer.status >= 500 or len(encoded) > self._handler.policy.answer_bytes:
             encoded = answer._replace(body=None).encode()
         try:
             outcome = await self._store_response(encoded)
@@ -320,7 +325,7 @@ class Execution:
         return outcome
 
     async def fail(self) -> None:
-        """Release the key after a failed execution, so that the next request with it is executed."""
+        """Release the key after an execution that has done nothing, so that the next request with it is executed."""
         self._stop_renewing()
         try:
             await self._release()

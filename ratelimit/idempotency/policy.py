@@ -28,11 +28,12 @@ class Policy:
     hold_ms        How long a worker goes on renewing its lease.  So one that hangs is given up after
                    `hold_ms + lease_ms`.  With 0 there is no renewal, and every request must end within `lease_ms`.
     takeover       Whether another worker may begin when a lease has run out.
-                   If True, a request is executed at least once.  It is executed twice if the first worker was only
-                   slow, or died after its work.  The application can detect that by the fence.
-                   If False, it is executed at most once, and duplicates are told that the outcome is unknown.
+                   If False, a request is executed at most once, and duplicates are told that the outcome is unknown.
+                   If True, it is executed twice if the first worker was only slow, or died after its work.  So the
+                   application must detect that, by the key or by the fence.
     release        A response with one of these statuses is not stored, so a retry is executed again.  The default
                    has those that ask for the same request later, with other header fields, or on another connection.
+                   After any other 5xx the work may have been done, so a retry is told that the outcome is unknown.
     replay_status  The status of a replayed success.  None keeps the original status.
     answer_bytes   A longer response is sent but not stored.  Duplicates learn only that the request was executed.
     request_bytes  A longer request with a key is refused, since its body is held in memory for the fingerprint.
@@ -46,8 +47,8 @@ class Policy:
     required: tuple[str, ...] = ("/",)
     lease_ms: int = 10_000
     hold_ms: int = 600_000
-    takeover: bool = True
-    release: str = "401 407 408 411 417 421 425 426 428 429 431 5xx"
+    takeover: bool = False
+    release: str = "401 407 408 411 417 421 425 426 428 429 431 503"
     replay_status: int | None = None
     answer_bytes: int = 2**20
     request_bytes: int = 2**20

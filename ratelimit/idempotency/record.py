@@ -23,8 +23,8 @@ begin while its predecessor still runs.  Three things are done about that, and t
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
 
-With `takeover` off there is no successor.  When a lease has run out, duplicates are told that the outcome is unknown,
-until the holder comes back or the record expires.  A request is then executed at most once instead of at least once.
+With `takeover` off, which is the default, there is no successor.  When a lease has run out, duplicates are told that the
+outcome is unknown, until the holder comes back or the record expires.  A request is then executed at most once.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -48,7 +48,7 @@ class Verdict(IntEnum):
     ACQUIRED = 1  # execute; the claim is yours
     IN_PROGRESS = 2  # another holds it, for `wait_ms` more unless it renews
     ABANDONED = 3  # its holder's lease ran out and nobody may take over
-    CONSUMED = 4  # `answer` is the stored response
+    CONSUMED = 4  # `answer` is the stored response, or empty if that was evicted
     MISMATCH = 5  # the key belongs to another request
     KEPT = 6  # renewed, completed, or released, as was asked
     LOST = 7  # not the holder any more
@@ -75,6 +75,7 @@ class Record(NamedTuple):
     lease_ms: int
     until_ms: int  # end of the lease
     answer: bytes = b""
+    host: bytes = b""  # a digest; if it is empty, the record is for any host
 
 
 class Claim(NamedTuple):
@@ -85,6 +86,7 @@ class Claim(NamedTuple):
     lease_ms: int
     fence: int = 0
     attempt: int = 0
+    host: bytes = b""
 
 
 KEPT = Outcome(Verdict.KEPT)
@@ -97,7 +99,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     """Acquire the key for `claim`, or say why not.  Return the record to store, and the outcome."""
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
-    if record.fingerprint != claim.fingerprint:
+    if _is_other_request(record, claim):
         # The handler needs the stored response: if that is a redirect, this request may be following it (redirects.py).
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
@@ -119,7 +121,9 @@ def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> 
     fence = max(last_fence + 1, now_ms)  # the clock makes it grow even if the store has lost the last fence
     attempt = last_attempt + 1
     until_ms = now_ms + claim.lease_ms
-    record = Record(State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms)
+    record = Record(
+        State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms, host=claim.host
+    )
     return record, Outcome(Verdict.ACQUIRED, fence, attempt)
 
 
@@ -151,11 +155,12 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
             claim.lease_ms,
             until_ms,
             answer,
+            claim.host,
         )
         return consumed, KEPT
 
     # The worker does not hold the key any more.
-    if record.fingerprint != claim.fingerprint:
+    if _is_other_request(record, claim):
         return record, MISMATCH
     if record.state == State.CONSUMED:
         if record.holder == claim.holder:  # a repeated call, since the reply to the first was lost
@@ -171,7 +176,14 @@ def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome
     if not _holds(record, claim):
         return record, LOST
     assert record is not None
-    return record._replace(state=State.RELEASED), KEPT
+    # The response may have been a redirect to another host, which the client follows with the same key.
+    return record._replace(state=State.RELEASED, host=b""), KEPT
+
+
+def _is_other_request(record: Record, claim: Claim) -> bool:
+    """Return whether the key was first used with another method, target, body or host."""
+    is_other_host = record.host not in (b"", claim.host)
+    return is_other_host or record.fingerprint != claim.fingerprint
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:

@@ -25,7 +25,7 @@ without the store is unguarded, and no guarantee holds for it.
 An order is a multipart upload.  Like a real client, a shopper draws a new boundary for every attempt, so the bytes
 differ although the order is the same.
 
-The shop speaks HTTP.  It answers POST /orders with an Idempotency-Key with 201 and the number of the order, or with 5xx
+The shop speaks HTTP.  It answers POST /orders with an Idempotency-Key with 201 and the number of the order, or with 503
 if nothing was done.  Source: draft-ietf-httpapi-idempotency-key-header-07 §2.6.
 """
 
@@ -322,7 +322,7 @@ class Run:
             self.note(f"a request with the key {key} gets {response}")
         if response.final:
             self.told.setdefault(key, []).append(response)
-        elif response.status not in (409, 500, 503):
+        elif response.status not in (409, 503):
             title = f"A valid request with the key {key} got the status {response.status}."
             self.report.violations.append(with_story(f"{key} was answered {response!r}", Gravity.WRONG, title))
             return True

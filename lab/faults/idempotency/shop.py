@@ -56,7 +56,7 @@ class Shop:
     """An ASGI application.
 
     think_s   longest time before the order is executed, and after it
-    failing   chance of a 500, before anything is done
+    failing   chance of a 503, before anything is done
     looks     whether it asks the store once more, right before it executes the order
     """
 
@@ -78,7 +78,7 @@ class Shop:
         )
         await asyncio.sleep(self.random.uniform(0, self.think_s))
         if self.random.random() < self.failing:
-            return await say(text(500, "out of paper"), send)
+            return await say(text(503, "out of paper"), send)
         if self.looks and not await execution.still_holds():
             return await say(text(503, "the lease may be lost"), send)
         order = self.ledger.carry_out(execution, self.worker)
