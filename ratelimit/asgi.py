@@ -218,7 +218,7 @@ def _counted_hits(asked: Asked, verdict: Verdict) -> list[Hit]:
     asks = [*asked.asks, *(ask for _, shadow_asks in asked.shadows for ask in shadow_asks)]
     parts = [*verdict.parts, *verdict.shadows]
 
-    # A rule has counted nothing if one of its policies denied, or decided without the store (Blind).
+    # A rule has counted nothing if one of its policies denied, or failed open (Blind).
     uncounted = {policy.rule for policy, decision in parts if not decision.allowed or isinstance(decision, Blind)}
     hits = zip(asks, parts, strict=True)
     return [(ask, (policy, decision)) for ask, (policy, decision) in hits if policy.rule not in uncounted]

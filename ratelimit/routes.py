@@ -44,7 +44,7 @@ from .matching.callers import short
 from .matching.client_address import UNIX_SOCKET, Prefixes
 from .matching.verdicts import strictness
 from .responses.headers import Field, HeaderWriter, Spoken, limit_prefix, policy_item, retry_after
-from .stores.failing import Blind, Guard, OnFailure, guarded, guarded_with_timeout, hit
+from .stores.failing import ON_FAILURE, Blind, Guard, OnFailure, guarded, guarded_with_timeout, hit
 
 Result = TypeVar("Result")
 HowMuch = str | Limit | Sequence[Limit] | None
@@ -115,7 +115,7 @@ class RouteLimit:
     key         whom to count, as a function of the request
     name        routes with the same name, limit and store share their count; without a name each route has its own
     store       keeps the state: a RedisStore, or by default a new MemoryStore
-    on_failure  while the store is down: open, closed or local.  The default is open, or what a GuardedStore says
+    on_failure  while the store is down: open, closed or local.  The default is local, or what a GuardedStore says
     timeout_ms  how long a request waits for a RedisStore before `on_failure` decides.  The default is 50
     """
 
@@ -153,9 +153,9 @@ class RouteLimit:
         self._on_failure = on_failure
         self._headers = HeaderWriter()
         if timeout_ms is None:
-            self.store = guarded(store, on_failure or "open")
+            self.store = guarded(store, on_failure or ON_FAILURE)
         else:
-            self.store = guarded_with_timeout(store, on_failure or "open", timeout_ms)
+            self.store = guarded_with_timeout(store, on_failure or ON_FAILURE, timeout_ms)
 
     async def __call__(self, request: HTTPConnection, response: Response) -> None:
         """Count the request or the WebSocket handshake; FastAPI calls this.  Raises TooManyRequests."""
@@ -192,7 +192,7 @@ class RouteLimit:
             for (limit, _, _), decision in zip(asks, decisions, strict=True)
         ]
         strictest = min(policies, key=lambda one: strictness(one.decision))
-        is_blind = isinstance(strictest.decision, Blind)  # decided without the store
+        is_blind = isinstance(strictest.decision, Blind)  # decided without any count
         if is_blind and strictest.decision.allowed:
             return {}  # the store is down, so the remaining quota is unknown
         raw_fields = self._headers.fields(policies, strictest)

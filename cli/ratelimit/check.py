@@ -124,12 +124,14 @@ def line(status: int, answer: dict[str, Any]) -> str:
         return f"{status}  {answer.get('detail', '')}"
     if "rule" not in answer:
         words = "no rule matches"
-    elif answer["allowed"] and answer.get("without_store"):
+    elif answer["allowed"] and answer.get("without_store") and not answer.get("counted_locally"):
         words = f"{answer['rule']}: allowed without a count"
     elif answer["allowed"]:
         words = f"{answer['rule']}: {answer['remaining']} left"
     else:
         words = f"{answer['rule']}: again in {answer['retry_after_ms'] / 1000:g} s"
+    if answer.get("counted_locally"):
+        words += ", by the limiter's own count"
     if answer.get("delay_ms"):
         words += f", after a wait of {answer['delay_ms']} ms"
     would = [one["rule"] for one in answer.get("shadow", ()) if not one["allowed"]]
@@ -151,7 +153,7 @@ def rows_of(file: Path) -> list[str]:
         notes = []
         if rule.shadow:
             notes.append("shadow")
-        if rule.on_failure != "open":
+        if rule.on_failure != "local":
             notes.append(f"fails {rule.on_failure}")
         who = "+".join(rule.who.names) or "everyone"
         rows.append((policy.name, who, str(policy.limit), policy.limit.algorithm, ", ".join(notes)))

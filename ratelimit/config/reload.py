@@ -20,7 +20,7 @@ from mini_former import keep_former_names
 
 from ..clock import steady_ms
 from ..matching.rules import RuleSet
-from ..stores.failing import Guard
+from ..stores.failing import ON_FAILURE, Guard
 from ..stores.memory import MemoryStore
 from .pitfalls import outside_the_service
 from .rules_file import RulesError, read_rules
@@ -133,7 +133,8 @@ def warn_in_middleware(source: RulesFile | RuleSet, store: object, knows_users: 
     def warn(rules: RuleSet) -> None:
         for warning in outside_the_service(rules, knows_users):
             logger.warning("RateLimitMiddleware: %s", warning)
-        if isinstance(store, Guard) and store.on_failure not in {"open", *(rule.on_failure for rule in rules.rules)}:
+        in_use = {ON_FAILURE, *(rule.on_failure for rule in rules.rules)}
+        if isinstance(store, Guard) and store.on_failure not in in_use:
             logger.warning("RateLimitMiddleware: the store's on_failure has no effect here; set it in the rules")
 
     warn(source if isinstance(source, RuleSet) else source.rules)

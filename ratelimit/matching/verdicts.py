@@ -28,7 +28,7 @@ class Verdict(NamedTuple):
 
     @property
     def blind(self) -> bool:
-        """Whether the store did not answer, and the policy's `on_failure` has decided."""
+        """Whether the store did not answer, and the policy has failed open or closed."""
         return isinstance(self.decision, Blind)
 
     @property

@@ -8,7 +8,7 @@ from typing import Any
 from ..decision import Decision
 from ..matching.rules import Policy, Rule
 from ..matching.verdicts import Verdict
-from ..stores.failing import Blind
+from ..stores.failing import Blind, Local
 
 
 def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
@@ -34,14 +34,19 @@ def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
 
 
 def _numbers(decision: Decision) -> dict[str, int]:
-    """Return the numbers of a decision under their names in JSON.  "without_store" marks those that are no count."""
+    """Return the numbers of a decision under their names in JSON.
+
+    "without_store" marks numbers that are not the store's.  They are no count at all, unless "counted_locally" is set too.
+    """
     numbers = {
         "remaining": decision.remaining,
         "retry_after_ms": decision.retry_after_ms,
         "reset_ms": decision.reset_ms,
     }
-    if isinstance(decision, Blind):
+    if isinstance(decision, Blind | Local):
         numbers["without_store"] = True
+    if isinstance(decision, Local):
+        numbers["counted_locally"] = True
     return numbers
 
 

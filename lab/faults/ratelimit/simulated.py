@@ -36,7 +36,7 @@ from ratelimit.matching.callers import Request
 from ratelimit.matching.rules import Asked, RuleSet
 from ratelimit.service.options import OPTIONS
 from ratelimit.stores.circuit_breaker import CircuitBreaker
-from ratelimit.stores.failing import Blind, GuardedStore
+from ratelimit.stores.failing import ON_FAILURE, Blind, GuardedStore
 from ratelimit.stores.memory import MemoryStore
 from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
@@ -267,7 +267,7 @@ def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
     if world.draw("store", ("redis", "memory")) == "memory":
         plan = _in_memory(plan, random)
     if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
-        return replace(plan, defaults=True, on_failure="open", timeout_s=OPTIONS.load().store_timeout_ms / 1000)
+        return replace(plan, defaults=True, on_failure=ON_FAILURE, timeout_s=OPTIONS.load().store_timeout_ms / 1000)
     return replace(plan, on_failure=world.draw("on_failure", ("open", "closed", "closed", "local")))
 
 
