@@ -10,9 +10,8 @@ With a store in the process, a decision awaits nothing and waits for no lock.  W
 workers each have their own store, they admit n times the limit, so let them share a Redis.
 
 A mistake in the rules or the options fails the start of the server (late_start.py).  Other lifespan events pass
-untouched.  So does a WebSocket, unless `websockets` is set.  Then its handshake counts as a request.  A denied
-handshake gets a 429 if the server supports that, and is closed otherwise.  The application finds the verdict in the
-scope, under SCOPE_KEY.
+untouched.  A WebSocket's handshake counts as a request under the rules that name its path.  A denied handshake gets a
+429 if the server supports that, and is closed otherwise.  The application finds the verdict in the scope, under SCOPE_KEY.
 
 Source: ASGI specification 3.0, HTTP & WebSocket message format, "WebSocket Denial Response".
 """
@@ -67,7 +66,8 @@ class RateLimitMiddleware:
                  back, or taken from what is left.  `lambda scope, status: status >= 400` counts only failures
     denied       an ASGI application that answers denied HTTP requests, such as a Starlette response; it finds the
                  Verdict in the scope, and the fields of the limits are added to its response
-    websockets   whether handshakes count as requests
+    websockets   which rules count a handshake: True means all, False none, and None those whose `path` matches.
+                 `user`, `cost` and `charge` then get its scope too, which has no method
     now_ms       the wall clock, for legacy fields and for the duration of a request that is charged
 
     `user`, `cost` and `charge` may be `async def`.
@@ -83,7 +83,7 @@ class RateLimitMiddleware:
         cost: Callable[[Scope], MaybeAwaitable[int]] | None = None,
         charge: Callable[[Scope, int], MaybeAwaitable[int]] | None = None,
         denied: App | None = None,
-        websockets: bool = False,
+        websockets: bool | None = None,
         now_ms: Callable[[], int] = steady_ms,
     ) -> None:
         """Load the rules.  Raises RulesError, OSError, TypeError; in a running loop, the lifespan's start fails instead."""
@@ -93,7 +93,8 @@ class RateLimitMiddleware:
         self._charge = charge
         self._denied = denied
         self._now_ms = now_ms
-        self._limited = frozenset({"http", "websocket"} if websockets else {"http"})
+        self._websockets = websockets
+        self._limited = frozenset({"http"} if websockets is False else {"http", "websocket"})
         self._mistake: Exception | None = None  # an error in the setup, which is reported when the server starts
         try:
             check_functions(app=app, user=user, cost=cost, charge=charge, denied=denied, now_ms=now_ms)
@@ -125,6 +126,12 @@ class RateLimitMiddleware:
 
         # Decide about the request.
         rules = self._rules or cast(RulesFile, self._file).current()
+        if scope["type"] == "websocket" and self._websockets is None:
+            # `user` and `cost` may expect an HTTP request, so they get only the handshakes that a rule asks for.
+            rules = rules.with_paths
+            if not rules.applies_to(request_of(rules, scope)):
+                await self.app(scope, receive, send)
+                return
         user = None if self._user is None else await awaited(self._user(scope))
         request = request_of(rules, scope, user if user is None else key_text(user))
         cost = 1 if self._cost is None else await awaited(self._cost(scope))

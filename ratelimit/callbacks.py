@@ -6,7 +6,6 @@ On an event loop they may be `async def`.  Elsewhere nothing can await them, and
 import inspect
 import logging
 from collections.abc import Awaitable
-from functools import cache
 from typing import TypeAlias, TypeVar
 
 T = TypeVar("T")
@@ -28,13 +27,9 @@ def warn_if_async(**given: object) -> None:
 
 
 def key_text(caller: object) -> str:
-    """Return the text under which `caller` is counted.  Warn once for each type whose text is a memory address."""
+    """Return the text under which `caller` is counted.  Raises TypeError if that is only a memory address."""
     text = str(caller)
     if " at 0x" in text and not isinstance(caller, str | bytes):
-        _warn_of_address(type(caller).__name__)
+        # Each request may have a new object, and so would get a new count.
+        raise TypeError(f"a {type(caller).__name__} has no text but its memory address: return a name or a number")
     return text
-
-
-@cache
-def _warn_of_address(type_name: str) -> None:
-    logger.warning("Callers are counted by the memory address of their %s: return a name or a number", type_name)

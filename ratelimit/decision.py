@@ -20,6 +20,7 @@ class Decision(NamedTuple):
     """Whether a hit may pass, and what is left of its limit.
 
     Durations count from now.  If the clock went back and is held at a later time, they count from that time.
+    Only a bucket's denial adds the time until then.
     """
 
     allowed: bool

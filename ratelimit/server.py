@@ -18,7 +18,7 @@ from mini_former import keep_former_names
 from serving.advancing import CaughtUp
 from serving.background import Background
 from serving.installing import install_command
-from serving.listener import listen_error
+from serving.listener import EVERYWHERE, listen_error
 from serving.program import StartError
 from serving.resolver import create_connection
 from serving.taken_ports import check_port
@@ -69,6 +69,7 @@ class Awaited:
         self.peek = _as_async(store.peek)
         self.reset = _as_async(store.reset)
         self.give_back = _as_async(store.give_back)
+        self.overdraw = _as_async(store.overdraw)
 
 
 def _as_async(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -134,7 +135,7 @@ class Server:
         self._grpc = grpc_server(
             RateLimitService(lambda: self.rules_file.rules, self.decide, self.now_ms, self._async_store)
         )
-        bind = self.settings.bind
+        bind = EVERYWHERE.get(self.settings.bind, self.settings.bind)
         try:
             family = socket.AF_INET6 if ":" in bind else socket.AF_INET
             check_port(bind, port)

@@ -79,8 +79,8 @@ TRACES = (
     ),
     BuiltIn(
         "ratelimit-outage", 2, "ratelimit", "without Redis, a page is served and a login refused",
-        "Redis is dead, so each rule's on_failure decides. An ordinary request is still allowed. The rule for logins "
-        "fails closed.",
+        "Redis is dead, so each rule's on_failure decides. An ordinary request is counted in the limiter's own "
+        "memory. The rule for logins fails closed.",
         subject="Substitute.hit",
     ),
     BuiltIn(

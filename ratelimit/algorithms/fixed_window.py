@@ -67,6 +67,13 @@ class FixedWindow(Algorithm):
         count = state & self._count_mask
         return state - min(count, cost)
 
+    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int | None:
+        """Return the state with as much of `cost` counted as the window has room for."""
+        fitting = min(cost, self.peek(state, now_ms).remaining)
+        if fitting:
+            state, _ = self.take(state, now_ms, fitting)
+        return state
+
     def expires_ms(self, state: int) -> int:
         """Return the moment at which the window ends, and the state may be forgotten."""
         window_start = state >> self._count_bits

@@ -17,8 +17,8 @@ With the same R, P and B it admits the same hits as a token bucket, and needs on
 TAT is kept in units of 1/R ms.  In these units T is exactly P, so there are no fractions and no drift.  With seconds as
 floats, rounding can deny the last hit of a burst.
 
-If the clock goes back, it cannot be held at the last hit, because only TAT is known.  So TAT is pulled back to now +
-B·T, which is an empty bucket.  If TAT is more than a period beyond that, the state is forgotten.
+If the clock goes back, it cannot be held at the last hit, because only TAT is known.  So that time counts as spent.
+A TAT beyond now + B·T is a debt, which `overdraw` can cause too.  If it is more than a period beyond, the state is forgotten.
 """
 
 from ..decision import CostTooHigh, Decision
@@ -59,8 +59,8 @@ class GCRA(Algorithm):
             spent = state - now
             if spent < 0:  # TAT has passed, so the bucket is full
                 spent = 0
-            elif spent > self._burst_span:  # the clock went back
-                spent = self._burst_span if spent <= self._forgotten_beyond else self._initially_spent
+            elif spent > self._forgotten_beyond:  # the clock went far back
+                spent = self._initially_spent
                 state = now + spent
 
         # Dividing by `per` gives hits, and dividing by `rate` gives milliseconds.  `-(-a // b)` rounds up.
@@ -71,13 +71,21 @@ class GCRA(Algorithm):
             reset_ms = -(-spent_after // rate)
             return now + spent_after, make(Decision, (True, remaining, 0, reset_ms, 0))
 
-        remaining = (self._burst_span - spent) // per
+        remaining = (self._burst_span - spent) // per if spent < self._burst_span else 0
         retry_after_ms = -(left // rate)  # `left` is negative, so this rounds up too
         reset_ms = -(-spent // rate)
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         return state - cost * self._per
+
+    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
+        """Return TAT moved on by `cost`, but to no more than a period beyond an empty bucket."""
+        now = now_ms * self._rate
+        spent = self._initially_spent
+        if state is not None and state - now <= self._forgotten_beyond:
+            spent = max(0, state - now)
+        return now + min(spent + cost * self._per, self._forgotten_beyond)
 
     def expires_ms(self, state: int) -> int:
         full_at_ms = -(-state // self._rate)

@@ -7,6 +7,7 @@ algorithms.leaking_bucket = function(key, now, cost, rate, per, capacity, option
   local full, brimful = capacity * per, find(options, 'e')
   local level = brimful and full or 0
   local state, expired = call('GET', key), nil
+  local held = 0  -- the clock went back by so much, or the bucket is in debt for so long
   if state then
     local last, stored = match(state, '^(%d+):(%d+)$')
     expired = last + ceil(stored / rate)
@@ -15,6 +16,7 @@ algorithms.leaking_bucket = function(key, now, cost, rate, per, capacity, option
       level = elapsed > ceil(full / rate) and 0 or max(stored - elapsed * rate, 0)
     elseif elapsed >= -per then
       now, level = now - elapsed, tonumber(stored)
+      held = -elapsed
     else
       state = nil
     end
@@ -30,5 +32,5 @@ algorithms.leaking_bucket = function(key, now, cost, rate, per, capacity, option
     return admitted(cost, expired, floor((full - after) / per), reset, delay)
   end
   if brimful and not state then keep(key, expires, now, level) end
-  return 0, floor((full - level) / per), ceil((after - full) / rate), reset, 0
+  return 0, floor((full - level) / per), held + ceil((after - full) / rate), held + reset, 0
 end

@@ -47,6 +47,7 @@ class LeakingBucket(Algorithm):
         per = self._per
         full = self._full
 
+        held_ms = 0
         if state is None:
             level = self._initial_level
             # A bucket that starts with a level is stored even after a denial, so that it begins to leak.
@@ -59,12 +60,13 @@ class LeakingBucket(Algorithm):
                 level -= elapsed * rate
                 if level < 0:
                     level = 0
-            elif elapsed < 0:  # the clock went back
+            elif elapsed < 0:  # the clock went back, or the bucket is in debt (`overdraw`)
                 if elapsed < -per:  # by more than a period: treat the key as new
                     level = self._initial_level
                     state = ((now_ms << self._level_bits) | level) if level else None
                 else:  # hold the clock, so that no time leaks twice
                     now_ms = last_ms
+                    held_ms = -elapsed
 
         # Dividing by `per` gives hits, and dividing by `rate` gives milliseconds.  `-(-a // b)` rounds up.
         new_level = level + cost * per
@@ -75,13 +77,26 @@ class LeakingBucket(Algorithm):
             return (now_ms << self._level_bits) | new_level, make(Decision, (True, remaining, 0, reset_ms, delay_ms))
 
         remaining = (full - level) // per
-        retry_after_ms = -((full - new_level) // rate)  # until the excess has leaked out, rounded up
-        reset_ms = -(-level // rate)
+        retry_after_ms = held_ms - ((full - new_level) // rate)  # until the excess has leaked out, rounded up
+        reset_ms = held_ms - (-level // rate)
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         level = state & self._level_mask
         return state - min(level, cost * self._per)
+
+    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
+        """Return the state with `cost` poured in.  A debt is stored as a full bucket that begins to leak later."""
+        level = self._initial_level
+        if state is not None:
+            elapsed = now_ms - (state >> self._level_bits)  # negative during a debt
+            if elapsed >= -self._per:
+                level = max(0, (state & self._level_mask) - elapsed * self._rate)
+        level += cost * self._per
+        if level <= self._full:
+            return (now_ms << self._level_bits) | level
+        debt_ms = min(-((self._full - level) // self._rate), self._per)
+        return ((now_ms + debt_ms) << self._level_bits) | self._full
 
     def expires_ms(self, state: int) -> int:
         last_ms = state >> self._level_bits

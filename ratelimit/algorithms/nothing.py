@@ -24,5 +24,8 @@ class Nothing(Algorithm):
     def give_back(self, state: None, cost: int) -> None:
         return None
 
+    def overdraw(self, state: None, now_ms: int, cost: int) -> None:
+        return None
+
     def expires_ms(self, state: None) -> int:
         return 0

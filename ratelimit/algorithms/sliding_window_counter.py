@@ -101,6 +101,24 @@ class SlidingWindowCounter(Algorithm):
         current = state & self._count_mask
         return state - min(current, cost)
 
+    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int | None:
+        """Return the state with `cost` added to the current count, up to R, however little the previous count has faded."""
+        per = self._per
+        window_start = now_ms - now_ms % per if self._aligned else now_ms
+        previous = current = 0
+        if state is not None:
+            stored_start = state >> self._start_shift
+            elapsed = now_ms - stored_start
+            if -per <= elapsed < per:
+                window_start = stored_start
+                previous = (state >> self._count_bits) & self._count_mask
+                current = state & self._count_mask
+            elif per <= elapsed < 2 * per:  # the next window has begun
+                window_start = stored_start + per
+                previous = state & self._count_mask
+        current = min(current + cost, self.capacity)
+        return (window_start << self._start_shift) | (previous << self._count_bits) | current
+
     def expires_ms(self, state: int) -> int:
         window_start = state >> self._start_shift
         return window_start + 2 * self._per

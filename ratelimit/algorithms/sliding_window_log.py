@@ -85,6 +85,16 @@ class SlidingWindowLog(Algorithm):
         del state[-cost:]
         return state or None
 
+    def overdraw(self, state: "array[int] | None", now_ms: int, cost: int) -> "array[int]":
+        """Return the log with `cost` entries added.  Only the newest R are kept, since no older one can matter."""
+        log = array("q")
+        if state and state[-1] - now_ms <= self._per:
+            log = state
+            now_ms = max(now_ms, log[-1])  # a clock that went back is held, as in `take`
+        log.extend([now_ms] * min(cost, self.capacity))
+        del log[: -self.capacity]
+        return log
+
     def peek(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> Decision:
         """Decide on a copy of the log, because `take` changes it."""
         copy = state[:] if state else state

@@ -9,6 +9,7 @@ algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
   local full, empty = capacity * per, find(options, 'e')
   local credit = empty and 0 or full
   local state, expired = call('GET', key), nil
+  local held = 0  -- the clock went back by so much, or the bucket is in debt for so long
   if state then
     local last, stored = match(state, '^(%d+):(%d+)$')
     expired = last + ceil((full - stored) / rate)
@@ -17,6 +18,7 @@ algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
       credit = elapsed > ceil(full / rate) and full or min(stored + elapsed * rate, full)
     elseif elapsed >= -per then
       now, credit = now - elapsed, tonumber(stored)
+      held = -elapsed
     else
       state = nil
     end
@@ -31,5 +33,5 @@ algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
     return admitted(cost, expired, floor(left / per), reset, 0)
   end
   if empty and not state then keep(key, expires, now, credit) end
-  return 0, floor(credit / per), ceil(-left / rate), reset, 0
+  return 0, floor(credit / per), held + ceil(-left / rate), held + reset, 0
 end

@@ -54,6 +54,7 @@ class TokenBucket(Algorithm):
         full = self._full
 
         # Find the credit at this moment.  A denied hit leaves `state` as it is, unless the key is new and starts empty.
+        held_ms = 0
         if state is None:
             credit = self._initial_credit
             if not credit:
@@ -66,7 +67,7 @@ class TokenBucket(Algorithm):
                 credit += elapsed_ms * rate
                 if credit > full:
                     credit = full
-            elif elapsed_ms < 0:  # the clock went back
+            elif elapsed_ms < 0:  # the clock went back, or the bucket is in debt (`overdraw`)
                 if elapsed_ms < -per:  # by more than a period: treat the key as new
                     credit = self._initial_credit
                     state = None
@@ -74,6 +75,7 @@ class TokenBucket(Algorithm):
                         state = now_ms << self._credit_bits  # the empty bucket begins to fill now
                 else:  # hold the clock, so that no time refills the bucket twice
                     now_ms = last_ms
+                    held_ms = -elapsed_ms
 
         # Missing credit divided by `rate` is a wait in ms, which must be rounded up.  `//` rounds down, so each wait is
         # written as `-((have - need) // rate)`.
@@ -85,8 +87,8 @@ class TokenBucket(Algorithm):
             return state, make(Decision, (True, remaining, 0, reset_ms, 0))
 
         remaining = credit // per
-        retry_after_ms = -(credit_left // rate)  # the wait until the bucket has `cost` tokens
-        reset_ms = -((credit - full) // rate)
+        retry_after_ms = held_ms - (credit_left // rate)  # the wait until the bucket has `cost` tokens
+        reset_ms = held_ms - ((credit - full) // rate)
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
@@ -94,6 +96,19 @@ class TokenBucket(Algorithm):
         credit = state & self._credit_mask
         new_credit = min(self._full, credit + cost * self._per)
         return state - credit + new_credit  # the time in the high bits stays
+
+    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
+        """Return the state with `cost` tokens taken.  A debt is stored as an empty bucket that begins to fill later."""
+        credit = self._initial_credit
+        if state is not None:
+            elapsed_ms = now_ms - (state >> self._credit_bits)  # negative during a debt
+            if elapsed_ms >= -self._per:
+                credit = min(self._full, (state & self._credit_mask) + elapsed_ms * self._rate)
+        credit -= cost * self._per
+        if credit >= 0:
+            return (now_ms << self._credit_bits) | credit
+        debt_ms = min(-(credit // self._rate), self._per)
+        return (now_ms + debt_ms) << self._credit_bits
 
     def expires_ms(self, state: int) -> int:
         """Return the moment from which the bucket is full and may be forgotten."""

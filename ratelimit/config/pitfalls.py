@@ -1,4 +1,4 @@
-"""Rules that are valid, but do not do what was meant.  Each pitfall is a warning, and the rules are used as written.
+"""Rules that are valid, but do not do what was meant.  A certain mistake is refused, and any other gets a warning.
 
 A rule that never matches looks the same as a limit that nobody reaches.  The load balancer's routes have the same
 patterns for paths, and share these checks.
@@ -26,6 +26,8 @@ PATH_HABITS = (
     (r"[^*]/$", False, "this matches one path and nothing below it; end it with /**, or drop the last slash"),
     (r"/\*$", False, "the * is one segment, and nothing below it; end the path with /**, or with /{name} for one segment"),
 )  # fmt: skip
+METHOD_HABITS = frozenset({"ALL", "ANY", "*"})
+"""How other programs write "every method".  No request has such a method."""
 
 _UNNAMED = "\0"
 """A segment or a method that no rule names, so that only a wildcard matches it."""

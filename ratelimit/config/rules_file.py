@@ -23,7 +23,16 @@ from ..matching.rules import Policy, Route, Rule, RuleSet
 from ..responses.headers import HeaderWriter
 from ..stores.failing import ON_FAILURE
 from .literal_index import LiteralIndex
-from .pitfalls import ADDRESS_HEADERS, covers, ineffective_keys, may_overlap, names_a_caller, path_habit, samples
+from .pitfalls import (
+    ADDRESS_HEADERS,
+    METHOD_HABITS,
+    covers,
+    ineffective_keys,
+    may_overlap,
+    names_a_caller,
+    path_habit,
+    samples,
+)
 from .rules_schema import (
     ALLOW,
     CLIENT,
@@ -145,14 +154,21 @@ class _Reading(Reading):
                 self.no_effect(("headers", key), 'send is "never"')
 
     def paths_and_methods(self, place: Place, found: Mapping[str, Any]) -> Where:
-        """Return where a table applies, and warn of paths and methods that miss the requests that they mean."""
+        """Return where a table applies, and report paths and methods that miss the requests that they mean."""
         where = Where(found.get("path", ()), found.get("method", ()))
         for path in where.paths:
             if habit := path_habit(path):
-                _, advice = habit
-                self.warnings.append(((*place, "path"), advice))
+                is_certain, advice = habit
+                if is_certain:
+                    self.error((*place, "path"), f"{advice}.  To mean such a character itself, escape it, as in %3A")
+                else:
+                    self.warnings.append(((*place, "path"), advice))
         for method in sorted(where.methods - METHODS):
-            self.warnings.append(((*place, "method"), f"{method} is not a known method; omit the key to match all"))
+            advice = f"{method} is not a known method; omit the key to match all"
+            if method in METHOD_HABITS:
+                self.error((*place, "method"), advice)
+            else:
+                self.warnings.append(((*place, "method"), advice))
         return where
 
     def check_names(self, rules: Sequence[Rule | None]) -> None:

@@ -4,7 +4,8 @@ If a request lacks the user or API key that a rule counts by, it is counted by i
 client could escape the limit by leaving out a header.  A check to the service may omit the address too.  The rule then
 does not count the request, because such requests do not come from one caller.
 
-Callers choose these texts and stores keep them.  So an API key is always hashed, and so is a text longer than VALUE_MOST.
+Callers choose these texts and stores keep them.  So an API key is always hashed, and so is any other header field that
+holds a credential, and a text longer than VALUE_MOST.
 
 client_address.py finds the address.  Next: allow_list.py, rules.py.
 """
@@ -12,9 +13,12 @@ client_address.py finds the address.  Next: allow_list.py, rules.py.
 from collections.abc import Callable, Mapping, Sequence
 from hashlib import blake2b
 from typing import Literal, NamedTuple
+from urllib.parse import unquote
+
+from serving.credentials import is_credential
 
 from .client_address import Prefixes
-from .paths import normal_path
+from .paths import loose_reading
 
 VALUE_MOST = 80
 """The most characters of a caller's own text in a key.  A longer text is hashed."""
@@ -85,6 +89,7 @@ class WhoIsCounted:
         configured_headers = {"user": user_header, "api_key": api_key_header}
         headers = [configured_headers.get(name, header_of(name)) for name in names]
         self.reads = frozenset(header for header in headers if header)
+        self._credentials = {name for name in names if _names_credential(name, api_key_header)}
         self._parts = [self._reader(name, user_header, api_key_header, address_header) for name in names]
 
     def _reader(
@@ -106,10 +111,12 @@ class WhoIsCounted:
         if name == "method":
             return lambda request: short(request.method)
         if name == "path":
-            return lambda request: short(normal_path(request.path))
+            return lambda request: short(loose_reading(request.path))  # or each spelling would have its own count
         if header := header_of(name):
             if header == address_header:
                 return lambda request: request.headers.get(header, "") and prefixes.of(request.client)
+            if name in self._credentials:
+                return lambda request: _concealed(request.headers.get(header, ""))
             return lambda request: short(request.headers.get(header, ""))
         raise ValueError(f"unknown: {name!r}")
 
@@ -143,6 +150,31 @@ class WhoIsCounted:
         if self.absent == "together" and who == f"{self.names[0]}=":
             return True
         return names == list(self.names)
+
+    def as_stored(self, who: str) -> str:
+        """Return a caller that a person has written, such as `header:X-User=ann`, in the form that `of` gives it."""
+        parts = []
+        for part in who.split("&"):
+            name, _, value = part.partition("=")
+            is_plain = value and not value.startswith("~")
+            if is_plain and name in self._credentials:
+                parts.append(f"{name}={_concealed(unquote(value))}")
+            elif is_plain and name == "path":
+                parts.append(f"{name}={short(loose_reading(unquote(value)))}")
+            else:
+                parts.append(part)
+        return "&".join(parts)
+
+
+def _concealed(credential: str) -> str:
+    """Return a credential as part of a key: hashed, and marked as `short` marks a hash.  An empty one stays empty."""
+    return "~" + hashed(credential) if credential else ""
+
+
+def _names_credential(name: str, api_key_header: str) -> bool:
+    """Return whether a part of `who`, such as `header:Authorization`, is a header field that holds a credential."""
+    header = header_of(name)
+    return header != "" and (header == api_key_header or is_credential(header.encode()))
 
 
 def header_of(name: str) -> str:

@@ -180,7 +180,7 @@ def readings(path: str, root: str = "", target: str = "") -> list[Sequence[str]]
     # Segments of dots may be resolved or kept.
     pages = {_resolved(segments) for segments in splits}
     pages |= {"/" + "/".join(filter(None, segments)) for segments in splits}
-    return [_with_and_without(composed(page), root) for page in sorted(pages)]
+    return [with_and_without(composed(page), root) for page in sorted(pages)]
 
 
 def loose_reading(path: str) -> str:
@@ -195,10 +195,10 @@ def loose_reading(path: str) -> str:
 
 def spellings(path: str, root: str = "") -> Sequence[str]:
     """Return the normal forms of `path` with and without the application's prefix `root`.  The given form comes first."""
-    return _with_and_without(normal_path(path), root)
+    return with_and_without(normal_path(path), root)
 
 
-def _with_and_without(normal: str, root: str) -> Sequence[str]:
+def with_and_without(normal: str, root: str) -> Sequence[str]:
     """Return a normalised path, and its other spelling if the application is mounted under the prefix `root`."""
     prefix = normal_path(root) if root else "/"
     if prefix == "/":

@@ -13,7 +13,11 @@ service counts them all; then a client that one limit denies drains its others.)
 fields and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the rules set the limits.
 
 A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
-they learn the cost of a request from its response.
+they learn the cost of a request from its response: they check before the request, and report its cost afterwards.
+
+Envoy ignores the answer to such a report, since the response has left.  So its cost must count even if it does not fit,
+or the rest of the limit would never run out.  No call says that it is a report, but every report follows a check.  So
+a descriptor's own cost *overdraws* only those rules that have been checked by a peek, or by a descriptor without its own.
 
 Envoy takes an error for a failure of this service, and by default lets the request pass.  So nothing that an end user
 controls causes an error: not the bytes of a header, not a text in place of an address, and not a cost that can never fit.
@@ -25,6 +29,8 @@ Sources: envoy/service/ratelimit/v3/rls.proto, envoy/extensions/common/ratelimit
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from math import ceil
 from typing import Any, Protocol
 
 from grpclib.const import Cardinality, Handler, Status
@@ -81,12 +87,15 @@ RESPONSE = Message(
 )
 
 Decide = Callable[[RuleSet, Asked], Awaitable[Verdict]]
+Decided = dict[tuple[Limit, str], Decision]
+"""The decision about each limit and key."""
 
 
 class Refunding(AsyncStore, Protocol):
-    """A store that can also give hits back."""
+    """A store that can also correct a count afterwards, in both directions."""
 
     async def give_back(self, asks: Sequence[Ask]) -> None: ...
+    async def overdraw(self, asks: Sequence[Ask]) -> None: ...
 
 
 class TableCodec(CodecBase):
@@ -118,6 +127,7 @@ class RateLimitService:
         self._decide = decide
         self._now_ms = now_ms
         self._store = store
+        self._checked_rules: set[str] = set()  # by name; for these, a descriptor's own cost may be a report
 
     def __mapping__(self) -> Mapping[str, Handler]:
         return {METHOD: Handler(self.should_rate_limit, Cardinality.UNARY_UNARY, REQUEST, RESPONSE)}
@@ -143,6 +153,7 @@ class RateLimitService:
         by_descriptor: list[Asked] = []
         counted: list[Asked] = []
         peeking: list[Asked] = []
+        with_own_cost: list[Asked] = []
         for descriptor in question["descriptors"]:
             own_hits = descriptor["hits_addend"]
             hits = cost if own_hits is None else own_hits["value"]
@@ -155,12 +166,24 @@ class RateLimitService:
                 counted.append(asked)
             else:
                 peeking.append(asked)
+            if own_hits is not None and hits:
+                with_own_cost.append(asked)
+            else:
+                self._checked_rules.update(policy.rule.name for policy in asked.policies)
 
-        # Decide all together, and report a status for each descriptor.
+        # Decide all together.  A denial has consumed nothing, but a reported cost must count all the same.
         try:
             verdict, decided = await self._decided(rules, together(counted), together(peeking))
         except CostTooHigh as error:
+            await self._overdraw(together(with_own_cost))
             return _never_admitted(by_descriptor, str(error))
+        if not verdict.allowed:
+            is_overdrawn = await self._overdraw(together(with_own_cost))
+            if is_overdrawn:
+                with suppress(OSError):  # the denial stands, even if the store is down
+                    verdict, decided = await self._with_longer_waits(together(by_descriptor), decided)
+
+        # Report a status for each descriptor.
         statuses = []
         for asked in by_descriptor:
             pairs = zip(asked.policies, asked.asks, strict=True)
@@ -171,15 +194,31 @@ class RateLimitService:
         headers = _headers_of(rules.fields(verdict, self._now_ms))
         return {"overall_code": OK, "statuses": statuses, "response_headers_to_add": headers}
 
+    async def _overdraw(self, denied: Asked) -> bool:
+        """Count those of the `denied` costs that may be reports.  Return whether there were any."""
+        pairs = zip(denied.policies, denied.asks, strict=True)
+        reports = [ask for policy, ask in pairs if policy.rule.name in self._checked_rules]
+        if not reports or self._store is None:
+            return False
+        await self._store.overdraw(reports)
+        return True
+
+    async def _with_longer_waits(self, asked: Asked, before: Decided) -> tuple[Verdict, Decided]:
+        """Return the verdict and the decisions of a denial, with the waits that hold now that its costs are counted."""
+        decided = dict(before)
+        for ask, decision in zip(asked.asks, await self._require_store().peek(asked.asks), strict=True):
+            if not decision.allowed:
+                decided[ask.limit, ask.key] = decision
+        decisions = [decided[ask.limit, ask.key] for ask in asked.asks]
+        return RuleSet.verdict(asked.policies, decisions), decided
+
     def _require_store(self) -> Refunding:
         """Return the store.  Raises BadQuestion if there is none."""
         if self._store is None:
             raise BadQuestion("hits can neither be looked at nor given back: the service has no store")
         return self._store
 
-    async def _decided(
-        self, rules: RuleSet, counted: Asked, peeking: Asked
-    ) -> tuple[Verdict, dict[tuple[Limit, str], Decision]]:
+    async def _decided(self, rules: RuleSet, counted: Asked, peeking: Asked) -> tuple[Verdict, Decided]:
         """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
         peeked = await self._require_store().peek(peeking.asks) if peeking.asks else []
         verdict = RuleSet.verdict(peeking.policies, peeked)
@@ -265,9 +304,9 @@ def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:
     if unit := UNITS.get(limit.per_ms):
         rate = min(limit.rate, UINT32_MOST)
         status["current_limit"] = {"requests_per_unit": rate, "unit": unit, "name": verdict.policy.name}
-    seconds, ms = divmod(decision.reset_ms if decision.allowed else decision.retry_after_ms, 1000)
+    wait_ms = decision.reset_ms if decision.allowed else decision.retry_after_ms
     status["limit_remaining"] = min(decision.remaining, UINT32_MOST)
-    status["duration_until_reset"] = {"seconds": seconds, "nanos": ms * 1_000_000}
+    status["duration_until_reset"] = {"seconds": ceil(wait_ms / 1000)}  # Envoy ignores the nanoseconds
     return status
 
 

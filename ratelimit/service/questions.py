@@ -162,7 +162,7 @@ def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int
 def who_of(rule: Rule, key: str) -> str:
     """Return the caller that `key` names for `rule`.  `key` may be complete (`user=ann`) or only the value (`ann`)."""
     if rule.who.could_be(key):
-        return named_key("key", key)
+        return rule.who.as_stored(named_key("key", key))
     names = rule.who.names
     if len(names) != 1:
         expected = "&".join(f"{name}=..." for name in names) or "everyone"
@@ -172,7 +172,7 @@ def who_of(rule: Rule, key: str) -> str:
         return f"ip={rule.who.prefixes.of(_address('key', key))}"
     if name == "api_key":
         return f"api_key={hashed(key)}"
-    return f"{name}={short(key)}"
+    return rule.who.as_stored(f"{name}={short(key)}")
 
 
 def request_of(

@@ -90,6 +90,20 @@ class Table:
                 shard.states[key] = self.algorithm.give_back(state, cost)
             return state is not None
 
+    def overdraw(self, key: str, cost: int) -> None:
+        """Count `cost` even if it does not fit."""
+        now_ms = self._now_ms()
+        shard = self.shard_of(key)
+        with shard.lock:
+            if now_ms >= shard.sweep_at:
+                self._cleaner.drop_expired(shard, now_ms)
+            state = self.algorithm.overdraw(shard.states.get(key), now_ms, cost)
+            if state is None:  # a rate of 0 stores nothing
+                return
+            if key not in shard.states:
+                self._cleaner.make_room_for(shard, key, state, self.algorithm.peek(state, now_ms), now_ms)
+            shard.states[key] = state
+
     def shard_of(self, key: str) -> Shard:
         """Return the shard that holds `key`."""
         return self._shards[hash(key) & self._mask]
@@ -162,6 +176,11 @@ class MemoryStore:
         """Undo hits that were admitted."""
         for limit, key, cost in asks:
             self.table(limit).give_back(key, cost)
+
+    def overdraw(self, asks: Sequence[Ask]) -> None:
+        """Count costs that have been spent already, even if they do not fit."""
+        for limit, key, cost in asks:
+            self.table(limit).overdraw(key, cost)
 
 
 def _hit_all_or_none(tables: Sequence[Table], shards: list[Shard], asks: Sequence[Ask], now_ms: int) -> list[Decision]:

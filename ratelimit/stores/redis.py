@@ -63,6 +63,7 @@ from .redis_script import (
     giving_back,
     in_order,
     named,
+    overdrawing,
     script,
     tag_of,
     tagged,
@@ -209,6 +210,12 @@ class RedisStore:
         for ask in asks:
             if ask.limit.rate:
                 await self._call_node(ask.key, "EVAL", *giving_back(self.prefix, ask))
+
+    async def overdraw(self, asks: Sequence[Ask]) -> None:
+        """Count costs that have been spent already, even if they do not fit."""
+        for ask in asks:
+            if ask.limit.rate:
+                await self._call_node(ask.key, "EVAL", *overdrawing(self.prefix, ask, self._time_ms(None)))
 
     async def _call_node(self, key: str, *words: str | bytes | int) -> Any:
         """Send one command to the node that holds `key`, and return its reply."""

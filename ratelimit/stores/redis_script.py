@@ -104,6 +104,15 @@ def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
     return text_of("give_back.lua"), 1, name, limit.algorithm, cost, *limit.pace, limit.capacity
 
 
+def overdrawing(prefix: str, ask: Ask, now_ms: int | None) -> tuple[Word, ...]:
+    """Return the arguments of the EVAL that runs overdraw.lua for `ask`.  Without `now_ms`, the server's clock counts."""
+    limit, key, cost = ask
+    name = f"{prefix}{tagged(key)}:{limit.fingerprint}"
+    time_and_slack: tuple[Word, int] = ("", SERVER_SLACK_MS) if now_ms is None else (now_ms, CLIENT_SLACK_MS)
+    _algorithm, _cost, *of_limit = words_of(limit, 1)  # `words_of` would refuse a cost above the capacity
+    return text_of("overdraw.lua"), 1, name, *time_and_slack, REMEMBERED_MS, limit.algorithm, cost, *of_limit
+
+
 def bulk(word: Word) -> bytes:
     """Return one argument as a bulk string of RESP."""
     data = word if isinstance(word, bytes) else str(word).encode()

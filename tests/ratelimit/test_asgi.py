@@ -326,7 +326,7 @@ HANDSHAKE = {"type": "websocket", "path": "/ws", "headers": [], "client": None}
 CONNECT = {"type": "websocket.connect"}
 
 
-async def test_websockets_pass_unless_they_are_to_be_limited():
+async def test_a_rule_without_a_path_counts_no_handshakes():
     sent = await conversation(starlette(read_rules(NONE)), dict(HANDSHAKE), CONNECT)
     assert [message["type"] for message in sent] == ["websocket.accept", "websocket.send", "websocket.close"]
 
@@ -347,3 +347,23 @@ async def test_a_limited_handshake_is_closed_where_the_server_cannot_send_429():
 async def test_an_open_handshake_carries_the_fields():
     accept, *_ = await conversation(starlette(read_rules(TWO), websockets=True), dict(HANDSHAKE), CONNECT)
     assert (b"ratelimit", b'"per-address";r=1;t=30') in accept["headers"]
+
+
+@pytest.mark.parametrize("where", ['path = "/ws"\n', '[[rules.routes]]\npath = "/ws"\ncost = 1\n'])
+async def test_a_rule_that_names_the_path_of_a_websocket_counts_its_handshakes(where):
+    app = starlette(read_rules(f'{NONE}[[rules]]\nname = "sockets"\nlimit = "1/h"\n{where}'))
+    firsts = [(await conversation(app, dict(HANDSHAKE), CONNECT))[0] for _ in range(2)]
+    assert [message["type"] for message in firsts] == ["websocket.accept", "websocket.close"]
+
+
+async def test_functions_for_http_requests_do_not_get_a_handshake_that_no_rule_names():
+    rules = read_rules(f'{NONE}[[rules]]\nname = "pages"\nlimit = "1/h"\npath = "/pages/**"\n')
+    app = starlette(rules, user=lambda scope: scope["method"], cost=lambda scope: len(scope["method"]))
+    accept, *_ = await conversation(app, dict(HANDSHAKE), CONNECT)
+    assert accept["type"] == "websocket.accept"
+
+
+async def test_handshakes_can_be_exempted_from_all_rules():
+    app = starlette(read_rules(NONE + 'path = "/ws"\n'), websockets=False)
+    accept, *_ = await conversation(app, dict(HANDSHAKE), CONNECT)
+    assert accept["type"] == "websocket.accept"

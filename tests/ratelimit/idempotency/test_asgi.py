@@ -256,32 +256,33 @@ async def test_messages_after_the_end_of_the_response_are_dropped():
     assert (sent, app.handler.counts["executed"]) == (["http.response.start", "http.response.body"], 1)
 
 
-async def test_an_application_that_raises_frees_the_key():
+async def test_an_application_that_raises_frees_the_key_if_the_policy_releases_500():
     async def endpoint(scope, receive, send):
         if shop.executed == 1:
             raise RuntimeError("no paper")
         await shop.sell(scope, receive, send)
 
     shop = Shop(endpoint)
-    app = guarded(shop)
+    app = guarded(shop, release="5xx")
     with pytest.raises(RuntimeError):
         await app(dict(SCOPE), giving(b""), ignoring)
     await app(dict(SCOPE), giving(b""), ignoring)
     assert [scope[SCOPE_KEY].attempt for scope in shop.scopes] == [1, 2]
 
 
-async def test_an_application_that_raises_has_answered_where_5xx_are_kept():
+async def test_an_application_that_raises_is_not_executed_again():
     async def endpoint(scope, receive, send):
         raise RuntimeError("no paper")
 
     shop = Shop(endpoint)
-    async with client_of(guarded(shop, release="")) as client:
+    async with client_of(guarded(shop)) as client:
         await client.post("/orders", headers=KEY)
         again = await client.post("/orders", headers=KEY)
-    assert (again.status_code, again.json()["title"], shop.executed) == (500, "Internal Server Error", 1)
+    assert (again.status_code, again.headers.get("retry-after"), shop.executed) == (409, None, 1)
+    assert again.json()["detail"].startswith("The outcome of this Idempotency-Key is not known")
 
 
-async def test_an_application_that_leaves_without_an_answer_frees_the_key():
+async def test_an_application_that_leaves_without_an_answer_is_not_executed_again():
     async def endpoint(scope, receive, send):
         await send({"type": "http.response.start", "status": 201, "headers": []})
 
@@ -289,7 +290,7 @@ async def test_an_application_that_leaves_without_an_answer_frees_the_key():
     app = guarded(shop)
     await app(dict(SCOPE), giving(b""), ignoring)
     await app(dict(SCOPE), giving(b""), ignoring)
-    assert shop.executed == 2
+    assert shop.executed == 1
 
 
 async def test_an_application_that_is_cancelled_was_stopped_half_way():
@@ -303,8 +304,7 @@ async def test_an_application_that_is_cancelled_was_stopped_half_way():
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    async with client_of(app) as client:
-        assert (await client.post("/", headers=KEY | {"idempotency-key": "k"})).status_code == 409
+    assert (await app.handler.begin(request_of(SCOPE))).status == 409
     assert len(asyncio.all_tasks()) == 1
 
 

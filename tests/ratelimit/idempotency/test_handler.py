@@ -172,7 +172,7 @@ async def test_a_request_longer_than_the_bound_is_refused():
 @in_virtual_time
 async def test_an_answer_that_is_released_lets_the_next_one_execute():
     handler = a_handler()
-    for status in (500, 503, 429):
+    for status in (408, 503, 429):
         answer = CREATED._replace(status=status)
         assert await (await handler.begin(order())).complete(answer) == answer
     assert (await handler.begin(order())).attempt == 4
@@ -241,7 +241,7 @@ async def test_a_duplicate_is_told_when_to_ask_again():
 async def test_a_retry_takes_over_from_a_dead_worker_when_its_lease_has_expired():
     store = BreakableStore()
     (await a_handler(store).begin(order())).abandon()
-    other = a_handler(store, random=2)
+    other = a_handler(store, random=2, takeover=True)
     await asyncio.sleep(9.9)
     assert said(await other.begin(order())) == IN_PROGRESS
     await asyncio.sleep(0.2)
@@ -250,7 +250,7 @@ async def test_a_retry_takes_over_from_a_dead_worker_when_its_lease_has_expired(
 
 @in_virtual_time
 async def test_a_worker_that_hangs_is_given_up():
-    handler = a_handler(lease_ms=3000, hold_ms=30_000)
+    handler = a_handler(lease_ms=3000, hold_ms=30_000, takeover=True)
     hanging = await handler.begin(order())
     await asyncio.sleep(29)
     assert not hanging.lost
@@ -262,7 +262,7 @@ async def test_a_worker_that_hangs_is_given_up():
 @in_virtual_time
 async def test_a_lease_need_not_be_renewed():
     store = BreakableStore()
-    handler = a_handler(store, lease_ms=3000, hold_ms=0)
+    handler = a_handler(store, lease_ms=3000, hold_ms=0, takeover=True)
     await handler.begin(order())
     await asyncio.sleep(3)
     assert store.acts == ["begin"]
@@ -277,7 +277,7 @@ async def test_a_lease_that_ran_out_under_its_worker_executes_twice_and_answers_
     slow.abandon()  # the process is paused: its timers do not run
     await asyncio.sleep(11)
     assert slow.lost
-    successor = await a_handler(store, random=2).begin(order())
+    successor = await a_handler(store, random=2, takeover=True).begin(order())
     assert successor.fence > slow.fence
     assert not await slow.still_holds()
     assert said(await slow.complete(LATER)) == IN_PROGRESS
@@ -568,3 +568,81 @@ async def test_a_graceful_shutdown_does_not_wait_for_a_claim_that_was_cancelled_
     claiming.cancel()
     await handler.finish(5)
     assert (round(asyncio.get_running_loop().time()), store.acts) == (1, ["begin", "release"])
+
+
+OUTCOME_UNKNOWN = (409, "The outcome of this Idempotency-Key is not known", None)
+
+
+@pytest.mark.parametrize("status", [500, 502, 504])
+@in_virtual_time
+async def test_after_a_server_error_a_retry_is_told_that_the_outcome_is_unknown(status):
+    handler = a_handler()
+    error = Answer(status, [], b"charged, and then failed")
+    assert await (await handler.begin(order())).complete(error) == error
+    assert said(await handler.begin(order())) == OUTCOME_UNKNOWN
+
+
+@in_virtual_time
+async def test_by_default_nobody_takes_over_from_a_dead_worker():
+    handler = a_handler()
+    (await handler.begin(order())).abandon()
+    await asyncio.sleep(11)
+    assert said(await handler.begin(order())) == OUTCOME_UNKNOWN
+
+
+@in_virtual_time
+async def test_a_retry_whose_response_was_evicted_is_not_executed():
+    handler = a_handler(BreakableStore(keys=1))
+    for key in (b"k", b"newer"):
+        await (await handler.begin(order(key))).complete(CREATED)
+    assert said(await handler.begin(order())) == (409, "The answer for this Idempotency-Key was not kept", None)
+
+
+def order_at(host, forwarded=b""):
+    request = order()
+    return request._replace(headers=[*request.headers, (b"host", host), (b"x-forwarded-host", forwarded)])
+
+
+@pytest.mark.parametrize(
+    ("first", "other"),
+    [
+        (order_at(b"acme.example"), order_at(b"bolt.example")),
+        (order_at(b"[::1]"), order_at(b"[::2]")),
+        (order_at(b"acme.example"), order()),
+        (order(), order_at(b"acme.example")),
+        (order_at(b"app", b"acme.example"), order_at(b"app", b"bolt.example")),
+    ],
+)
+@in_virtual_time
+async def test_the_response_of_one_host_is_not_replayed_for_another(first, other):
+    handler = a_handler()
+    execution = await handler.begin(first)
+    assert said(await handler.begin(other)) == MISMATCH
+    await execution.complete(CREATED)
+    assert said(await handler.begin(other)) == MISMATCH
+    assert await handler.begin(first) == REPLAYED
+
+
+@pytest.mark.parametrize(
+    ("first", "retry"),
+    [
+        (order_at(b"shop:80"), order_at(b"SHOP")),
+        (order_at(b"shop:8001"), order_at(b"shop.:8002")),
+        (order_at(b"[::1]:8001"), order_at(b"[::1]")),
+        (order_at(b"10.0.0.1:8000", b"shop"), order_at(b"10.0.0.2:8000", b"shop:443, inner")),
+    ],
+)
+@in_virtual_time
+async def test_a_host_is_the_same_in_any_case_at_any_port_and_through_a_proxy(first, retry):
+    handler = a_handler()
+    await (await handler.begin(first)).complete(CREATED)
+    assert await handler.begin(retry) == REPLAYED
+
+
+@in_virtual_time
+async def test_a_client_may_follow_a_redirect_to_another_host_with_its_key():
+    handler = a_handler()
+    redirect = Answer(308, [(b"location", b"https://www.shop/orders")], b"")
+    await (await handler.begin(order_at(b"shop"))).complete(redirect)
+    await (await handler.begin(order_at(b"www.shop"))).complete(CREATED)
+    assert await handler.begin(order_at(b"www.shop")) == REPLAYED

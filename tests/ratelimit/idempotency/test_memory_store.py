@@ -61,13 +61,14 @@ async def test_what_has_expired_is_swept_out_though_nobody_asks_for_it():
     assert (len(store), store.bytes_held) == (1, 4)
 
 
-async def test_past_the_bound_of_keys_the_oldest_answer_goes():
+async def test_past_the_bound_of_keys_the_oldest_answer_goes_and_its_key_stays_consumed():
     store = Store(keys=3)
     for name in "abcd":
         await store.consume(name)
     assert len(store) == 3
-    assert [await store.verdict(name) for name in "bcd"] == [Verdict.CONSUMED] * 3
-    assert await store.verdict("a") == Verdict.ACQUIRED
+    outcomes = [await store.begin(name, CLAIM, True) for name in "abcd"]
+    assert [outcome.verdict for outcome in outcomes] == [Verdict.CONSUMED] * 4
+    assert [outcome.answer for outcome in outcomes] == [b"", b"done", b"done", b"done"]
 
 
 async def test_past_the_bound_of_bytes_the_oldest_answers_go():
@@ -75,6 +76,36 @@ async def test_past_the_bound_of_bytes_the_oldest_answers_go():
     for name in "abcd":
         await store.consume(name, bytes(400))
     assert (len(store), store.bytes_held) == (2, 800)
+    assert await store.verdict("a") == Verdict.CONSUMED
+
+
+async def test_a_store_that_is_full_of_tombstones_refuses_new_keys_until_some_expire():
+    store = Store(keys=1, tombstones=2, ttl_ms=60_000)
+    for name in "abc":
+        await store.consume(name)
+        store.time += 1
+    with pytest.raises(StoreUnavailable, match="3 keys have not expired yet"):
+        await store.verdict("d")
+    assert [await store.verdict(name) for name in "abc"] == [Verdict.CONSUMED] * 3
+    store.time += 60_000 - 3
+    assert await store.verdict("d") == Verdict.ACQUIRED
+    assert await store.verdict("b") == Verdict.CONSUMED
+
+
+async def test_a_released_key_leaves_no_tombstone():
+    store = Store(keys=1)
+    await store.verdict("a")
+    await store.release("a", CLAIM)
+    await store.consume("b")
+    assert await store.verdict("a") == Verdict.ACQUIRED
+
+
+async def test_an_operator_may_have_a_tombstone_forgotten():
+    store = Store(keys=1)
+    for name in "ab":
+        await store.consume(name)
+    assert await store.forget("a")
+    assert await store.verdict("a") == Verdict.ACQUIRED
 
 
 async def test_a_key_that_is_held_is_never_pushed_out():

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from ratelimit.idempotency import Answer, Handler, Request, header
 from ratelimit.idempotency import record as states
 from ratelimit.idempotency.record import Claim, Record, State, Verdict
 from ratelimit.idempotency.redis_store import RedisStore
@@ -50,6 +51,7 @@ async def stored(link, name):
         int(fields[b"lease_ms"]),
         int(fields[b"until_ms"]),
         fields.get(b"answer", b""),
+        fields[b"host"],
     )
 
 
@@ -59,7 +61,8 @@ def next_claim(random, claims):
         claim = random.choice(claims)
         return claim if random.random() < 0.8 else claim._replace(fence=0, attempt=0)
     fingerprint = random.choices((b"\x00same", b"other"), (9, 1))[0]
-    return Claim(b"%x" % random.getrandbits(32), fingerprint, random.choice((1000, 10_000)))
+    host = random.choices((b"acme", b"bolt"), (9, 1))[0]
+    return Claim(b"%x" % random.getrandbits(32), fingerprint, random.choice((1000, 10_000)), host=host)
 
 
 @pytest.mark.heavy
@@ -155,3 +158,36 @@ async def test_of_a_hundred_that_begin_at_once_one_holds_the_key(redis_port):
         outcomes = await asyncio.gather(*(store.begin("a", claim, True) for claim in claims))
         verdicts = sorted(outcome.verdict for outcome in outcomes)
         assert verdicts == [Verdict.ACQUIRED] + [Verdict.IN_PROGRESS] * 99
+
+
+ORDER = Request(
+    "POST", b"/orders", [(b"host", b"shop"), (b"authorization", b"anna"), (b"idempotency-key", b"k")], b"book"
+)
+NAME = "0a283c38c021cf329ed3aa10cb9708e08a221a35535f98aa226b8d58231e217b"
+WITHOUT_HOST = {
+    "state": "2",
+    "holder": "b46ab89136e4ab2f",
+    "fence": "1700000000000",
+    "attempt": "1",
+    "fingerprint": b"\xde&\xdeZh,\x8b%5W/\xe4\x1fW\xb3\x94",
+    "lease_ms": "10000",
+    "until_ms": "1700000000000",
+    "answer": b"\x93\xcc\xc9\x90\xc4\x07order 7",
+}
+"""The record of ORDER, as 0.16.0 stores it."""
+
+
+async def test_a_record_without_a_host_is_replayed(redis_port):
+    async with linked(redis_port) as link:
+        for name, value in WITHOUT_HOST.items():
+            await link.call("HSET", f"idempotency:{NAME}", name, value)
+        replay = await Handler(RedisStore(link), header("authorization")).begin(ORDER)
+    assert (replay.status, replay.body) == (201, b"order 7")
+
+
+async def test_a_worker_that_knows_no_hosts_finds_what_it_needs_for_a_replay(redis_port):
+    async with linked(redis_port) as link:
+        execution = await Handler(RedisStore(link), header("authorization")).begin(ORDER)
+        await execution.complete(Answer(201, [], b"order 7"))
+        record = await stored(link, NAME)
+    assert (record.fingerprint, record.answer) == (WITHOUT_HOST["fingerprint"], WITHOUT_HOST["answer"])

@@ -8,6 +8,7 @@ from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 
+from ratelimit.algorithms import ALGORITHMS
 from ratelimit.service import envoy
 from ratelimit.service.envoy import METHOD, REQUEST, RESPONSE, TableCodec
 from ratelimit.stores.failing import GuardedStore
@@ -197,3 +198,43 @@ async def test_bytes_that_are_no_question_are_an_invalid_argument():
         with pytest.raises(GRPCError) as error:
             await method(b"\x0a\xff", timeout=10)
     assert error.value.status is Status.INVALID_ARGUMENT
+
+
+def budget(algorithm="gcra", limit="1000 per year"):
+    return f'[[rules]]\nname = "tokens"\nwho = "user"\nlimit = "{limit}"\nalgorithm = "{algorithm}"\n'
+
+
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+@pytest.mark.parametrize(("cost", "expected"), [(300, 4), (1500, 1)])
+async def test_a_budget_that_is_charged_after_each_response_runs_out(algorithm, cost, expected):
+    """Envoy's `apply_on_stream_done` reports the cost, and ignores the answer."""
+    served = 0
+    async with envoys(budget(algorithm)) as (ask, _):
+        for _ in range(6):
+            if (await ask({"user": "ann"}, own=0))["overall_code"] == envoy.OK:
+                served += 1
+                await ask({"user": "ann"}, own=cost)
+    assert served == expected
+
+
+async def test_a_report_counts_after_a_plain_check_too_and_its_wait_includes_the_debt():
+    async with envoys(budget(limit="10 per 1000 hours")) as (ask, _):
+        await ask({"user": "ann"})
+        await ask({"user": "ann"}, own=8)
+        report = await ask({"user": "ann"}, own=3)
+        check = await ask({"user": "ann"})
+    hours = [round(answer["statuses"][0]["duration_until_reset"]["seconds"] / 3600) for answer in (report, check)]
+    assert hours == [500, 300]
+
+
+async def test_a_denied_cost_consumes_nothing_where_no_check_comes_before_it():
+    """Otherwise a client that asks a little too often would never pass again."""
+    async with envoys(budget()) as (ask, _):
+        answers = [await ask({"user": "ann"}, own=cost) for cost in (600, 600, 1500, 400)]
+    assert [answer["overall_code"] for answer in answers] == [envoy.OK, envoy.OVER_LIMIT, envoy.OVER_LIMIT, envoy.OK]
+
+
+async def test_the_time_until_reset_is_rounded_up_since_envoy_reads_only_its_seconds():
+    async with envoys(budget(limit="2 per second")) as (ask, _):
+        answer = await ask({"user": "ann"})
+    assert answer["statuses"][0]["duration_until_reset"] == {"seconds": 1, "nanos": 0}

@@ -1,0 +1,63 @@
+"""Rules also count the spellings that a lenient server takes for their paths.  Express serves /login for /Login."""
+
+import pytest
+
+from ratelimit.config.rules_file import read_rules
+from ratelimit.matching.callers import Request
+
+RULES = """
+[allow]
+path = "/ping"
+
+[[rules]]
+name = "sign-in"
+who = "path"
+path = ["/login", "/resetPassword", "/%C3%9Cber", "/search/**"]
+limit = "3 per hour"
+
+[[rules]]
+name = "api"
+path = ["/api/**", "/ping"]
+limit = "100 per minute"
+  [[rules.routes]]
+  name = "export"
+  path = "/api/Export"
+  limit = "1 per hour"
+  [[rules.routes]]
+  path = "/api/public/**"
+  exempt = true
+"""
+
+
+def keys_of(path, root=""):
+    return [ask.key for ask in read_rules(RULES).asks(Request("POST", path, "1.1.1.1", root=root)).asks]
+
+
+@pytest.mark.parametrize("path", ["/login", "/Login", "/LOGIN/", "/login;x=1", "/\\login", "/a/..;/login"])
+def test_all_spellings_of_a_path_share_one_count(path):
+    assert keys_of(path) == ["{path=/login}:sign-in"]
+
+
+@pytest.mark.parametrize("path", ["/resetPassword", "/resetpassword", "/RESETPASSWORD", "/über", "/Search/../x"])
+def test_capitals_in_a_pattern_or_before_dots_do_not_matter(path):
+    assert len(keys_of(path)) == 1
+
+
+@pytest.mark.parametrize(("path", "root"), [("/Shop/Login", "/shop"), ("/shop/login", "/Shop")])
+def test_the_prefix_of_an_application_is_read_loosely_too(path, root):
+    assert len(keys_of(path, root)) == 1
+
+
+def test_another_spelling_counts_under_its_route_and_under_the_rule():
+    assert keys_of("/api/Export") == ["{everyone}:export"]
+    assert keys_of("/api/EXPORT") == ["{everyone}:api", "{everyone}:export"]
+
+
+@pytest.mark.parametrize("path", ["/Ping", "/api/Public/a", "/API/public/a", "/api/public/..;/a"])
+def test_a_loose_reading_exempts_nothing(path):
+    assert keys_of(path) == ["{everyone}:api"]
+
+
+@pytest.mark.parametrize("path", ["/ping", "/api/public/a", "/api/public/README;v=1"])
+def test_an_exact_exemption_still_holds(path):
+    assert keys_of(path) == []
