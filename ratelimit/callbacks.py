@@ -31,5 +31,5 @@ def key_text(caller: object) -> str:
     text = str(caller)
     if " at 0x" in text and not isinstance(caller, str | bytes):
         # Each request may have a new object, and so would get a new count.
-        raise TypeError(f"a {type(caller).__name__} has no text but its memory address: return a name or a number")
+        raise TypeError(f"this {type(caller).__name__} has no text but its memory address: return a name or a number")
     return text

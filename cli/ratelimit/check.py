@@ -124,7 +124,9 @@ def line(status: int, answer: dict[str, Any]) -> str:
         return f"{status}  {answer.get('detail', '')}"
     if "rule" not in answer:
         words = "no rule matches"
-    elif answer["allowed"] and answer.get("without_store") and not answer.get("counted_locally"):
+    elif answer["allowed"] and answer.get("counted_locally"):
+        words = f"{answer['rule']}: allowed"  # what is left of the shared count is unknown
+    elif answer["allowed"] and answer.get("without_store"):
         words = f"{answer['rule']}: allowed without a count"
     elif answer["allowed"]:
         words = f"{answer['rule']}: {answer['remaining']} left"

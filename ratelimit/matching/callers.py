@@ -152,7 +152,7 @@ class WhoIsCounted:
         return names == list(self.names)
 
     def as_stored(self, who: str) -> str:
-        """Return a caller that a person has written, such as `header:X-User=ann`, in the form that `of` gives it."""
+        """Return a caller that a person has written, such as `header:x-user=ann`, in the form that `of` gives it."""
         parts = []
         for part in who.split("&"):
             name, _, value = part.partition("=")

@@ -53,7 +53,7 @@ def test_requests_pass_again_after_redis_was_killed_and_started_again(tmp_path):
     ):
         until(lambda: ask(port) == (200, True))
         redis.child.kill()
-        until(lambda: ask(port) == (503, False))  # the rule fails open, so this answer is the balancer's own
+        until(lambda: ask(port) == (503, False))  # the rule counts locally, so this answer is the balancer's own
 
         redis.restart()
         until(lambda: ask(port) == (200, True))

@@ -2,6 +2,7 @@
 
 import functools
 from collections.abc import AsyncIterable, Iterable
+from contextlib import suppress
 from typing import Annotated
 from unittest.mock import patch
 
@@ -188,11 +189,10 @@ async def test_each_method_of_an_endpoint_class_has_its_own_count():
         ]
 
 
-async def test_a_key_that_is_a_memory_address_is_logged_once(caplog):
+async def test_a_key_that_is_a_memory_address_is_refused():
     limit = limit_of("9/minute", key=lambda request: type("Account", (), {})())
-    for _ in range(2):
+    with pytest.raises(TypeError, match="Account has no text but its memory address"):
         await limit.count(Request({"type": "http"}))
-    assert caplog.text.count("memory address of their Account") == 1
 
 
 async def statuses_of(app, *paths):
@@ -303,7 +303,7 @@ def test_a_route_waits_for_its_own_timeout_and_the_others_for_theirs():
         await servers.set_up()
         store = RedisStore(servers.url)
         login = RouteLimit("2/hour", name="both", store=store, timeout_ms=3000)
-        search = RouteLimit("2/hour", name="both", store=store)
+        search = RouteLimit("2/hour", name="both", store=store, on_failure="open")
         for limit in (login, search):
             await limit.count(Request(scope_of("ann")))
 
@@ -315,6 +315,26 @@ def test_a_route_waits_for_its_own_timeout_and_the_others_for_theirs():
         await store.close()
         assert not login.store.store.link.connected
         assert not servers.said("no effect")
+
+    play(OneRedis, scenario)
+
+
+@pytest.mark.parametrize("fault", ["pause", "kill"])
+def test_by_default_a_limit_holds_while_redis_is_slow_or_down(fault):
+    async def scenario(servers):
+        await servers.set_up()
+        store = RedisStore(servers.url)
+        limit = RouteLimit("5/hour", name="login", store=store)
+        await limit.count(Request(scope_of("ann")))
+
+        getattr(servers.world, fault)("store")
+        passed = 0
+        for _ in range(200):
+            with suppress(TooManyRequests):
+                await limit.count(Request(scope_of("ann")))
+                passed += 1
+        assert passed == 5
+        await store.close()
 
     play(OneRedis, scenario)
 

@@ -106,14 +106,10 @@ ROWS |= {
 }
 # fmt: on
 for section, rules in ("RULE", RULE), ("ROUTE", ROUTE + "cost = 1\n"), ("ALLOW", RULE + "[allow]\n"):
-    ROWS[f"{section}.method, ALL"] = warns('method = "ALL"', "ALL is not a known method", rules)
-    ROWS[f"{section}.path, Flask"] = warns('path = "/users/<int:id>"', "only these very characters", rules)
+    ROWS[f"{section}.method, unknown"] = warns('method = "PSOT"', "PSOT is not a known method", rules)
+    ROWS[f"{section}.path, one level"] = warns('path = "/users/*"', "nothing below it", rules)
 for path in (
-    "/users/:id/reset",
     "/api/.*",
-    "/files/{name:path}",
-    "/a?b=1",
-    "/a$",
     "/page-<n>",
     "/a, /b",
     "/a//b",

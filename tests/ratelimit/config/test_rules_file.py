@@ -211,3 +211,26 @@ def test_the_options_of_a_limit_are_named_in_the_log_if_their_route_has_no_limit
     assert caplog.messages == [
         "rules.toml, line 6: rules.a.routes.1.burst: has no effect, since the route has no limit"
     ]
+
+
+@pytest.mark.parametrize("table", ["", "[[rules.routes]]\ncost = 1\n", "[allow]\n"])
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ('path = "/users/:id"', "one segment is {name}"),
+        ('path = "/users/<int:id>"', "one segment is {name}"),
+        ('path = "/files/{name:path}"', "one segment is {name}"),
+        ('path = "/a?b=1"', "a path has no query"),
+        ('path = "/a$"', "regular expressions are not supported"),
+        ('method = "all"', "omit the key to match all"),
+    ],
+)
+def test_a_path_or_method_that_would_never_count_is_refused(table, line, advice):
+    with pytest.raises(RulesError) as error:
+        read_rules(f'[[rules]]\nname = "a"\nlimit = "1/s"\n{table}{line}\n')
+    assert advice in str(error.value)
+
+
+def test_an_escaped_colon_matches_a_colon():
+    [rule] = read_rules('[[rules]]\nname = "a"\nlimit = "1/s"\npath = "/users/%3Aid"\n').rules
+    assert rule.where.matches("GET", "/users/:id")

@@ -29,14 +29,14 @@ def test_a_credential_is_hashed(name):
 
 
 def test_another_header_stays_readable():
-    assert key_of(rules_by("header:X-Tenant"), "X-Tenant", "acme") == "{header:X-Tenant=acme}:a"
+    assert key_of(rules_by("header:X-Tenant"), "X-Tenant", "acme") == "{header:x-tenant=acme}:a"
 
 
 def test_an_operator_finds_a_caller_by_its_credential_or_by_the_hash():
     rules = rules_by("header:X-User")
     key = key_of(rules, "X-User", "ann")
     hashed = key.removeprefix("{").removesuffix("}:a")
-    for written in ("ann", "header:X-User=ann", hashed):
+    for written in ("ann", "header:x-user=ann", hashed):
         assert [ask.key for ask in asked_by_rule(rules, "a", written).asks] == [key]
-    for written in ("header:X-User=ann", hashed):
+    for written in ("header:x-user=ann", hashed):
         assert [ask.key for _, ask in rules.asks_about(written)] == [key]

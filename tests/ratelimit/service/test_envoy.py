@@ -56,7 +56,7 @@ async def envoys(rules=RULES, store=None):
 
 
 async def test_without_a_store_a_status_has_its_code_and_no_invented_number():
-    async with envoys(store=GuardedStore(Dead())) as (ask, _):
+    async with envoys('[defaults]\non_failure = "open"\n' + RULES, store=GuardedStore(Dead())) as (ask, _):
         answers = [await ask(descriptor) for descriptor in ({"remote_address": "203.0.113.9"}, {"x-tenant": "a"})]
     unset = {"current_limit": None, "limit_remaining": 0, "duration_until_reset": None}
     assert [(answer["overall_code"], answer["statuses"]) for answer in answers] == [
@@ -238,3 +238,9 @@ async def test_the_time_until_reset_is_rounded_up_since_envoy_reads_only_its_sec
     async with envoys(budget(limit="2 per second")) as (ask, _):
         answer = await ask({"user": "ann"})
     assert answer["statuses"][0]["duration_until_reset"] == {"seconds": 1, "nanos": 0}
+
+
+async def test_a_star_means_every_address_for_the_grpc_port_too():
+    async with live_service(bind="*") as live:
+        await live.server.start_grpc(0)
+        assert [host for host, _ in live.server.addresses()] == ["0.0.0.0", "0.0.0.0"]

@@ -165,7 +165,8 @@ def test_the_log_hears_once_that_the_store_is_away_and_once_that_it_is_back(capl
     now[0] += 1000
     guard.hit([ASK])
     assert [record.getMessage() for record in caplog.records] == [
-        "The store does not answer: down.  Until it does, on_failure decides; if that is not set, everybody passes.",
+        "The store does not answer: down.  "
+        "Until it does, on_failure decides; if that is not set, this process counts by itself.",
         "The store answers again.  Requests decided without it: 50.",
     ]
     store.down = True

@@ -252,7 +252,7 @@ async def test_an_empty_bucket_begins_to_fill_although_another_limit_denies(redi
     memory = MemoryStore(now_ms=lambda: 0)
     for cluster in (False, True):
         async with live_store(redis_port, cluster=cluster) as store:
-            asks = [Ask(slow, "a"), Ask(MINUTE, "b")]
+            asks = [Ask(slow, f"a, {cluster}"), Ask(MINUTE, "b")]
             for now in (0, 500, 1000, 1500):
                 allowed = [decision.allowed for decision in await store.hit(asks, START_MS + now)]
                 assert (now, allowed) == (now, [now == 1000, True])
