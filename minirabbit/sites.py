@@ -23,7 +23,7 @@ from minirabbit.settings.listening import tls_of
 from minirabbit.settings.option_kinds import LOOPBACK
 from minirabbit.settings.typed_settings import RabbitSettings
 from serving.background import Background
-from serving.listener import ListenError, listen_error, shown
+from serving.listener import EVERYWHERE, ListenError, listen_error, shown
 from serving.taken_ports import check_port
 
 BACKLOG = 128
@@ -70,10 +70,11 @@ class Site:
         self.place = place
         self._background = background
         self._stop: Callable[[], Any] | None = None
+        bind = EVERYWHERE.get(place.host, place.host)
         try:
-            family = socket.AF_INET6 if ":" in place.host else socket.AF_INET
-            check_port(place.host, place.port)
-            self._socket = socket.create_server((place.host, place.port), family=family, backlog=BACKLOG)
+            family = socket.AF_INET6 if ":" in bind else socket.AF_INET
+            check_port(bind, place.port)
+            self._socket = socket.create_server((bind, place.port), family=family, backlog=BACKLOG)
         except OSError as error:
             raise listen_error(error, shown((place.host, place.port)), place.name.lower()) from None
         self._socket.setblocking(False)
