@@ -68,7 +68,7 @@ async def hits(subject, asks, **options):
     async def is_allowed(_=None):
         return all(decision.allowed for decision in await store.hit(asks))
 
-    store = guarded(RedisStore(await link_to_a_store(subject, **options)))
+    store = guarded(RedisStore(await link_to_a_store(subject, **options)), on_failure="open")
     passed = (await burst(is_allowed))[True]
     await asyncio.sleep(0.5)
     assert (await is_allowed(), subject.said(BLAMES)) == (False, [])
