@@ -54,6 +54,7 @@ class MemoryStore:
             if record is None:
                 if self._has_tombstone(name, now_ms):
                     return Outcome(Verdict.CONSUMED)
+                self._refuse_without_room_for_a_tombstone(now_ms)
                 self._refuse_when_full(takeover, now_ms)
             return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)
 
@@ -110,8 +111,8 @@ class MemoryStore:
             self._make_room()
         return outcome
 
-    def _refuse_when_full(self, takeover: bool, now_ms: int) -> None:
-        """Make sure that a new key fits, if need be by dropping an abandoned one.  Raises StoreUnavailable."""
+    def _refuse_without_room_for_a_tombstone(self, now_ms: int) -> None:
+        """Make sure that a new key can be remembered until it expires.  Raises StoreUnavailable."""
         remembered_max = self.keys_max + self.tombstones_max
         if len(self) + len(self._tombstones) >= remembered_max:
             self._sweep(now_ms)
@@ -119,6 +120,8 @@ class MemoryStore:
             text = f"{remembered_max} keys have not expired yet, and no more fit in memory; keep them in Redis"
             raise unavailable_error(text, sent=False, cause="own limit")
 
+    def _refuse_when_full(self, takeover: bool, now_ms: int) -> None:
+        """Make sure that a new key fits, if need be by dropping an abandoned one.  Raises StoreUnavailable."""
         if len(self) < self.keys_max or self._finished:
             return
         oldest = next(iter(self._held))

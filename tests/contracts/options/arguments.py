@@ -178,8 +178,7 @@ IDEMPOTENCY = {
     "MemoryStore.ttl_ms": Works(orders, 1000, ONCE, TWICE, script=f"{ORDER}, {ORDER} at=2"),
     "MemoryStore.keys": Works(
         orders, 1, "201 201 201, 2 placed", "201 201 409, 2 placed", script=f"{ORDER}, {ORDER}2, {ORDER}"),
-    "MemoryStore.tombstones": Works(
-        orders, 0, "201 201, 2 placed", "201 503, 1 placed", script=f"{ORDER}, {ORDER}2", keys=1),
+    "MemoryStore.tombstones": Elsewhere("idempotency/test_memory_store.py::test_a_store_that_is_full_of_tombstones"),
     "MemoryStore.bytes": Works(orders, 1, ONCE, "201 409, 1 placed"),
     "RedisStore.ttl_ms": Works(in_redis, 3_600_000, 24, 1, use=probes.order_in_redis, show="hours"),
     "Policy.methods": Works(orders, "put", TWICE, ONCE, script=f"{ORDER}, {ORDER}".replace("POST", "PUT")),

@@ -243,8 +243,7 @@ async def orders(script=f"{ORDER}, {ORDER}", show="", status=201, https=False, a
     shop.include_router(router, prefix="/orders")
     shop.mount("/v1", router)
     clock = Clock()
-    of_store_names = ("now_ms", "ttl_ms", "keys", "bytes", "tombstones")
-    of_store = {name: options.pop(name) for name in of_store_names if name in options}
+    of_store = {name: options.pop(name) for name in ("now_ms", "ttl_ms", "keys", "bytes") if name in options}
     store = idempotency.MemoryStore(**{"now_ms": clock, **of_store}) if store is None else store
     who, policy = options.pop("who", idempotency.anyone), options.pop("policy", None) or idempotency.Policy(**options)
     app = idempotency.IdempotencyMiddleware(
