@@ -114,6 +114,7 @@ class MemoryStore:
     def _refuse_without_room_for_a_tombstone(self, now_ms: int) -> None:
         """Make sure that a new key can be remembered until it expires.  Raises StoreUnavailable."""
         remembered_max = self.keys_max + self.tombstones_max
+        self._sweep_tombstones(now_ms)
         if len(self) + len(self._tombstones) >= remembered_max:
             self._sweep(now_ms)
         if len(self) + len(self._tombstones) >= remembered_max:
@@ -131,7 +132,7 @@ class MemoryStore:
         self._drop(oldest)  # it has expired, or its lease has run out and the next to ask would have taken it over
 
     def _sweep(self, now_ms: int) -> None:
-        """Drop some of the records and tombstones that have expired."""
+        """Drop some of the records that have expired."""
         for records in (self._held, self._finished):
             for _ in range(SWEPT_AT_ONCE):
                 if not records:
@@ -141,6 +142,9 @@ class MemoryStore:
                 if expires_ms > now_ms:
                     break
                 self._drop(oldest)
+
+    def _sweep_tombstones(self, now_ms: int) -> None:
+        """Drop some of the tombstones that have expired."""
         for _ in range(SWEPT_AT_ONCE):
             if not self._tombstones:
                 break
