@@ -121,7 +121,7 @@ def fingerprint_of(request: Request, content: Callable[[Request], bytes] = conte
 
 
 def host_digest_of(request: Request) -> bytes:
-    """Return an 8-byte digest of the host that the client asked for.
+    """Return a digest of the host that the client asked for: 16 hexadecimal digits.
 
     The port does not count, since the workers of one application often differ in it.
     """
@@ -129,7 +129,7 @@ def host_digest_of(request: Request) -> bytes:
     hosts = header("x-forwarded-host")(request) or header("host")(request)
     first = re.split(rb"[,\n]", hosts)[0].strip()  # further proxies append theirs
     name = PORT.sub(b"", first).removesuffix(b".").lower()
-    return sha256(name).digest()[:8]
+    return sha256(name).hexdigest()[:16].encode()
 
 
 def header(name: str) -> Callable[[Request], bytes]:

@@ -134,10 +134,9 @@ class Handler:
         content = await awaited(self.policy.fingerprint(request))
         fingerprint = field.fingerprint_of(request, lambda _: content)  # it wants a function; ours has run already
         claim = Claim(
-            holder=b"%016x" % self._random.getrandbits(64),
+            holder=b"%016x@%b" % (self._random.getrandbits(64), field.host_digest_of(request)),
             fingerprint=fingerprint,
             lease_ms=self.policy.lease_ms,
-            host=field.host_digest_of(request),
         )
 
         # The Execution is made before the key is held, because its lease is measured from before we ask.  Also, the store

@@ -1,7 +1,7 @@
 -- What is known of one idempotency key: record.py, inside Redis.  One call decides, writes and sets the TTL.
 --
---   KEYS[1]   the key's record, a hash: state holder fence attempt fingerprint lease_ms until_ms answer host
---   ARGV      act, now_ms ("" takes the server's own clock), ttl_ms, holder, fingerprint, lease_ms, host, and by act:
+--   KEYS[1]   the key's record, a hash: state holder fence attempt fingerprint lease_ms until_ms answer
+--   ARGV      act, now_ms ("" takes the server's own clock), ttl_ms, holder, fingerprint, lease_ms, and by act:
 --             begin      takeover ("1" or "0")
 --             renew
 --             complete   fence, attempt, answer
@@ -15,7 +15,6 @@ local TO_EXECUTE, IN_PROGRESS, ABANDONED, ANSWERED, MISMATCH, KEPT, LOST = 1, 2,
 
 local key = KEYS[1]
 local act, now_ms, ttl_ms, holder, fingerprint, lease_ms = ARGV[1], tonumber(ARGV[2]), ARGV[3], ARGV[4], ARGV[5], ARGV[6]
-local host = ARGV[7]
 if not now_ms then
   local time = redis.call('TIME')
   now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -30,16 +29,21 @@ local function keep(...)
   redis.call('PEXPIRE', key, ttl_ms)
 end
 
-local stored = redis.call('HMGET', key, 'state', 'holder', 'fence', 'attempt', 'fingerprint', 'lease_ms', 'until_ms', 'host')
+local stored = redis.call('HMGET', key, 'state', 'holder', 'fence', 'attempt', 'fingerprint', 'lease_ms', 'until_ms')
 local state = stored[1]
 local held = state == ACQUIRED and stored[2] == holder
-local stored_host = stored[8] or ''  -- without one, the record is for any host
-local is_other_request = stored[5] ~= fingerprint or (stored_host ~= '' and stored_host ~= host)
+
+local function is_other_request()
+  if stored[5] ~= fingerprint then return true end
+  if state == RELEASED then return false end
+  local first_host = string.match(stored[2], '@(.+)')  -- a holder's name is worker@host
+  return first_host ~= nil and first_host ~= string.match(holder, '@(.+)')
+end
 
 local function acquire(last_fence, last_attempt)
   local fence, attempt = math.max(last_fence + 1, now_ms), last_attempt + 1
   keep('state', ACQUIRED, 'holder', holder, 'fence', text(fence), 'attempt', text(attempt),
-    'fingerprint', fingerprint, 'lease_ms', lease_ms, 'until_ms', text(now_ms + lease_ms), 'host', host)
+    'fingerprint', fingerprint, 'lease_ms', lease_ms, 'until_ms', text(now_ms + lease_ms))
   return {TO_EXECUTE, fence, attempt, 0, ''}
 end
 
@@ -49,7 +53,7 @@ function acts.begin()
   if not state then
     return acquire(0, 0)
   end
-  if is_other_request then
+  if is_other_request() then
     return {MISMATCH, 0, 0, 0, redis.call('HGET', key, 'answer') or ''}
   end
   if state == CONSUMED then
@@ -64,7 +68,7 @@ function acts.begin()
     if until_ms > now_ms then
       return {IN_PROGRESS, 0, 0, until_ms - now_ms, ''}
     end
-    if ARGV[8] ~= '1' then
+    if ARGV[7] ~= '1' then
       return {ABANDONED, 0, 0, 0, ''}
     end
   end
@@ -81,11 +85,11 @@ end
 
 function acts.complete()
   if held or not state then
-    keep('state', CONSUMED, 'holder', holder, 'fence', ARGV[8], 'attempt', ARGV[9], 'fingerprint', fingerprint,
-      'lease_ms', lease_ms, 'until_ms', text(now_ms), 'answer', ARGV[10], 'host', host)
+    keep('state', CONSUMED, 'holder', holder, 'fence', ARGV[7], 'attempt', ARGV[8], 'fingerprint', fingerprint,
+      'lease_ms', lease_ms, 'until_ms', text(now_ms), 'answer', ARGV[9])
     return {KEPT, 0, 0, 0, ''}
   end
-  if is_other_request then
+  if is_other_request() then
     return {MISMATCH, 0, 0, 0, ''}
   end
   if state == CONSUMED and stored[2] == holder then  -- a repeated call, since the reply to the first was lost
@@ -104,7 +108,7 @@ function acts.release()
   if not held then
     return {LOST, 0, 0, 0, ''}
   end
-  keep('state', RELEASED, 'host', '')
+  keep('state', RELEASED)
   return {KEPT, 0, 0, 0, ''}
 end
 

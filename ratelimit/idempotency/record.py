@@ -26,6 +26,9 @@ begin while its predecessor still runs.  Three things are done about that, and t
 With `takeover` off, which is the default, there is no successor.  When a lease has run out, duplicates are told that the
 outcome is unknown, until the holder comes back or the record expires.  A request is then executed at most once.
 
+A holder's name has the form `worker@host`, with a digest of the host that its request was for.  So the record says whose
+response it has.  The host is not in the fingerprint, because workers of all releases must agree on that.
+
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
 """
@@ -75,7 +78,6 @@ class Record(NamedTuple):
     lease_ms: int
     until_ms: int  # end of the lease
     answer: bytes = b""
-    host: bytes = b""  # a digest; if it is empty, the record is for any host
 
 
 class Claim(NamedTuple):
@@ -86,7 +88,6 @@ class Claim(NamedTuple):
     lease_ms: int
     fence: int = 0
     attempt: int = 0
-    host: bytes = b""
 
 
 KEPT = Outcome(Verdict.KEPT)
@@ -121,9 +122,7 @@ def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> 
     fence = max(last_fence + 1, now_ms)  # the clock makes it grow even if the store has lost the last fence
     attempt = last_attempt + 1
     until_ms = now_ms + claim.lease_ms
-    record = Record(
-        State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms, host=claim.host
-    )
+    record = Record(State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms)
     return record, Outcome(Verdict.ACQUIRED, fence, attempt)
 
 
@@ -155,7 +154,6 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
             claim.lease_ms,
             until_ms,
             answer,
-            claim.host,
         )
         return consumed, KEPT
 
@@ -176,14 +174,18 @@ def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome
     if not _holds(record, claim):
         return record, LOST
     assert record is not None
-    # The response may have been a redirect to another host, which the client follows with the same key.
-    return record._replace(state=State.RELEASED, host=b""), KEPT
+    return record._replace(state=State.RELEASED), KEPT
 
 
 def _is_other_request(record: Record, claim: Claim) -> bool:
     """Return whether the key was first used with another method, target, body or host."""
-    is_other_host = record.host not in (b"", claim.host)
-    return is_other_host or record.fingerprint != claim.fingerprint
+    if record.fingerprint != claim.fingerprint:
+        return True
+    if record.state == State.RELEASED:  # the client may be following a redirect to another host
+        return False
+    _, _, first_host = record.holder.partition(b"@")
+    _, _, host = claim.holder.partition(b"@")
+    return first_host not in (b"", host)  # a record without a host is for any
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:

@@ -75,8 +75,7 @@ class RedisStore:
         key = self._prefix.encode() + name.encode()
         lease_ms = b"%d" % claim.lease_ms
         now_ms = b"" if self._now_ms is None else b"%d" % self._now_ms()
-        of_claim = (claim.holder, claim.fingerprint, lease_ms, claim.host)
-        arguments = (b"1", key, operation, now_ms, self._ttl_ms, *of_claim, *rest)
+        arguments = (b"1", key, operation, now_ms, self._ttl_ms, claim.holder, claim.fingerprint, lease_ms, *rest)
         try:
             reply = await self._call(key, b"EVALSHA", DIGEST, *arguments)
         except StoreUnavailable as error:

@@ -54,7 +54,7 @@ BUGS = [
         LuaChange(SCRIPT, "if until_ms > now_ms then", "if until_ms > now_ms + lease_ms / 2 then"),
         verdict="and there was no fault", needs=NO_FAULTS, seed=79),
     Bug("forbidden-takeover", "Another worker takes over although the policy forbids it.",
-        LuaChange(SCRIPT, "if ARGV[8] ~= '1' then", "if false then"),
+        LuaChange(SCRIPT, "if ARGV[7] ~= '1' then", "if false then"),
         verdict="was executed 2 times", needs=partial(SHORT_LEASES, takeover=False, faults=("kill",)), seed=3),
     Bug("attempts-not-counted", "Every attempt is told that it is the first.",
         LuaChange(SCRIPT, "last_attempt + 1", "1"),

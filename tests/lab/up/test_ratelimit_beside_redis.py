@@ -26,7 +26,7 @@ async def statuses(port, times):
 
 
 @pytest.mark.slow
-async def test_its_state_is_in_redis_and_outlives_it_while_rules_fail_open(tmp_path):
+async def test_its_state_is_in_redis_and_outlives_it_while_rules_count_locally(tmp_path):
     redis, ratelimit = (next(one for one in SERVERS if one.name == name) for name in ("redis", "ratelimit"))
     (tmp_path / "ratelimit").mkdir()
     (tmp_path / "ratelimit" / "rules.toml").write_text(RULES)

@@ -51,7 +51,6 @@ async def stored(link, name):
         int(fields[b"lease_ms"]),
         int(fields[b"until_ms"]),
         fields.get(b"answer", b""),
-        fields[b"host"],
     )
 
 
@@ -61,8 +60,8 @@ def next_claim(random, claims):
         claim = random.choice(claims)
         return claim if random.random() < 0.8 else claim._replace(fence=0, attempt=0)
     fingerprint = random.choices((b"\x00same", b"other"), (9, 1))[0]
-    host = random.choices((b"acme", b"bolt"), (9, 1))[0]
-    return Claim(b"%x" % random.getrandbits(32), fingerprint, random.choice((1000, 10_000)), host=host)
+    host = random.choices((b"@acme", b"@bolt", b""), (8, 1, 1))[0]
+    return Claim(b"%x%b" % (random.getrandbits(32), host), fingerprint, random.choice((1000, 10_000)))
 
 
 @pytest.mark.heavy
