@@ -52,7 +52,7 @@ BUGS = [
         verdict="was replayed in 2 ways", needs=partial(SHORT_LEASES, faults=("pause",)), seed=3),
     Bug("early-takeover", "Another worker takes over when only half of a lease has passed.",
         LuaChange(SCRIPT, "if until_ms > now_ms then", "if until_ms > now_ms + lease_ms / 2 then"),
-        verdict="and there was no fault", needs=NO_FAULTS, seed=79),
+        verdict="and there was no fault", needs=NO_FAULTS, seed=3),
     Bug("forbidden-takeover", "Another worker takes over although the policy forbids it.",
         LuaChange(SCRIPT, "if ARGV[7] ~= '1' then", "if false then"),
         verdict="was executed 2 times", needs=partial(SHORT_LEASES, takeover=False, faults=("kill",)), seed=3),

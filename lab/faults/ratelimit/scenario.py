@@ -467,7 +467,9 @@ class Run:
 
         # Check each group against each limit.
         for who, admitted in groups.items():
-            nodes = plan.limiters if plan.shared and len(who) > 1 else 1
+            # A limiter with the default settings does not know of the others, so its share is the whole limit.
+            counts_a_share = plan.shared and len(who) > 1 and not plan.defaults
+            nodes = plan.limiters if counts_a_share else 1
             checks = [(limit, admitted) for limit in plan.limits]
             for since, until in self.added:
                 checks.append((ADDED, [hit for hit in admitted if since <= hit.asked and hit.answered <= until]))
