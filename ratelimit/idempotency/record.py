@@ -23,8 +23,11 @@ begin while its predecessor still runs.  Three things are done about that, and t
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
 
-With `takeover` off there is no successor.  When a lease has run out, duplicates are told that the outcome is unknown,
-until the holder comes back or the record expires.  A request is then executed at most once instead of at least once.
+With `takeover` off, which is the default, there is no successor.  When a lease has run out, duplicates are told that the
+outcome is unknown, until the holder comes back or the record expires.  A request is then executed at most once.
+
+A holder's name has the form `worker@host`, with a digest of the host that its request was for.  So the record says whose
+response it has.  The host is not in the fingerprint, because workers of all releases must agree on that.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -48,7 +51,7 @@ class Verdict(IntEnum):
     ACQUIRED = 1  # execute; the claim is yours
     IN_PROGRESS = 2  # another holds it, for `wait_ms` more unless it renews
     ABANDONED = 3  # its holder's lease ran out and nobody may take over
-    CONSUMED = 4  # `answer` is the stored response
+    CONSUMED = 4  # `answer` is the stored response, or empty if that was evicted
     MISMATCH = 5  # the key belongs to another request
     KEPT = 6  # renewed, completed, or released, as was asked
     LOST = 7  # not the holder any more
@@ -97,7 +100,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     """Acquire the key for `claim`, or say why not.  Return the record to store, and the outcome."""
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
-    if record.fingerprint != claim.fingerprint:
+    if _is_other_request(record, claim):
         # The handler needs the stored response: if that is a redirect, this request may be following it (redirects.py).
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
@@ -155,7 +158,7 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
         return consumed, KEPT
 
     # The worker does not hold the key any more.
-    if record.fingerprint != claim.fingerprint:
+    if _is_other_request(record, claim):
         return record, MISMATCH
     if record.state == State.CONSUMED:
         if record.holder == claim.holder:  # a repeated call, since the reply to the first was lost
@@ -172,6 +175,17 @@ def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome
         return record, LOST
     assert record is not None
     return record._replace(state=State.RELEASED), KEPT
+
+
+def _is_other_request(record: Record, claim: Claim) -> bool:
+    """Return whether the key was first used with another method, target, body or host."""
+    if record.fingerprint != claim.fingerprint:
+        return True
+    if record.state == State.RELEASED:  # the client may be following a redirect to another host
+        return False
+    _, _, first_host = record.holder.partition(b"@")
+    _, _, host = claim.holder.partition(b"@")
+    return first_host not in (b"", host)  # a record without a host is for any
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:
