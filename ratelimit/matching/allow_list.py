@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from .callers import Request
 from .client_address import Network, pack
-from .paths import Where, readings
+from .paths import Where, loose_reading, readings, with_and_without
 
 ADDRESSES_MOST = 8192
 """For how many addresses the result is cached.  A full cache is cleared."""
@@ -44,6 +44,9 @@ class AllowList:
         for paths in readings(request.path, request.root, request.target):
             if not self.where.matches(request.method, *paths):
                 return False
+        if ";" in request.path or "\\" in request.path:  # for Tomcat, /static/..;/admin is /admin
+            loose_paths = with_and_without(loose_reading(request.path), request.root.lower())
+            return self.where.in_lower_case().matches(request.method, *loose_paths)
         return True
 
     def _has(self, address: str) -> bool:

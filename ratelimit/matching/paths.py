@@ -83,6 +83,13 @@ class Where:
                     return True
         return False
 
+    def in_lower_case(self) -> Where:
+        """Return this set with its patterns in lower case, for loose readings.  That is `self` if they are so already."""
+        decoded = [unquote(path) for path in self.paths]  # a capital letter may be escaped
+        if all(path == path.lower() for path in decoded):
+            return self
+        return Where([path.lower().replace("%", "%25") for path in decoded], self.methods)
+
     def literals(self) -> list[list[str]]:
         """Return the texts around the wildcards of each pattern.  A path that matches a pattern contains all of them."""
         literals = []

@@ -1,7 +1,6 @@
 """An index that finds the rules that match a page, and within each rule the first route that matches."""
 
 from collections.abc import Sequence
-from urllib.parse import unquote
 
 from .paths import Where
 from .prefix_index import PrefixIndex
@@ -28,16 +27,8 @@ class RuleIndex:
 
     def in_lower_case(self) -> "RuleIndex":
         """Return the index for loose readings.  That is this index itself if no pattern has a capital letter."""
-        rules = [_in_lower_case(rule) for rule in self._rules]
-        routes_of_rules = [[_in_lower_case(route) for route in routes] for routes in self._routes_of_rules]
+        rules = [rule.in_lower_case() for rule in self._rules]
+        routes_of_rules = [[route.in_lower_case() for route in routes] for routes in self._routes_of_rules]
         if rules == self._rules and routes_of_rules == self._routes_of_rules:
             return self
         return RuleIndex(rules, routes_of_rules)
-
-
-def _in_lower_case(where: Where) -> Where:
-    """Return `where` with its patterns in lower case, or `where` itself if they are so already."""
-    decoded = [unquote(path) for path in where.paths]  # a capital letter may be escaped
-    if all(path == path.lower() for path in decoded):
-        return where
-    return Where([path.lower().replace("%", "%25") for path in decoded], where.methods)

@@ -61,3 +61,11 @@ def test_a_loose_reading_exempts_nothing(path):
 @pytest.mark.parametrize("path", ["/ping", "/api/public/a", "/api/public/README;v=1"])
 def test_an_exact_exemption_still_holds(path):
     assert keys_of(path) == []
+
+
+@pytest.mark.parametrize(
+    ("path", "is_exempt"), [("/Static/a;v=1", True), ("/Static/..;/a", False), ("/Static/..\\a", False)]
+)
+def test_the_allow_list_exempts_a_path_only_if_its_loose_reading_is_listed_too(path, is_exempt):
+    rules = read_rules('[allow]\npath = "/Static/**"\n[[rules]]\nname = "all"\nlimit = "1/s"')
+    assert (not rules.asks(Request("GET", path, "1.1.1.1")).asks) == is_exempt
