@@ -200,16 +200,6 @@ def loose_reading(path: str) -> str:
     return normal_path(without_parameters.lower())
 
 
-def loose_reading(path: str) -> str:
-    """Return the normal form of a decoded path in lower case, without `;parameters`, and with backslashes as slashes.
-
-    Compare the result with patterns in lower case.
-    """
-    with_slashes = path.replace("\\", "/")
-    without_parameters = PARAMETERS.sub("", with_slashes)
-    return normal_path(without_parameters.lower())
-
-
 def spellings(path: str, root: str = "") -> Sequence[str]:
     """Return the normal forms of `path` with and without the application's prefix `root`.  The given form comes first."""
     return with_and_without(normal_path(path), root)

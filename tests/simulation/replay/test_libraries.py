@@ -19,7 +19,7 @@ from mini_infra.testing.simulating.runs import Run
 
 CLIENTS = Path(__file__).with_name("clients.py")
 TESTS = re.findall(r"async def (test_\w+)", CLIENTS.read_text())
-SEED = 6  # its first fault comes early, also for a host that sends nothing
+SEED = 8  # its first fault comes early, also for a host that sends nothing
 PROCESSES = 5  # with fewer, a set of six objects would now and then have the same order in all of them
 
 
