@@ -1,24 +1,17 @@
 """`mini kafka produce TOPIC`: each line of the input becomes a record, as with kafka-console-producer.
 
-Lines are read by a thread of their own, which waits when the producer's buffer is full; it may be left behind in the
-middle of a read when Ctrl-C ends the program.
-
 A record is written, refused, or in doubt.  One that is in doubt may be in the log, so sending it again may duplicate it.
 """
 
 import asyncio
-import os
-import queue
 import sys
-import threading
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import suppress
-from functools import partial
+from collections.abc import AsyncIterator
 
 import click
 
+from cli._input import pieces
 from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
 from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
 from cli.kafka.client import PATIENCE_S, bootstrap_option, setting, text_of, with_cluster
@@ -30,8 +23,6 @@ from minikafka.records.compression import Codec
 from minikafka.wire.errors import KafkaError
 from serving.clock import SystemClock
 
-READ_BYTES = 64 * 1024
-PIECES_AHEAD = 16
 PROGRESS_RECORDS = 1000  # progress is shown only after a multiple of this many records
 PROGRESS_S = 1.0  # and at most once in this time
 _PENDING_RECORDS = 20_000
@@ -295,66 +286,3 @@ async def records_of(body: str | None) -> AsyncIterator[list[bytes]]:
         return
     async for lines in pieces():
         yield lines
-
-
-async def pieces() -> AsyncIterator[list[bytes]]:
-    """Yield lists of input lines as they arrive, without their line ends."""
-    loop = asyncio.get_running_loop()
-    arrived = asyncio.Event()
-    read_ahead: queue.Queue[list[bytes] | Exception | None] = queue.Queue(PIECES_AHEAD)
-
-    def read() -> None:
-        with suppress(RuntimeError):  # the loop has ended, and with it the program
-            try:
-                for lines in lines_of_input():
-                    read_ahead.put(lines)
-                    loop.call_soon_threadsafe(arrived.set)
-                read_ahead.put(None)
-            except (OSError, ValueError) as error:  # ValueError means that the input is closed
-                read_ahead.put(error)
-            loop.call_soon_threadsafe(arrived.set)
-
-    threading.Thread(target=read, daemon=True, name="input").start()
-    while True:
-        await arrived.wait()
-        arrived.clear()
-        while not read_ahead.empty():
-            lines = read_ahead.get_nowait()
-            if lines is None:
-                return
-            if isinstance(lines, Exception):
-                raise click.ClickException(f"the input cannot be read: {lines}")
-            yield lines
-
-
-def lines_of_input() -> Iterator[list[bytes]]:
-    """Yield lists of input lines, and block while there are none."""
-    read = reader()
-    prompt = sys.stdin.isatty()
-    rest = b""
-    while True:
-        if prompt:
-            sys.stdout.write(">")
-            sys.stdout.flush()
-        data = read()
-        if not data:
-            break
-        *lines, rest = (rest + data).split(b"\n")
-        yield [line.removesuffix(b"\r") for line in lines]
-    if rest:
-        yield [rest]
-
-
-def reader() -> Callable[[], bytes]:
-    """Return a function that reads the next bytes of the input, or b"" at its end.
-
-    It reads the file descriptor if there is one, because Python cannot exit while a thread holds the lock of
-    `sys.stdin`.
-    """
-    if sys.stdin is None:  # the shell has closed it, with <&-
-        raise ValueError("it is closed")
-    try:
-        descriptor = sys.stdin.fileno()
-    except OSError:
-        return partial(sys.stdin.buffer.read, READ_BYTES)
-    return lambda: os.read(descriptor, READ_BYTES)

@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, deque
-from typing import TYPE_CHECKING, Any, NamedTuple, Self, TypeVar
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from minirabbit.errors import AmqpError, ChannelError, UnexpectedFrame
 from minirabbit.wire import methods as m
@@ -108,9 +109,9 @@ class Message:
         self.message_count = method.message_count if isinstance(method, m.BasicGetOk) else None
         self._channel = channel
 
-    def ack(self) -> None:
-        """Tells the broker that the message is done with."""
-        self._channel.tell(m.BasicAck(self.delivery_tag))
+    def ack(self, *, multiple: bool = False) -> None:
+        """Acknowledge the message, and with `multiple` also all earlier deliveries of its channel."""
+        self._channel.tell(m.BasicAck(self.delivery_tag, multiple))
 
     def reject(self, *, requeue: bool) -> None:
         """Gives the message back to its queue, or has it dropped or dead-lettered."""
@@ -176,13 +177,29 @@ class Channel(Conversation):
         self, body: bytes, *, exchange: str = "", routing_key: str = "", mandatory: bool = True, **properties: object
     ) -> asyncio.Future[None]:
         """Publish without waiting, and return a future for the confirm.  Many messages can thus be in flight at once."""
-        method = m.BasicPublish(0, exchange, routing_key, mandatory)
-        header = make_header(len(body), **properties)
-        self._write(with_content(self.number, method.encode(), header, body, self.connection.frame_max))
-        confirmed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._published += 1
-        self._unconfirmed[self._published] = Publish(confirmed, (exchange, routing_key, header, body), [])
+        [confirmed] = self.send_all([body], exchange, routing_key, mandatory, properties)
         return confirmed
+
+    def send_all(
+        self, bodies: list[bytes], exchange: str, routing_key: str, mandatory: bool, properties: dict[str, object]
+    ) -> list[asyncio.Future[None]]:
+        """Publish messages that differ only in their bodies, in one write.  Return a future for each confirm."""
+        if not bodies:
+            return []
+        method = m.BasicPublish(0, exchange, routing_key, mandatory).encode()
+        # A content header holds the properties and the size of the body, so bodies of one size share it.
+        headers = {size: make_header(size, **properties) for size in set(map(len, bodies))}
+        frame_max = self.connection.frame_max
+        frames = [with_content(self.number, method, headers[len(body)], body, frame_max) for body in bodies]
+        self._write(b"".join(frames))
+
+        loop = asyncio.get_running_loop()
+        confirms: list[asyncio.Future[None]] = [loop.create_future() for _ in bodies]
+        for body, confirmed in zip(bodies, confirms, strict=True):
+            content = exchange, routing_key, headers[len(body)], body
+            self._published += 1
+            self._unconfirmed[self._published] = Publish(confirmed, content)
+        return confirms
 
     async def consume(
         self, queue: str, *, prefetch: int = 100, no_ack: bool = False, arguments: Table | None = None
@@ -227,7 +244,7 @@ class Channel(Conversation):
                 content = method.exchange, method.routing_key, header, body
                 for publish in self._unconfirmed.values():
                     if publish.content == content and not publish.returned:
-                        publish.returned.append(f"{method.reply_text}: no queue takes the message")
+                        publish.returned = f"{method.reply_text}: no queue takes the message"
                         break
             case m.BasicCancel():
                 if consumer := self._consumers.pop(method.consumer_tag, None):
@@ -247,7 +264,7 @@ class Channel(Conversation):
             publish = self._unconfirmed.pop(each, None)
             if publish is None or publish.confirmed.done():
                 continue
-            reason = refusal or "".join(publish.returned)
+            reason = refusal or publish.returned
             if reason:
                 error = PublishFailed(reason)
                 error.is_returned = refusal is None
@@ -283,6 +300,11 @@ class Consumer:
             raise found
         return found
 
+    @property
+    def is_ready(self) -> bool:
+        """Whether the next message, or the end, has arrived already."""
+        return not self._arrived.empty()
+
     async def cancel(self) -> None:
         """Stop the deliveries.  Messages that have arrived can still be read."""
         await self.channel.ask(m.BasicCancel(self.tag), m.BasicCancelOk)
@@ -290,13 +312,14 @@ class Consumer:
         self._arrived.put_nowait(StopAsyncIteration())
 
 
-class Publish(NamedTuple):
+@dataclass(slots=True)
+class Publish:
     """A publish that the broker has not confirmed yet."""
 
     confirmed: asyncio.Future[None]
     content: tuple[str, str, bytes, bytes]
     """Exchange, routing key, content header and body: a message that comes back is known by them."""
-    returned: list[str]
+    returned: str = ""
     """Why the message came back, if it did; the confirm follows."""
 
 
