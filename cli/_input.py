@@ -54,7 +54,7 @@ def lines_of_input() -> Iterator[list[bytes]]:
     """Yield lists of input lines, and block while there are none."""
     read = reader()
     prompt = sys.stdin.isatty()
-    rest = b""
+    unfinished: list[bytes] = []  # the parts of a line; joining them after each read would take quadratic time
     while True:
         if prompt:
             sys.stdout.write(">")
@@ -62,10 +62,13 @@ def lines_of_input() -> Iterator[list[bytes]]:
         data = read()
         if not data:
             break
-        *lines, rest = (rest + data).split(b"\n")
-        yield [line.removesuffix(b"\r") for line in lines]
-    if rest:
-        yield [rest]
+        unfinished.append(data)
+        if b"\n" in data:
+            *lines, rest = b"".join(unfinished).split(b"\n")
+            unfinished = [rest]
+            yield [line.removesuffix(b"\r") for line in lines]
+    if last_line := b"".join(unfinished):
+        yield [last_line]
 
 
 def reader() -> Callable[[], bytes]:

@@ -75,6 +75,7 @@ NAMES: dict[str, dict[str, str]] = {
     "cli.chaos": {"mini_infra.former.drills.tables": "DRILLS SERVERS"},
     "cli.chaos_worker": {"cli.chaos_worker": "test=worker"},
     "cli.kafka.groups": {"minikafka.client.offsets": "Place=TopicPartition"},
+    "cli.kafka.produce": {"cli._input": "PIECES_AHEAD READ_BYTES lines_of_input reader"},
     "cli.learn": {
         "cli.book": "BOOK_PORT book",
         "mini_infra.learn.lessons.raft.scenes": "cut_off election leader_of perform repair replication",

@@ -22,7 +22,7 @@ Source: Kafka's `RecordAccumulator`, `Sender`; KIP-98, KIP-480.  Next: consumer.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -124,7 +124,7 @@ class Producer:
         self.clock = clock
         self.settings = settings or ProducerSettings()
         self._partitioner = Partitioner(cluster.random)
-        self._queues: dict[TopicPartition, Queue] = {}
+        self._queues: dict[TopicPartition, Queue] = defaultdict(Queue)
         self._waiting_bytes = 0
         self._buffer_freed = asyncio.Event()
         self._next_in_line = asyncio.Lock()
@@ -187,7 +187,7 @@ class Producer:
 
     def _append(self, partition: TopicPartition, record: Record, size: int) -> Promise:
         """Add a record to the last batch of its partition, and return the future of its outcome."""
-        queue = self._queues.setdefault(partition, Queue())
+        queue = self._queues[partition]
         batch = queue.batches[-1] if queue.batches else None
 
         # The last batch takes no more records if it was sent already, or if this one does not fit in it.

@@ -1,9 +1,12 @@
 """`mini rabbit publish, consume, get, purge` against a server of ours."""
 
+import asyncio
 import json
 import select
 import socket
 import subprocess
+import sys
+from unittest.mock import Mock, create_autospec
 
 import pytest
 from click.testing import CliRunner
@@ -12,6 +15,8 @@ from cli.rabbit.messages import consume, get, publish, purge
 from lab.processes.child import ROOT, our_program
 from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import connect
+from minirabbit.client.channel import Channel
+from minirabbit.wire.methods import BasicAck, BasicPublish
 from tests.systems import only_linux
 
 
@@ -215,3 +220,77 @@ async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(ur
             await channel.send(line.encode(), routing_key="fleeting")
     with into_a_pipe(url, "consume", "fleeting", "--count", "200") as command:
         assert command.stdout.read().decode() == numbers(1, 200)
+
+
+@pytest.fixture
+def writes(monkeypatch):
+    """The bytes of each write on a channel of this process."""
+    written = []
+    write = Channel._write
+
+    def note(channel, frames):
+        written.append(frames)
+        write(channel, frames)
+
+    monkeypatch.setattr(Channel, "_write", note)
+    return written
+
+
+@pytest.mark.slow
+def test_the_lines_of_one_read_share_a_write_except_the_first(run, writes):
+    assert run(publish, "--key", "jobs", "--lines", input=numbers(1, 1000)) == (0, "")
+    assert [frames.count(BasicPublish.ID) for frames in writes if BasicPublish.ID in frames] == [1, 999]
+    assert run(consume, "jobs", "--count", "1000") == (0, numbers(1, 1000))
+
+
+@pytest.mark.slow
+def test_a_publish_of_lines_does_not_load_the_kafka_client(url, queue):
+    words = ["--key", queue, "--lines", "--url", url]
+    program = f"""
+import sys
+from cli.rabbit.messages import publish
+publish({words!r}, standalone_mode=False)
+assert "minikafka.client.producer" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, input=b"", check=True)
+
+
+@pytest.mark.slow
+def test_messages_that_have_arrived_together_share_a_timer_and_an_acknowledgement(run, writes, monkeypatch):
+    run(publish, "--key", "jobs", "--lines", input=numbers(1, 1000))
+    call_at = asyncio.BaseEventLoop.call_at
+    timers = create_autospec(call_at, side_effect=call_at)
+    monkeypatch.setattr(asyncio.BaseEventLoop, "call_at", timers)
+    assert run(consume, "jobs", "--count", "1000", "--timeout", "60") == (0, numbers(1, 1000))
+    assert 0 < timers.call_count < 500
+    assert 0 < sum(BasicAck.ID in frames for frames in writes) < 500
+    assert run(purge, "jobs") == (0, "0 messages removed from 'jobs'\n")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1, 100, 101, 150, 250])
+def test_a_shared_acknowledgement_fetches_no_message_beyond_the_count(run, count):
+    run(publish, "--key", "jobs", "--lines", input=numbers(1, 300))
+    assert run(consume, "jobs", "--count", str(count)) == (0, numbers(1, count))
+    _, output = run(get, "jobs", "--ack", "--json")
+    following = json.loads(output)
+    assert (following["payload"], following["redelivered"]) == (str(count + 1), False)
+
+
+@pytest.mark.slow
+def test_a_slow_output_holds_up_neither_acknowledgements_nor_the_event_loop(run, writes, monkeypatch):
+    run(publish, "--key", "jobs", "--lines", input=numbers(1, 150))
+    events = []
+
+    def write_slowly(line):
+        clock.monotonic.return_value += 1
+        events.append("printed")
+        asyncio.get_running_loop().call_soon(events.append, "loop")
+
+    clock = Mock()
+    clock.monotonic.return_value = 0
+    monkeypatch.setattr("cli.rabbit._subscriber.time", clock)
+    monkeypatch.setattr("cli._output.write_output", write_slowly)
+    assert run(consume, "jobs", "--count", "150") == (0, "")
+    assert events == ["printed", "loop"] * 150
+    assert sum(BasicAck.ID in frames for frames in writes) > 50  # `--count` holds those of the last 100 messages

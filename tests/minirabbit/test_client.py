@@ -244,3 +244,25 @@ def test_a_method_that_nobody_knows_ends_the_connection():
 
     _, _, error = raised_by(invent, declare)
     assert type(error) is CommandInvalid
+
+
+def test_messages_that_are_sent_together_have_outcomes_of_their_own():
+    async def script(broker):
+        await broker.shake_hands()
+        await broker.answer(m.ChannelOpenOk(), m.ConfirmSelectOk())
+        contents = []
+        for _ in range(3):
+            await broker.next()
+            contents.append(broker.content)
+        broker.output.write(returned(1, 312, "NO_ROUTE", b"\x00\x04jobs", *contents[1], 131072))
+        broker.output.write(m.BasicNack(3).frame(1))
+        broker.output.write(m.BasicAck(2, multiple=True).frame(1))
+
+    async def scenario(url):
+        connection = await connect(url)
+        channel = await connection.channel()
+        confirms = channel.send_all([b"", b"one", b"two"], "", "jobs", True, {"delivery_mode": 2})
+        return await asyncio.gather(*confirms, return_exceptions=True)
+
+    confirmed, unrouted, refused = against(script, scenario)
+    assert (confirmed, unrouted.is_returned, refused.is_returned) == (None, True, False)

@@ -1,6 +1,8 @@
 """Producer and consumer of ours against a broker of ours: what goes in comes out."""
 
 import asyncio
+from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -8,7 +10,7 @@ from minikafka.client import admin
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP, Found, find_offsets
 from minikafka.client.partitioner import partition_of_key
-from minikafka.client.producer import Delivered, Producer, ProducerSettings
+from minikafka.client.producer import Delivered, Producer, ProducerSettings, Queue
 from minikafka.records.compression import Codec
 from minikafka.wire.errors import ErrorCode, KafkaError
 from serving.clock import SystemClock
@@ -139,3 +141,25 @@ async def test_a_connection_error_names_the_address():
 
     with pytest.raises(KafkaError, match=r"no broker answers \(127.0.0.1:1: Connection refused\)"):
         await Cluster([("127.0.0.1", 1)], Random(1)).start()
+
+
+@pytest.mark.slow
+async def test_a_record_needs_neither_a_look_at_all_partitions_nor_a_new_queue(kafka, monkeypatch):
+    class Partitions(list):
+        scans = 0
+
+        def __iter__(self):
+            self.scans += 1
+            return super().__iter__()
+
+    queues = Mock(wraps=Queue)
+    monkeypatch.setattr("minikafka.client.producer.Queue", queues)
+    async with client(kafka) as cluster:
+        await admin.create_topic(cluster, "scanned", partitions=3)
+        known = await cluster.topic("scanned")
+        partitions = Partitions(known.partitions)
+        cluster.topics["scanned"] = replace(known, partitions=partitions)
+        async with Producer(cluster, CLOCK) as producer:
+            for _ in range(100):
+                await producer.send("scanned", b"value")
+            assert (partitions.scans, queues.call_count) == (1, 1)
