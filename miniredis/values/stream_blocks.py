@@ -18,9 +18,11 @@ Source: Redis 7.2 `t_stream.c`, streamAppendItem.  Next: streams.py; persistence
 
 import marshal
 from collections.abc import Sequence
+from copy import copy
 from functools import lru_cache
 from itertools import accumulate
 from operator import sub
+from typing import Self
 
 from cramjam import lz4
 
@@ -107,6 +109,14 @@ class Block:
         self.listpack_bytes = EMPTY_SIZE + 3 * SMALL_INTEGER_BYTES + names_bytes
         self.weight = BLOCK_BYTES  # bytes of memory
         self._content: Content | bytes = ([], [])
+
+    def copy(self) -> Self:
+        """Return an equal block with lists of its own.  Packed content never changes, so it is shared."""
+        block = copy(self)
+        if not isinstance(self._content, bytes):
+            ids, entries = self._content
+            block._content = ids.copy(), entries.copy()
+        return block
 
     def read(self) -> Content:
         """Return the ids and the entries.  The caller must not change these lists."""

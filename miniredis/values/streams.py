@@ -98,7 +98,7 @@ class Stream:
     def copy(self) -> Stream:
         """Return an equal stream that shares nothing that can change."""
         stream = copy.copy(self)
-        stream.blocks = copy.deepcopy(self.blocks)
+        stream.blocks = [block.copy() for block in self.blocks]
         stream.groups = {name: group.copy() for name, group in self.groups.items()}
         stream._groups_weight = None
         return stream
