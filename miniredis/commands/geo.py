@@ -11,7 +11,8 @@ Source: Redis 7.2 `geo.c`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.commands.sorted_set_algebra import make_sorted_set
@@ -20,7 +21,7 @@ from miniredis.commands.sorted_sets import zadd
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import float_number, integer
 from miniredis.values import geohash
-from miniredis.values.geohash import Box, Circle, Shape
+from miniredis.values.geohash import X_BITS, Y_BITS, Box, Circle, Shape
 from miniredis.values.sorted_sets import ScoreRange, SortedSet
 from miniredis.wire.replies import NULL_ARRAY, LongDouble
 
@@ -137,14 +138,9 @@ def geodist(db: Database, key: bytes, member1: bytes, member2: bytes, *unit: byt
 # -- searching --------------------------------------------------------------------------------------------------------
 
 
-class Found(NamedTuple):
-    """A member in the shape that was searched."""
-
-    distance_m: float
-    score: float
-    member: bytes
-    longitude: float
-    latitude: float
+Found = tuple[float, float, bytes]
+"""A member in the shape that was searched: (distance in metres, score, member)."""
+_distance_of = itemgetter(0)
 
 
 class Search:
@@ -267,22 +263,22 @@ class Search:
 
         needs_nearest = self.count and not self.any
         if self.order or needs_nearest:
-            found.sort(key=lambda hit: hit.distance_m, reverse=self.order == b"DESC")
+            found.sort(key=_distance_of, reverse=self.order == b"DESC")
         return found[: self.count] if self.count else found
 
     def reply(self) -> list[Any]:
         """Return the found members.  With any of the WITH options, each is a row that begins with the member."""
         if not (self.with_distance or self.with_hash or self.with_coordinates):
-            return [hit.member for hit in self.found()]
+            return [member for _, _, member in self.found()]
         rows: list[Any] = []
-        for hit in self.found():
-            row: list[Any] = [hit.member]
+        for distance_m, score, member in self.found():
+            row: list[Any] = [member]
             if self.with_distance:
-                row.append(_format_distance(hit.distance_m, self.unit_m))
+                row.append(_format_distance(distance_m, self.unit_m))
             if self.with_hash:
-                row.append(int(hit.score))
+                row.append(int(score))
             if self.with_coordinates:
-                row.append(_coordinates(hit.longitude, hit.latitude))
+                row.append(_coordinates(*geohash.decode(score)))
             rows.append(row)
         return rows
 
@@ -290,25 +286,34 @@ class Search:
         """Store the found members at `destination`, scored by geohash or by distance, and return their number."""
         assert self.destination is not None
         if self.store_distance:
-            scores = {hit.member: hit.distance_m / self.unit_m for hit in self.found()}
+            scores = {member: distance_m / self.unit_m for distance_m, _, member in self.found()}
         else:
-            scores = {hit.member: hit.score for hit in self.found()}
+            scores = {member: score for _, score, member in self.found()}
         return store_result(db, self.destination, make_sorted_set(db, scores), event, changes=len(scores))
 
 
 def _within(stored: SortedSet, shape: Shape, limit: int) -> list[Found]:
     """Return the first `limit` members that are found in `shape`, or all of them if `limit` is 0."""
+    # Most members of the cells lie outside the rectangle around the shape.  The bits of x alone are in the same order as x,
+    # and so are those of y.  So these members are skipped without being decoded.
+    south_west, north_east = geohash.corners(shape)
+    west = south_west & X_BITS
+    east = north_east & X_BITS
+    south = south_west & Y_BITS
+    north = north_east & Y_BITS
+
     found: list[Found] = []
     for cell in geohash.cells_around(shape):
         low, high = cell.scores
         start, stop = stored.slice_by_score(ScoreRange(low, high, high_open=True))
         for score, member in stored.order[start:stop]:
-            longitude, latitude = geohash.decode(score)
-            distance = shape.distance_to(longitude, latitude)
-            if distance is not None:
-                found.append(Found(distance, score, member, longitude, latitude))
-                if len(found) == limit:
-                    return found
+            bits = int(score)
+            if west <= bits & X_BITS <= east and south <= bits & Y_BITS <= north:
+                distance = shape.distance_to(*geohash.decode(score))
+                if distance is not None:
+                    found.append((distance, score, member))
+                    if len(found) == limit:
+                        return found
     return found
 
 

@@ -61,8 +61,9 @@ class Cell(NamedTuple):
     @property
     def scores(self) -> tuple[int, int]:
         """The first score inside the cell, and the first score after it."""
-        shift = 2 * (STEPS - self.step)
-        return self.bits << shift, (self.bits + 1) << shift
+        size = 4 ** (STEPS - self.step)
+        first = self.bits * size
+        return first, first + size
 
     def moved(self, east: int, north: int) -> Cell:
         """Return the cell that is `east` and `north` cells away.  The map wraps around.
@@ -85,21 +86,23 @@ class Cell(NamedTuple):
         )
 
 
-_SPREAD = ((16, 0x0000FFFF0000FFFF), (8, 0x00FF00FF00FF00FF), (4, 0x0F0F0F0F0F0F0F0F), (2, 0x3333333333333333),
-           (1, 0x5555555555555555))  # fmt: skip
-"""(shift, mask) for `_spread`.  Each step halves the groups of bits that are still adjacent."""
-
-
 def _spread(number: int) -> int:
-    """Return the low 32 bits of `number`, with a zero bit before each."""
-    for shift, mask in _SPREAD:
-        number = (number | (number << shift)) & mask
-    return number
+    """Return `number` with a zero bit before each of its bits.  That is the same as reading its binary digits in base 4."""
+    return int(f"{number:b}", 4)
 
 
 def interleaved(x: int, y: int) -> int:
     """Return a number whose bits are those of `x` and `y` in turn.  This is also called Z-order, or a Morton code."""
     return (_spread(x) << 1) | _spread(y)
+
+
+X_BITS = interleaved(0xFFFF_FFFF, 0)
+Y_BITS = interleaved(0, 0xFFFF_FFFF)
+WHOLE_MAP = (0, X_BITS | Y_BITS)  # the scores of two corners between which every location lies
+
+# A byte of a score has four bits of x and four of y, which is one hexadecimal digit of each.
+_X_DIGIT = b"".join(b"%x" % int(f"{byte:08b}"[0::2], 2) for byte in range(256))
+_Y_DIGIT = b"".join(b"%x" % int(f"{byte:08b}"[1::2], 2) for byte in range(256))
 
 
 def cell_at(longitude: float, latitude: float, step: int = STEPS, world: Area = WORLD) -> Cell:
@@ -118,9 +121,9 @@ def encode(longitude: float, latitude: float) -> int:
 def decode(score: float) -> tuple[float, float]:
     """Return (longitude, latitude) of the centre of the cell with this `score`.  An infinite score counts as 0."""
     bits = int(score) & 0xFFFF_FFFF_FFFF_FFFF if isfinite(score) else 0
-    digits = f"{bits:064b}"  # the bits of x and y alternate
-    x = int(digits[::2], 2)
-    y = int(digits[1::2], 2)
+    data = bits.to_bytes(8)
+    x = int(data.translate(_X_DIGIT), 16)
+    y = int(data.translate(_Y_DIGIT), 16)
     return _centre(x, LONGITUDE_MAX), _centre(y, LATITUDE_MAX)
 
 
@@ -239,6 +242,27 @@ def bounds(shape: Shape) -> Area:
     shortening = cos(edge_latitude * RADIANS) if isfinite(edge_latitude) else nan
     width = shape.half_width_m / EARTH_RADIUS_M / shortening / RADIANS
     return Area(shape.longitude - width, shape.latitude - height, shape.longitude + width, shape.latitude + height)
+
+
+def corners(shape: Shape) -> tuple[int, int]:
+    """Return the scores of the south-west and north-east corners of a rectangle that holds all of `shape`.
+
+    `bounds` will not do, because it is too narrow for a wide box.  Near an edge of the map, the rectangle is the whole map.
+    """
+    height = shape.half_height_m / EARTH_RADIUS_M / RADIANS
+    edge_latitude = abs(shape.latitude) + height
+    half_angle = shape.half_width_m / EARTH_RADIUS_M / 2
+    is_too_wide = half_angle >= cos(edge_latitude * RADIANS) / 2
+    if edge_latitude >= LATITUDE_MAX or is_too_wide:
+        return WHOLE_MAP
+
+    # This is the formula of `distance_m`, solved for the longitude.
+    width = 2 * asin(sin(half_angle) / cos(edge_latitude * RADIANS)) / RADIANS
+    if abs(shape.longitude) + width >= LONGITUDE_MAX:
+        return WHOLE_MAP
+    south_west = encode(shape.longitude - width, shape.latitude - height)
+    north_east = encode(shape.longitude + width, shape.latitude + height)
+    return south_west, north_east
 
 
 def step_for(reach_m: float, latitude: float) -> int:
