@@ -70,12 +70,12 @@ def pfadd(db: Database, key: bytes, *elements: bytes) -> int:
 def pfcount(db: Database, *keys: bytes) -> int:
     """Estimate how many different elements were added to all the keys together.  O(1), more for many keys."""
     if len(keys) > 1:
-        registers = bytes(hyperloglog.REGISTERS)
+        registers = bytearray(hyperloglog.REGISTERS)
         for key in keys:
             value = _read(db, key)
             if value is not None:
-                registers = hyperloglog.union(registers, hyperloglog.registers_of(value))
-        return hyperloglog.estimate(registers)
+                hyperloglog.merge(registers, value)
+        return hyperloglog.estimate(bytes(registers))
 
     (key,) = keys
     value = _read(db, key)
@@ -100,20 +100,20 @@ def _changed_silently(db: Database, key: bytes) -> None:
 @command("PFMERGE destkey [sourcekey ...]", WRITE | DENYOOM, since="2.8.9")
 def pfmerge(db: Database, destination: bytes, *sources: bytes) -> Status:
     """Make the destination also count the elements of the sources.  O(N) in the keys."""
-    registers = bytes(hyperloglog.REGISTERS)
+    registers = bytearray(hyperloglog.REGISTERS)
     dense = False
     for key in (destination, *sources):
         value = _read(db, key)
         if value is not None:
             dense = dense or value[hyperloglog.ENCODING_BYTE] == hyperloglog.DENSE
-            registers = hyperloglog.union(registers, hyperloglog.registers_of(value))
+            hyperloglog.merge(registers, value)
 
     data = _write(db, destination)
     if data is None:
         data = _create(db, destination)
     if dense:
         hyperloglog.make_dense(data)
-    hyperloglog.raise_registers(data, registers, db.engine.settings.hll_sparse_max_bytes)
+    hyperloglog.raise_registers(data, bytes(registers), db.engine.settings.hll_sparse_max_bytes)
     hyperloglog.mark_stale(data)
     db.changed(destination, "pfadd")
     return OK

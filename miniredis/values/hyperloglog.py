@@ -314,21 +314,37 @@ def registers_of(data: String) -> bytes:
     """Return all registers of a dense or sparse value, one byte each.  Raises Corrupted."""
     if data[ENCODING_BYTE] == DENSE:
         return unpack(bytes(data[HEADER:]))
-    runs = bytes(data[HEADER:])
-    if len(runs) > 2 * REGISTERS:
-        raise Corrupted
-    covered, size = _measure(runs)
-    if covered != REGISTERS or size != len(runs):
+    registers = bytearray(REGISTERS)
+    merge(registers, data)
+    return bytes(registers)
+
+
+def merge(registers: bytearray, data: String) -> None:
+    """Raise each of `registers` to at least that of the dense or sparse value `data`.  Raises Corrupted."""
+    if data[ENCODING_BYTE] == DENSE:
+        registers[:] = union(bytes(registers), registers_of(data))
+        return
+    if len(data) > HEADER + 2 * REGISTERS:
         raise Corrupted
 
-    registers: list[bytes] = []
-    for index, part in enumerate(_XZERO.split(runs)):
-        if index % 2:  # every second part is an XZERO run
-            count, _, _ = read_run(part, 0)
-            registers.append(bytes(count))
-        else:
-            registers += map(_ONE_BYTE_REGISTERS.__getitem__, part)
-    return b"".join(registers)
+    register = 0
+    runs = iter(data[HEADER:])
+    try:
+        for byte in runs:
+            if byte < XZERO_MARK:  # ZERO
+                register += byte + 1
+            elif byte < VAL_MARK:  # XZERO
+                high_bits = (byte - XZERO_MARK) << 8
+                register += high_bits + next(runs) + 1
+            else:  # VAL
+                for value in _ONE_BYTE_REGISTERS[byte]:
+                    if value > registers[register]:
+                        registers[register] = value
+                    register += 1
+    except (IndexError, StopIteration):  # too many registers, or half of an XZERO run
+        raise Corrupted from None
+    if register != REGISTERS:
+        raise Corrupted
 
 
 def make_dense(data: bytearray) -> bool:
@@ -469,15 +485,22 @@ def _set_by_promotion(data: bytearray, register: int, run: int) -> bool:
 def _join_values(data: bytearray, at: int) -> None:
     """Join neighbouring runs of the same value if their total length fits into one run."""
     for _ in range(MERGE_REACH):
-        if at >= len(data):
+        pair = bytes(data[at : at + 2])
+        if len(pair) < 2:
             return
-        count, value, size = read_run(data, at)
-        if value and at + 1 < len(data):
-            next_count, next_value, _ = read_run(data, at + 1)
-            if next_value == value and count + next_count <= VALUE_RUN_MAX:
-                data[at : at + 2] = values(value, count + next_count)
-                continue
-        at += size
+        if pair in _JOINED:
+            data[at : at + 2] = _JOINED[pair]
+        else:
+            at += 1 if _ONE_BYTE_RUN[pair[0]] else 2
+
+
+_JOINED = {
+    values(value, left) + values(value, total - left): values(value, total)
+    for value in range(1, VALUE_MAX + 1)
+    for total in range(2, VALUE_RUN_MAX + 1)
+    for left in range(1, total)
+}
+"""For two runs that can be joined, the run that replaces them."""
 
 
 def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
@@ -487,13 +510,18 @@ def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
         data[HEADER:] = pack(union(current, registers))
         return
     walk = SparseWalk()
-    for register, run in enumerate(registers):
-        if not run:
-            continue
+    for register in _higher(registers, registers_of(data)):
+        run = registers[register]
         if data[ENCODING_BYTE] == DENSE:  # an earlier register may have converted the value
             set_dense(data, register, run)
         else:
             set_sparse(data, register, run, sparse_max, walk)
+
+
+def _higher(registers: bytes, others: bytes) -> list[int]:
+    """Return the numbers of the registers that are higher in `registers` than in `others`."""
+    differences = int.from_bytes(union(registers, others)) ^ int.from_bytes(others)
+    return [found.start() for found in re.finditer(rb"[^\0]", differences.to_bytes(REGISTERS))]
 
 
 def described(data: String) -> str:
