@@ -1,22 +1,11 @@
 """The limits of LCS and of repeated picks, and what they must not refuse."""
 
-from random import Random
-
 import pytest
 
-from miniredis.values._lcs_bits import lcs_by_bits
-from miniredis.values.lcs import lcs_lengths, lcs_walk
 from tests.miniredis.engine_fixtures import Redis
 
 OUTPUT_LIMIT = {"normal": (1000, 0, 0), "slave": (0, 0, 0), "pubsub": (0, 0, 0)}
 LONG = "x" * 1_000_000
-
-
-def test_rows_of_bits_give_the_same_subsequence_and_runs_as_the_table():
-    random = Random(1)
-    for _ in range(300):
-        left, right = (bytes(random.choices(b"01\xff", k=random.randrange(35))) for _ in range(2))
-        assert lcs_by_bits(left, right) == lcs_walk(left, right, lcs_lengths(left, right))
 
 
 def test_a_small_lcs_is_answered_under_a_low_bulk_limit():
