@@ -346,14 +346,7 @@ def lrange(db: Database, key: bytes, start: bytes, stop: bytes) -> list[bytes]:
     last = last + size if last < 0 else min(last, size - 1)
     if first > last:
         return []
-
-    # A deque cannot be sliced, so walk from the nearer end.
-    after_last = size - 1 - last
-    if first <= after_last:
-        return list(islice(stored, first, last + 1))
-    found = list(islice(reversed(stored), after_last, size - first))
-    found.reverse()
-    return found
+    return stored.slice(first, last + 1)
 
 
 @command("LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]", READONLY, since="6.0.6")

@@ -15,11 +15,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import islice
 
 from miniredis.persistence import listpack, quicklist
 from miniredis.settings.typed_settings import RedisSettings
 
 ENTRY_MIN = 2  # bytes that an element takes at least
+SKIPPED_MAX = 64  # elements that a slice walks past; for more, turning the deque is faster
 
 
 class List(deque[bytes]):
@@ -48,6 +50,19 @@ class List(deque[bytes]):
             size += listpack.entry_size(element)
         made.packed_size = size
         return made
+
+    def slice(self, start: int, stop: int) -> list[bytes]:
+        """Return the elements from position `start` up to `stop`.  A deque itself cannot be sliced."""
+        if start <= SKIPPED_MAX:
+            return list(islice(self, start, stop))
+
+        # To turn the deque like a ring only moves pointers, and takes the shorter way.  It would end an iteration over
+        # the list, but none outlasts its command: a snapshot reads in a forked process, or reads everything at once.
+        self.rotate(-start)
+        try:
+            return list(islice(self, stop - start))
+        finally:
+            self.rotate(start)
 
     def make_room(self, added: Iterable[bytes], settings: RedisSettings) -> None:
         """Update the sizes, and convert where Redis would.  Call this before the elements are added."""
