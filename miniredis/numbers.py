@@ -2,7 +2,8 @@
 
 Only the canonical form counts as an integer: "7" does, but "+7", "07", " 7" and "7 " do not.  So a server can store "7"
 as a number and return the same bytes.  A float is read as by C's strtod.  It is printed as the shortest text that reads
-back as the same double (Redis 7.2; 7.0 prints 17 digits).
+back as the same double.  Redis 7.2 uses the algorithm Grisu2, which nearly always finds the same digits, but sometimes
+prints a longer text for the same double.  Redis 7.0 prints 17 digits.
 
 Source: Redis 7.2 `util.c` (string2ll, d2string) and `fpconv_dtoa.c` (where the exponent begins).
 """
@@ -14,6 +15,7 @@ from miniredis.errors import NotAFloat, NotAnInteger, RedisError
 
 INT64_MIN = -(2**63)
 INT64_MAX = 2**63 - 1
+WHOLE_MAX = INT64_MAX / 2  # a float up to this is printed as an integer if it is one (double2ll in Redis)
 LONGEST_INTEGER = 20  # "-9223372036854775808"
 
 _ZERO = ord("0")
@@ -102,27 +104,29 @@ def float_number(text: bytes | bytearray, error: str | None = None) -> float:
 def format_float(number: float) -> bytes:
     """Return the shortest text that reads back as `number`: 3, 0.1, 1e+22, inf.
 
-    Python's repr finds the same digits; only where it puts the point and the exponent differs.
+    The digits are those of Python's repr.  The point and the exponent are placed as in Redis.
     """
-    if math.isinf(number):
-        return b"inf" if number > 0 else b"-inf"
-    if math.isnan(number):
-        return b"nan"
+    if number.is_integer() and 0 < abs(number) <= WHOLE_MAX:
+        return b"%d" % number
+    text = repr(number).encode()
     if number == 0:
-        return b"-0" if math.copysign(1, number) < 0 else b"0"
-    if number.is_integer() and abs(number) <= INT64_MAX / 2:  # the bound of Redis's double2ll
-        return b"%d" % int(number)
+        return text.removesuffix(b".0")  # 0 or -0
 
     # The two most frequent forms come straight from Python's repr.
+    if b"e" not in text:
+        whole, _, fraction = text.partition(b".")
+        if len(fraction) < 7:  # such as 3.25, inf or nan, which Redis writes as Python does
+            return text
+        if number >= 10_000:  # such as 1700000000.1234567, which Redis writes with an exponent
+            return b"%b.%b%be+%d" % (whole[:1], whole[1:], fraction, len(whole) - 1)
+    return _with_moved_point(number)
+
+
+def _with_moved_point(number: float) -> bytes:
+    """Find the significant digits of `number` and their power of ten, and write them as Redis does."""
     sign = "-" if number < 0 else ""
     mantissa, _, exponent = f"{abs(number)!r}".partition("e")
     whole, _, fraction = mantissa.partition(".")
-    if not exponent and len(fraction) < 7:  # such as 3.25, which Redis writes as Python does
-        return (sign + mantissa).encode()
-    if not exponent and len(whole) > 4:  # such as 1700000000.1234567, which Redis writes with an exponent
-        return f"{sign}{whole[0]}.{whole[1:]}{fraction}e+{len(whole) - 1}".encode()
-
-    # For the others, find the significant digits and the power of ten.
     if fraction == "0":
         fraction = ""
     digits = (whole + fraction).lstrip("0")

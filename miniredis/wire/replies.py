@@ -26,8 +26,9 @@ Commands return plain values and never know which protocol their client speaks; 
 Source: RESP3 specification (antirez, 2018); Redis 7.2 `networking.c`, the addReply family.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from io import BytesIO
+from itertools import chain
 from typing import Any
 
 from miniredis.errors import RedisError
@@ -112,6 +113,7 @@ BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]
 BULK_HEADERS = [b"$%d" % size for size in range(1024)]
 ARRAY_HEADERS = [b"*%d" % count for count in range(1024)]
 """Headers without their line ends.  To join lines is faster than to format them."""
+FEW_ELEMENTS = 4  # for so few, the shortcut for an array of strings costs more than it saves
 
 
 def encode_integer(number: int) -> bytes:
@@ -119,7 +121,8 @@ def encode_integer(number: int) -> bytes:
 
 
 def encode_bulk(data: bytes | bytearray) -> bytes:
-    return b"$%d\r\n%b\r\n" % (len(data), data)  # type: ignore[str-format]  # %b takes any buffer
+    # For a long value, a join is several times as fast as formatting with `%b`.
+    return b"".join((b"$%d\r\n" % len(data), data, b"\r\n"))
 
 
 def encode_text(text: str) -> bytes:
@@ -179,17 +182,13 @@ def decode_nested(data: bytes) -> Any:
     return value()
 
 
-def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
+def _array(values: Sequence[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
     """Encode an array, a map, a set or a push.  Its first line has `sign` and `count`, and `values` follow."""
     first_line = b"%b%d\r\n" % (sign, count)
-
-    # Strings of one length, as ids often are, need only one join for all of them.
-    if count > 8 and type(values) is list and set(map(type, values)) == {bytes}:
-        lengths = set(map(len, values))
-        if len(lengths) == 1:
-            header = b"$%d\r\n" % len(values[0])
-            separator = b"\r\n" + header
-            return b"%b%b%b\r\n" % (first_line, header, separator.join(values))
+    if len(values) > FEW_ELEMENTS and type(values[0]) is bytes:
+        strings = _short_strings(values)
+        if strings is not None:
+            return b"".join((first_line, strings, b"\r\n"))
 
     parts = [first_line]
     for value in values:
@@ -201,6 +200,26 @@ def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any
     return b"".join(parts)
 
 
+def _short_strings(values: Sequence[Any]) -> bytes | None:
+    """Encode `values` by one join, without the last line end.  Return None unless all of them are short strings."""
+    try:
+        headers = [BULK_HEADERS[len(value)] for value in values if type(value) is bytes]
+    except IndexError:
+        return None
+    if len(headers) < len(values):
+        return None
+
+    # Strings of one length, as ids often are, have the same text between them.
+    header = headers[0]
+    if headers == [header] * len(headers):
+        return header + b"\r\n" + (b"\r\n%b\r\n" % header).join(values)
+
+    lines = headers * 2
+    lines[0::2] = headers
+    lines[1::2] = values
+    return b"\r\n".join(lines)
+
+
 def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Callable[[Any], bytes]) -> bytes:
     parts = [header % len(pairs)]
     for key, value in pairs:
@@ -208,8 +227,17 @@ def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Cal
     return b"".join(parts)
 
 
-def _flat(pairs: Iterable[tuple[Any, Any]]) -> Iterable[Any]:
-    return (item for pair in pairs for item in pair)
+def _flat(pairs: Iterable[tuple[Any, Any]]) -> list[Any]:
+    return list(chain.from_iterable(pairs))
+
+
+def _flat_with_texts(pairs: Pairs) -> list[Any]:
+    """Flatten `pairs` for RESP2, which sends a score as a string."""
+    flat = []
+    for name, value in pairs:
+        flat.append(name)
+        flat.append(format_float(value) if type(value) is float else value)
+    return flat
 
 
 RESP2: dict[type, Callable[[Any], bytes]] = {}
@@ -247,7 +275,7 @@ RESP2.update(
         LongDouble: lambda value: encode_bulk(value.printed()),
         dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", encode2),
         SetReply: lambda value: _array(value, len(value), b"*", encode2),
-        Pairs: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
+        Pairs: lambda value: _array(_flat_with_texts(value), 2 * len(value), b"*", encode2),
         MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
         NestedMap: lambda value: _nested_map(value, b"*%d\r\n", b"*2\r\n", encode2),
         Push: lambda value: _array(value, len(value), b"*", encode2),
