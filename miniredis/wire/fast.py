@@ -14,10 +14,9 @@ The *tokens* of `GET k` are `*2`, `$3`, `GET`, `$1`, `k`: a *count*, and then a 
 The plain reader gets the rest: values with CRLF, long values, cut requests, inline commands, and every error.
 """
 
-from miniredis.wire.requests import CRLF_SIZE, Request, RequestReader
+from miniredis.wire.requests import CRLF_SIZE, LENGTHS, Request, RequestReader
 
-HEADERS = [b"$%d" % length for length in range(4096)]
-LENGTHS = {header: length for length, header in enumerate(HEADERS)}
+HEADERS = list(LENGTHS)
 COUNTS = {b"*%d" % count: count for count in range(1, 1025)}
 
 

@@ -66,9 +66,8 @@ def test_the_two_bytes_after_an_argument_are_skipped_without_a_check():
 def test_the_plain_reader_only_finishes_a_cut_request_for_the_fast_one(parsed_numbers):
     reader = FastReader()
     reader.receive(b"*1\r\n")
-    parsed_numbers.reset_mock()
     assert reader.receive(b"$4\r\nPING\r\n*1\r\n$4\r\nTIME\r\n") == [[b"PING"], [b"TIME"]]
-    parsed_numbers.assert_called_once_with(b"4")
+    parsed_numbers.assert_called_once_with(b"1")  # the plain reader has parsed the first request's count, and no other
 
 
 def test_the_same_requests_come_out_before_authentication():
