@@ -56,6 +56,7 @@ Each of them crashes on the other's form.  We read both forms, and write the sho
 UNPORTABLE_LENGTHS = frozenset(size - LONG_HEAD for size in PADDED_BACK_LENGTHS)
 """The lengths of the texts that have such an entry."""
 
+_from_bytes = int.from_bytes  # each look-up of a class method makes a new object
 _SMALL_NUMBERS = [b"%d" % number for number in range(128)]
 _INTEGER_WIDTHS = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # in bytes, by the entry's first byte
 _INTEGER_FORMS = [(2 ** (8 * width - 1), bytes([kind]), width) for kind, width in _INTEGER_WIDTHS.items()]
@@ -167,43 +168,37 @@ def decode(data: bytes) -> list[bytes]:
         raise Damaged("a listpack without its end mark", end)
 
     values: list[bytes] = []
-    append = values.append
     at = HEADER
     while at < end:
-        # Decode the entry by its first byte (see the table at the top).
+        # Decode the entry by its first byte (see the table at the top).  `size` is its length without the back length.
         kind = data[at]
         if kind < STRING_6_BITS:  # the byte is the number
-            append(_SMALL_NUMBERS[kind])
-            after = at + 1
+            size = 1
+            values.append(_SMALL_NUMBERS[kind])
         elif kind < INTEGER_13_BITS:  # a string with a length of 6 bits
-            length = kind - STRING_6_BITS
-            after = at + 1 + length
-            append(data[at + 1 : after])
+            size = 1 + kind - STRING_6_BITS
+            values.append(data[at + 1 : at + size])
         elif kind < STRING_12_BITS:  # an integer of 13 bits, in two's complement
+            size = 2
             number = ((kind - INTEGER_13_BITS) << 8) | data[at + 1]
             if number >= 2**12:
                 number -= 2**13
-            append(b"%d" % number)
-            after = at + 2
-        elif kind < STRING_32_BITS:  # a string with a length of 12 bits
-            length = ((kind - STRING_12_BITS) << 8) | data[at + 1]
-            after = at + 2 + length
-            append(data[at + 2 : after])
-        elif kind == STRING_32_BITS:
-            start = at + LONG_HEAD
-            after = start + int.from_bytes(data[at + 1 : start], "little")
-            append(data[start:after])
+            values.append(b"%d" % number)
         elif kind in _INTEGER_WIDTHS:
-            after = at + 1 + _INTEGER_WIDTHS[kind]
-            append(b"%d" % int.from_bytes(data[at + 1 : after], "little", signed=True))
+            size = 1 + _INTEGER_WIDTHS[kind]
+            values.append(b"%d" % _from_bytes(data[at + 1 : at + size], "little", signed=True))
+        elif kind < STRING_32_BITS:  # a string with a length of 12 bits
+            size = 2 + ((kind - STRING_12_BITS) << 8) + data[at + 1]
+            values.append(data[at + 2 : at + size])
+        elif kind == STRING_32_BITS:
+            size = LONG_HEAD + _from_bytes(data[at + 1 : at + LONG_HEAD], "little")
+            values.append(data[at + LONG_HEAD : at + size])
         else:
             raise Damaged(f"a listpack entry of unknown kind {kind:#04x}", at)
 
-        # Check the back length.  This also catches an entry that reaches past the end.
-        size = after - at
-        if size < 128:
-            if after >= end or data[after] != size:
-                raise Damaged("a listpack entry that does not end in its length", at)
+        # Check the back length, which is usually one byte.  This also catches an entry that reaches past the end.
+        after = at + size
+        if size < 128 and after < end and data[after] == size:
             at = after + 1
         else:
             is_padded = size in PADDED_BACK_LENGTHS and data.startswith(b"\x00", after)

@@ -1,4 +1,4 @@
-"""Listpacks with the usual entries: texts below 64 bytes, and integers without a sign.  ../listpack.py draws the bytes.
+"""Writing the usual entries of a listpack: texts below 64 bytes, and integers without a sign.  ../listpack.py draws them.
 
 The plain path makes several calls for each entry, and in Python a call costs more than the entry's own work.
 
@@ -9,7 +9,6 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from itertools import chain
 from struct import Struct
-from struct import error as StructError
 
 from miniredis.persistence import listpack as plain
 
@@ -30,8 +29,6 @@ def _template(size: int) -> bytes:
 TEMPLATES = [_template(size) for size in range(SHORT)]
 """For each length, a format that puts the first byte before a text, and the back length after it."""
 SMALL_ENTRIES = [plain.encode_integer(number) for number in range(1024)]
-SMALL_TEXTS = [b"%d" % number for number in range(128)]
-WIDE_SIZES = {0xF1: 3, 0xF2: 4, 0xF4: 9}  # first byte -> back length, for integers of 16, 24 and 64 bits
 INT32 = Struct("<BiB")  # the first byte, the number, the back length
 INT64 = Struct("<BqB")
 
@@ -86,51 +83,3 @@ def entries_of(values: Iterable[bytes]) -> list[bytes]:
             else:
                 entries.append(plain.encode_integer(number))
     return entries
-
-
-def decode(data: bytes) -> list[bytes]:
-    """Return the elements of a listpack.  Every length and back length is checked.  Raises Damaged."""
-    try:
-        return _usual_elements(data) or plain.decode(data)
-    except (IndexError, StructError):  # an entry reaches past the end
-        return plain.decode(data)
-
-
-def _usual_elements(data: bytes) -> list[bytes] | None:
-    """Return the elements, or None if an entry is long or a check fails."""
-    total, count = HEADER.unpack_from(data)
-    values = []
-    at = plain.HEADER
-    for _ in range(count):
-        # Decode one entry.  `size` is its length without the back length.
-        kind = data[at]
-        if 0x80 <= kind < 0xC0:  # 10LLLLLL: a short text
-            size = kind - 0x7F  # L + 1
-            values.append(data[at + 1 : at + size])
-        elif kind < 0x80:  # 0xxxxxxx: a number up to 127
-            size = 1
-            values.append(SMALL_TEXTS[kind])
-        elif kind < 0xD0:  # 1100xxxx: a number of 13 bits that is not negative
-            size = 2
-            number = ((kind & 0x0F) << 8) | data[at + 1]
-            values.append(b"%d" % number)
-        elif kind == 0xF3:  # a number of 32 bits
-            size = 5
-            _, number, _ = INT32.unpack_from(data, at)
-            values.append(b"%d" % number)
-        elif kind in WIDE_SIZES:
-            size = WIDE_SIZES[kind]
-            number = int.from_bytes(data[at + 1 : at + size], "little", signed=True)
-            values.append(b"%d" % number)
-        else:
-            return None
-
-        # Check its back length.
-        at += size
-        if data[at] != size:
-            return None
-        at += 1
-
-    has_end_mark = data[at] == 0xFF
-    is_whole = has_end_mark and at + 1 == total == len(data)
-    return values if is_whole else None

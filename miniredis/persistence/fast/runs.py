@@ -10,10 +10,10 @@ A run ends before the first key that is large, unusual, corrupt or cut off.  The
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from miniredis.persistence import quicklist
+from miniredis.persistence import listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.damage import Damaged
-from miniredis.persistence.fast import listpack, lzf
+from miniredis.persistence.fast import lzf
 from miniredis.persistence.rdb_format import Limits
 from miniredis.persistence.rdb_reader import BLOCKS, scored_members
 from miniredis.persistence.rdb_source import Source

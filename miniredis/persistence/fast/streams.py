@@ -88,7 +88,7 @@ def _header(rows: int, names: Sequence[bytes]) -> list[bytes]:
 def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | None:
     """Return the block in the listpack `data`.  Its ids must be greater than `previous_id`."""
     try:
-        elements = listpack.decode(data)
+        elements = plain_listpack.decode(data)
         rows = int(elements[0])
         name_count = int(elements[2])
     except (Damaged, IndexError, ValueError):
