@@ -12,7 +12,7 @@ from miniredis.command import DENYOOM, FAST, READONLY, TOUCHES_ARBITRARY_KEYS, W
 from miniredis.commands import scanning
 from miniredis.errors import NoSuchKey, RedisError
 from miniredis.introspection.help import add_help
-from miniredis.keyspace.glob import matches
+from miniredis.keyspace.glob import matching
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.values import TYPES, duplicate, encoding
 from miniredis.wire.replies import OK, Status
@@ -76,8 +76,7 @@ def type_(db: Database, key: bytes) -> Status:
 @command("KEYS pattern", READONLY)
 def keys(db: Database, pattern: bytes) -> list[bytes]:
     """List every key that matches a glob pattern.  Unlike SCAN, this can hold up other clients.  O(N) in all keys."""
-    everything = pattern == b"*"
-    found = [key for key in list(db.values) if everything or matches(pattern, key)]
+    found = matching(pattern, db.values)
     if db.expires:
         found = [key for key in found if not db.peek_expired(key)]
     return found
@@ -91,9 +90,7 @@ def scan(db: Database, cursor: bytes, *words: bytes) -> list[object]:
     next_cursor, names = scanning.scan_buckets(db.scan, start, options.count)
 
     found = []
-    for name in names:
-        if not options.fits(name):
-            continue
+    for name in matching(options.pattern, names):
         value = db.peek(name)
         if value is None:  # the key has expired
             continue

@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from miniredis.errors import RedisError, SyntaxFault
-from miniredis.keyspace.glob import matches
 from miniredis.numbers import integer
 
 COUNT_DEFAULT = 10
@@ -27,9 +26,6 @@ class ScanOptions:
     pattern: bytes | None = None
     type: bytes | None = None
     values: bool = True
-
-    def fits(self, name: bytes) -> bool:
-        return self.pattern is None or matches(self.pattern, name)
 
 
 def parse_cursor(text: bytes) -> int:
@@ -66,7 +62,7 @@ def parse_options(words: Sequence[bytes], *, with_type: bool = False, of_hash: b
             if options.count < 1:
                 raise SyntaxFault
         elif name == b"MATCH":
-            options.pattern = None if value == b"*" else value
+            options.pattern = value
         elif name == b"TYPE" and with_type:
             options.type = value.lower()
         else:

@@ -16,6 +16,7 @@ from miniredis.commands._reply_limits import check_count, check_size
 from miniredis.commands.options import counted_keys, named_options
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.errors import RedisError, SyntaxFault, WrongType
+from miniredis.keyspace.glob import matching
 from miniredis.numbers import INT64_MAX, integer_between
 from miniredis.values.indexing import index_if_large
 from miniredis.values.sets import Set
@@ -132,7 +133,7 @@ def sscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
     else:
         next_cursor = 0
         found = list(stored.members())
-    return reply(next_cursor, [member for member in found if options.fits(member)])
+    return reply(next_cursor, matching(options.pattern, found))
 
 
 # -- random members -----------------------------------------------------------------------------------------------

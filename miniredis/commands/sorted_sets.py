@@ -20,6 +20,7 @@ from miniredis.commands.options import counted_keys
 from miniredis.commands.scanning import parse_cursor, parse_options, scan_buckets
 from miniredis.commands.scanning import reply as scan_reply
 from miniredis.errors import RedisError, SyntaxFault
+from miniredis.keyspace.glob import matching
 from miniredis.numbers import INT64_MAX, INT64_MIN, float_number, format_float, integer, integer_between
 from miniredis.values.indexing import index_if_large
 from miniredis.values.sorted_sets import Pair, SortedSet
@@ -286,19 +287,19 @@ def zscan(db: Database, key: bytes, cursor: bytes, *words: bytes) -> list[object
         return scan_reply(0, [])
     options = parse_options(words)
 
-    if stored.encoding == "listpack":
-        found = [(member, format_float(score)) for score, member in stored.order]
+    is_packed = stored.encoding == "listpack"
+    if is_packed:
         position = 0
+        members = [member for _, member in stored.order]
     else:
         index = stored.members_index(db.engine.bucket_seed)
         position, members = scan_buckets(index.scan, position, options.count)
-        found = [(member, b"%.17g" % stored.scores[member]) for member in members]  # as Redis: not the shortest text
 
     items: list[bytes] = []
-    for member, score_text in found:
-        if options.fits(member):
-            items.append(member)
-            items.append(score_text)
+    for member in matching(options.pattern, members):
+        score = stored.scores[member]
+        items.append(member)
+        items.append(format_float(score) if is_packed else b"%.17g" % score)  # as Redis: not always the shortest text
     return scan_reply(position, items)
 
 
@@ -345,6 +346,8 @@ def _take(db: Database, name: str, key: bytes, stored: SortedSet, count: int) ->
         taken = stored.remove_slice(0, min(count, size))
     else:
         taken = stored.remove_slice(max(size - count, 0), size)[::-1]
+    if count > 1:
+        index_if_large(stored, db.engine.bucket_seed)
     db.changed(key, name, len(taken))
     db.removed_if_empty(key, stored)
     return taken

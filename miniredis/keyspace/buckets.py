@@ -192,13 +192,13 @@ def index_of(keys: Collection[bytes], seed: int) -> Buckets:
     return index
 
 
-_REVERSED_BYTES = [int(f"{byte:08b}"[::-1], 2) for byte in range(256)]
+_REVERSED_BYTES = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 
 
 def _reversed_bits(number: int) -> int:
     """Return the lowest 64 bits of `number` in reverse order."""
     data = (number & CURSOR_MASK).to_bytes(8, "little")
-    return int.from_bytes(bytes(_REVERSED_BYTES[byte] for byte in data), "big")
+    return int.from_bytes(data.translate(_REVERSED_BYTES), "big")
 
 
 keep_former_names(globals())

@@ -8,6 +8,7 @@ Source: Redis 7.2 `util.c`, stringmatchlen.  Unclosed brackets are treated as th
 """
 
 import re
+from collections.abc import Iterable
 from functools import lru_cache
 
 
@@ -26,6 +27,13 @@ def compiled(pattern: bytes, ignore_case: bool = False) -> re.Pattern[bytes]:
 def matches(pattern: bytes, text: bytes, ignore_case: bool = False) -> bool:
     """Return whether the whole of `text` fits `pattern`."""
     return compiled(pattern, ignore_case).fullmatch(text) is not None
+
+
+def matching(pattern: bytes | None, texts: Iterable[bytes]) -> list[bytes]:
+    """Return those of `texts` that fit `pattern`, or all of them if there is no pattern."""
+    if pattern is None or pattern == b"*":
+        return list(texts)
+    return list(filter(compiled(pattern).fullmatch, texts))
 
 
 class CompiledPatterns(dict[bytes, re.Pattern[bytes]]):
