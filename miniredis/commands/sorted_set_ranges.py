@@ -312,6 +312,7 @@ def _remove(db: Database, key: bytes, stored: SortedSet, positions: tuple[int, i
     if start >= stop:
         return 0
     removed = len(stored.remove_slice(start, stop))
+    index_if_large(stored, db.engine.bucket_seed)
     db.changed(key, event, removed)
     db.removed_if_empty(key, stored)
     return removed

@@ -20,7 +20,7 @@ INDEXED_ENCODINGS = {Set: "hashtable", Hash: "hashtable", SortedSet: "skiplist"}
 
 
 def index_if_large(value: Any, seed: int) -> None:
-    """Give a large value its index.  Call this after a command has created a collection, or has added to one."""
+    """Give a large value its index.  Call this after creating a collection, adding to one, or removing a slice."""
     if type(value) in INDEXED_ENCODINGS and value.index is None and len(value) > UNINDEXED_MAX:
         for _ in index_in_steps(value, seed):
             pass

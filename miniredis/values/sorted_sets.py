@@ -29,6 +29,7 @@ from miniredis.keyspace.buckets import Buckets, index_of
 from serving.shrinking import CHECKED_LENGTHS, shrink
 
 PLAIN_MAX = 2048  # with more pairs, moving them costs more than a SortedList's bookkeeping
+DISCARD_COST = 8  # to take one member out of the index costs about as much as to put so many into a new one
 
 Pair = tuple[float, bytes]
 """(score, member)"""
@@ -153,15 +154,22 @@ class SortedSet:
         return True
 
     def remove_slice(self, start: int, stop: int) -> list[Pair]:
-        """Take out, and return, the pairs from position `start` up to `stop`."""
+        """Take out, and return, the pairs from position `start` up to `stop`.
+
+        A large removal drops the index, so the caller must then call `index_if_large`.
+        """
         pairs: list[Pair] = self.order[start:stop]
         del self.order[start:stop]
         scores = self.scores
-        index = self.index
         for _, member in pairs:
             del scores[member]
-            if index is not None:
-                index.discard(member)
+
+        if len(pairs) * DISCARD_COST > len(scores):
+            self.index = None  # a running scan can go on in a new index, since its cursor fits a table of any size
+        elif self.index is not None:
+            for _, member in pairs:
+                self.index.discard(member)
+
         if len(scores) in CHECKED_LENGTHS or len(pairs) > 1:
             shrink(scores)
         if self.element_bytes is not None:
