@@ -252,8 +252,7 @@ def corners(shape: Shape) -> tuple[int, int]:
     height = shape.half_height_m / EARTH_RADIUS_M / RADIANS
     edge_latitude = abs(shape.latitude) + height
     half_angle = shape.half_width_m / EARTH_RADIUS_M / 2
-    is_too_wide = half_angle >= cos(edge_latitude * RADIANS) / 2
-    if edge_latitude >= LATITUDE_MAX or is_too_wide:
+    if edge_latitude >= LATITUDE_MAX or half_angle >= cos(edge_latitude * RADIANS) / 2:  # too high, or very wide
         return WHOLE_MAP
 
     # This is the formula of `distance_m`, solved for the longitude.
