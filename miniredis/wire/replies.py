@@ -29,6 +29,7 @@ Source: RESP3 specification (antirez, 2018); Redis 7.2 `networking.c`, the addRe
 from collections.abc import Callable, Iterable, Sequence
 from io import BytesIO
 from itertools import chain
+from operator import countOf
 from typing import Any
 
 from miniredis.errors import RedisError
@@ -185,10 +186,8 @@ def decode_nested(data: bytes) -> Any:
 def _array(values: Sequence[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
     """Encode an array, a map, a set or a push.  Its first line has `sign` and `count`, and `values` follow."""
     first_line = b"%b%d\r\n" % (sign, count)
-    if len(values) > FEW_ELEMENTS and type(values[0]) is bytes:
-        strings = _short_strings(values)
-        if strings is not None:
-            return b"".join((first_line, strings, b"\r\n"))
+    if len(values) > FEW_ELEMENTS and type(values[0]) is bytes and countOf(map(type, values), bytes) == len(values):
+        return _strings(first_line, values)
 
     parts = [first_line]
     for value in values:
@@ -200,24 +199,23 @@ def _array(values: Sequence[Any], count: int, sign: bytes, encode: Callable[[Any
     return b"".join(parts)
 
 
-def _short_strings(values: Sequence[Any]) -> bytes | None:
-    """Encode `values` by one join, without the last line end.  Return None unless all of them are short strings."""
-    try:
-        headers = [BULK_HEADERS[len(value)] for value in values if type(value) is bytes]
-    except IndexError:
-        return None
-    if len(headers) < len(values):
-        return None
-
+def _strings(first_line: bytes, values: Sequence[bytes]) -> bytes:
+    """Encode an array of nothing but strings.  One join is faster than to format each of them."""
     # Strings of one length, as ids often are, have the same text between them.
-    header = headers[0]
-    if headers == [header] * len(headers):
-        return header + b"\r\n" + (b"\r\n%b\r\n" % header).join(values)
+    size = len(values[0])
+    if len(values[-1]) == size and countOf(map(len, values), size) == len(values):
+        header = b"$%d\r\n" % size
+        separator = b"\r\n" + header
+        return b"".join((first_line, header, separator.join(values), b"\r\n"))
 
-    lines = headers * 2
-    lines[0::2] = headers
+    try:
+        headers = [BULK_HEADERS[len(value)] for value in values]
+    except IndexError:  # a long string
+        headers = [b"$%d" % len(value) for value in values]
+    lines = [b""] * (2 * len(values) + 1)  # the last one stays empty, so that the last value gets its line end
+    lines[0:-1:2] = headers
     lines[1::2] = values
-    return b"\r\n".join(lines)
+    return first_line + b"\r\n".join(lines)
 
 
 def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Callable[[Any], bytes]) -> bytes:
