@@ -99,7 +99,7 @@ def latency_histogram(session: Session, *names: bytes) -> dict[bytes, Any]:
         for row in (parent, *dict.fromkeys(parent.subcommands.values())):
             counters = engine.stats.commands.get(row.name)
             name = row.name.encode()
-            if counters and name not in histograms:
+            if counters is not None and counters.calls and name not in histograms:
                 histograms[name] = {b"calls": counters.calls, b"histogram_usec": cumulative(counters)}
     return histograms
 
@@ -125,8 +125,8 @@ def cumulative(counters: CommandStats) -> dict[int, int]:
     """Return how many calls took at most each bound.  A bound that adds no calls is left out."""
     buckets: dict[int, int] = {}
     total = 0
-    for duration in sorted(counters):
-        total += counters[duration]
+    for duration, calls in sorted(counters.histogram.items()):
+        total += calls
         index = bisect_left(BOUNDS_US, duration)
         bound_us = BOUNDS_US[index] if index < len(BOUNDS_US) else BOUNDS_US[-1]
         buckets[bound_us] = total
