@@ -8,7 +8,7 @@ Source: Redis 7.2 `t_set.c`.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
@@ -243,13 +243,22 @@ def _operands(db: Database, keys: Iterable[bytes]) -> list[Set | None]:
     return [db.read(key, Set) for key in keys]
 
 
-def _common(sets: Sequence[Set | None]) -> tuple[Set, Iterable[bytes]]:
-    """Return the smallest of `sets`, and the members that all sets share, in the order of the smallest."""
+def _common(sets: Sequence[Set | None], from_both_ends: bool = False) -> tuple[Set, Iterable[bytes]]:
+    """Return the smallest of `sets`, and the members that all sets share, in the order of the smallest.
+
+    from_both_ends   takes its oldest and its newest members in turn, for a caller that stops early.  Sets that have grown
+                     over time often share only their old members, or only their new ones
+    """
     present = sorted((operand for operand in sets if operand is not None), key=len)
     if len(present) < len(sets):
         return Set(), ()
     smallest, *others = present
-    members: Iterable[bytes] = smallest.members() if smallest.encoding == "intset" else smallest  # LIMIT needs no copy
+    members: Iterable[bytes] = smallest
+    if from_both_ends:
+        in_turn = chain.from_iterable(zip(smallest, reversed(smallest), strict=True))
+        members = islice(in_turn, len(smallest))  # the two ends meet in the middle
+    elif smallest.encoding == "intset":
+        members = smallest.members()
     for other in others:
         if other is not smallest:
             members = filter(other.__contains__, members)
@@ -305,8 +314,8 @@ def sintercard(db: Database, numkeys: bytes, *words: bytes) -> int:
     for _, value in named_options(words[key_count:], with_value=(b"LIMIT",)):
         limit = integer_between(value, 0, INT64_MAX, "ERR LIMIT can't be negative")
 
-    _, members = _common(_operands(db, keys))
-    return sum(1 for _ in islice(members, limit or None))
+    _, members = _common(_operands(db, keys), from_both_ends=limit > 0)
+    return len(list(islice(members, limit or None)))
 
 
 @command("SINTERSTORE destination key [key ...]", WRITE | DENYOOM)
