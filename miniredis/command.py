@@ -87,6 +87,7 @@ class Command:
 
     __slots__ = (
         "arity",
+        "blocks",
         "docstring",
         "fewest",
         "find_keys",
@@ -117,6 +118,7 @@ class Command:
         self.flags = Flag(0)
         self.writes = False  # WRITE in flags, for the hot path: a look at an IntFlag takes 0.3 µs
         self.reads = False  # READONLY in flags
+        self.blocks = False  # BLOCKING in flags
         self.runs_program = name.startswith(("eval", "fcall"))  # it runs Lua: a script or a function
         self.since = "1.0.0"
         self.arity = -2  # the words of a request, with the name: n means exactly n, and -n at least n
@@ -201,6 +203,7 @@ def command(
         row.since = since
         row.writes = bool(flags & Flag.WRITE)
         row.reads = bool(flags & Flag.READONLY)
+        row.blocks = bool(flags & Flag.BLOCKING)
         row.arity = arity_of(usage) if arity is None else arity
         if not row.subcommands:
             row.fewest = abs(row.arity)
