@@ -1,6 +1,7 @@
 """`mini bench ...`: each command measures one of our servers beside the real one, in the same run."""
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -59,8 +60,8 @@ def show(lines: Iterable[str]) -> None:
     click.echo("\n".join(lines))
 
 
-def show_and_save(benchmark: ModuleType, results: object, json_file: Path | None) -> None:
-    show(benchmark.lines(results))
+def show_and_save(benchmark: ModuleType, results: object, json_file: Path | None, **layout: bool) -> None:
+    show(benchmark.lines(results, **layout))
     if json_file:
         json_file.write_text(json.dumps(benchmark.as_json(results), indent=1) + "\n")
 
@@ -99,6 +100,38 @@ def redis(
         show_and_save(costs, costs.run(size, note), json_file)
     else:
         show_and_save(benchmark, benchmark.run(size, note, only_jobs), json_file)
+
+
+@bench.command("redis-commands", context_settings={"show_default": True})
+@rounds_option(5)
+@click.option("--cells", metavar="REGEX", default="", help="Only the cells whose name or family matches: 'BITOP|^geo'.")
+@click.option("--all", "all_cells", is_flag=True, help="Print all cells, and not only the worst.")
+@click.option("--seed", default=1, help="Another seed gives other data.")
+@click.option("--scale", default=1.0, type=click.FloatRange(0.2, 5), help="Make all values so many times as large.")
+@click.option(
+    "--other-mini",
+    type=click.Path(exists=True, dir_okay=False, executable=True, resolve_path=True),
+    help="The command `mini` of another version, which is measured in the same rounds.",
+)
+@json_option
+def redis_commands(
+    rounds: int, cells: str, all_cells: bool, seed: int, scale: float, other_mini: str | None, json_file: Path | None
+) -> None:
+    """Measure the CPU time of each data command in miniredis and redis-server, and compare their replies."""
+    from lab.bench.redis.commands import report, sweep
+    from lab.bench.redis.commands.cells import CELLS
+
+    try:
+        pattern = re.compile(cells)
+    except re.error as error:
+        raise click.BadParameter(f"not a regular expression: {error}", param_hint="--cells") from None
+    chosen = [cell for cell in CELLS if pattern.search(cell.name) or pattern.search(cell.family)]
+    if not chosen:
+        raise click.BadParameter("no cell matches; a name looks like 'GET string, large'", param_hint="--cells")
+    results = sweep.run(chosen, rounds, seed, scale, note, other_mini)
+    show_and_save(report, results, json_file, all_cells=all_cells)
+    if results.faults:
+        raise click.ClickException("a cell has failed; see FAULT at the top of the report")
 
 
 @bench.command("redis-replication", context_settings={"show_default": True})

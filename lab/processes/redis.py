@@ -79,12 +79,18 @@ def redis_server(*directives: str, save: str = "") -> Iterator[Peer]:
 
 
 @contextmanager
-def mini_redis(*directives: str, save: str = "") -> Iterator[Peer]:
-    """Run miniredis with the durability that `redis_server` has.  It saves snapshots only if `save` names save points."""
+def mini_redis(*directives: str, save: str = "", mini: str | None = None) -> Iterator[Peer]:
+    """Run miniredis with the durability that `redis_server` has.  It saves snapshots only if `save` names save points.
+
+    `mini` is the command of another installation, which is run instead of this one.
+    """
     durability = ("--save", save, *fast_arguments("redis"))
 
     def command(port: int, directory: Path) -> list[str]:
-        return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *directives)
+        options = ("--port", str(port), "--dir", str(directory), *durability, *directives)
+        if mini:  # with the PYTHONPATH of a child, it would import our packages instead of its own
+            return ["env", "-u", "PYTHONPATH", mini, "redis", "start", *options]
+        return mini_redis_command(*options)
 
     with running("mini-redis", command, redis_answers) as peer:
         yield peer
