@@ -116,7 +116,8 @@ def resident_bytes() -> int:
     if not LINUX:
         return memory_bytes(os.getpid(), "Rss")
     try:
-        _total_pages, resident_pages, *_ = Path("/proc/self/statm").read_text().split()
+        with open("/proc/self/statm", "rb", buffering=0) as file:  # `Path.read_text` takes several times as long
+            _total_pages, resident_pages, *_ = file.read().split()
         return int(resident_pages) * PAGE
     except OSError:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024

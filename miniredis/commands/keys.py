@@ -250,28 +250,28 @@ def _expire(
     db: Database, name: str, key: bytes, text: bytes, unit_ms: int, since_ms: int, options: tuple[bytes, ...]
 ) -> int:
     """Let `key` expire `text` units after `since_ms`, and return 1 if the time was set.  `name` is the command's."""
-    conditions = _expire_conditions(options)
+    conditions = _expire_conditions(options) if options else None
     duration_ms = integer(text) * unit_ms
     if not INT64_MIN <= duration_ms <= INT64_MAX - since_ms:
         raise RedisError(f"ERR invalid expire time in '{name}' command")
     at_ms = since_ms + duration_ms
     if db.find_to_write(key) is None:
         return 0
-    current_ms = db.expires_at(key)
-
-    # Do nothing if a condition fails.  For GT and LT, a key without an expiry has an infinite time to live.
-    if current_ms is None:
-        if b"XX" in conditions or b"GT" in conditions:
-            return 0
-    else:
-        if b"NX" in conditions:
-            return 0
-        if b"GT" in conditions and at_ms <= current_ms:
-            return 0
-        if b"LT" in conditions and at_ms >= current_ms:
-            return 0
+    if conditions and not _conditions_hold(conditions, db.expires_at(key), at_ms):
+        return 0
     db.let_expire(key, at_ms, *options)
     return 1
+
+
+def _conditions_hold(conditions: set[bytes], current_ms: int | None, at_ms: int) -> bool:
+    """Return whether an expiry may change from `current_ms` to `at_ms`.  For GT and LT, no expiry counts as infinite."""
+    if current_ms is None:
+        return b"XX" not in conditions and b"GT" not in conditions
+    if b"GT" in conditions:
+        return at_ms > current_ms
+    if b"LT" in conditions:
+        return at_ms < current_ms
+    return b"NX" not in conditions
 
 
 def _expire_conditions(options: tuple[bytes, ...]) -> set[bytes]:

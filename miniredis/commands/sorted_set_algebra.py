@@ -12,7 +12,7 @@ Source: Redis 7.2 `t_zset.c`, zunionInterDiffGenericCommand.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -142,11 +142,10 @@ def intersection(operands: Sequence[Operand], options: _Options) -> Scores:
 
 def difference(operands: Sequence[Operand], options: _Options) -> Scores:
     first, *others = operands
-    result: Scores = {}
-    for member, score in first.items():
-        if not any(member in scores for scores in others):
-            result[member] = 1.0 if score is None else score
-    return result
+    members: Iterable[bytes] = first
+    for other in others:
+        members = [member for member in members if member not in other]
+    return {member: _times(first[member], 1.0) for member in members}
 
 
 Combination = Callable[[Sequence[Operand], _Options], Scores]
@@ -264,5 +263,7 @@ def zintercard(db: Database, *arguments: bytes) -> int:
     for _, value in named_options(words, with_value=(b"LIMIT",)):
         limit = integer_between(value, 0, INT64_MAX, "ERR LIMIT can't be negative")
     smallest, *others = sorted(operands, key=len)
-    shared = (member for member in smallest if all(member in scores for scores in others))
-    return sum(1 for _ in islice(shared, limit or None))
+    shared: Iterable[bytes] = smallest
+    for other in others:
+        shared = filter(other.__contains__, shared)
+    return len(list(islice(shared, limit or None)))

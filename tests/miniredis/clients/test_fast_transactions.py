@@ -91,3 +91,19 @@ def test_each_command_that_must_not_be_queued_needs_the_session():
     """The fast path recognises these commands by that."""
     special = [row for row in COMMANDS.values() if row.name in UNQUEUED or Flag.NO_MULTI in row.flags]
     assert special and [row.name for row in special if not row.takes_session] == []
+
+
+def test_a_transaction_on_the_fast_path_is_one_unit_at_one_time(monkeypatch):
+    """Each reading of the clock takes a second here, so an ordinary pipeline would be cut, and the key would expire."""
+    redis = Redis()
+    redis.client.connection = Mock()
+    for line in ("MULTI", "SET a 1 PX 10", *["INCR n"] * 10, "GET a"):
+        redis.ask(line)
+
+    def slow_clock():
+        redis.clock.us += 1_000_000
+        return redis.clock.us
+
+    monkeypatch.setattr(redis.clock, "monotonic_us", slow_clock)
+    assert redis.ask("EXEC") == ["OK", *range(1, 11), "1"]
+    assert [len(unit) for unit in redis.written] == [11]

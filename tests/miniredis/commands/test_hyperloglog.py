@@ -108,3 +108,12 @@ def test_forged_registers_overflow_the_count_as_in_redis(run, count):
     redis = Redis()
     redis("SET", "h", b"HYLL" + bytes(11) + b"\x80" + (run * 0o01010101).to_bytes(3, "little") * 4096)
     assert redis("PFCOUNT", "h") == redis("PFCOUNT", "h") == b":%d\r\n" % count
+
+
+@pytest.mark.parametrize("command", ["PFCOUNT", "PFMERGE"])
+def test_the_first_bad_key_decides_the_error(command):
+    redis = Redis()
+    redis("SET", "corrupt", NEW + b"\x80")
+    redis("SET", "text", "x")
+    assert redis(command, "corrupt", "text").startswith(b"-INVALIDOBJ")
+    assert redis(command, "text", "corrupt").startswith(b"-WRONGTYPE")

@@ -115,6 +115,14 @@ def test_a_range_counts_from_either_end(start, stop, expected):
     assert filled(*"abcd")("LRANGE", "l", start, stop) == array(*expected)
 
 
+@pytest.mark.parametrize(("start", "stop"), [(64, 70), (65, 70), (150, 299), (290, 999), (299, 299)])
+def test_a_range_in_the_middle_leaves_the_list_as_it_was(start, stop):
+    elements = [f"e{number}" for number in range(300)]
+    redis = filled(*elements)
+    assert redis("LRANGE", "l", start, stop) == array(*elements[start : stop + 1])
+    assert whole(redis) == array(*elements)
+
+
 def test_linsert_lset_and_lrem_work_in_the_middle():
     redis = filled("a", "b", "a", "c", "a")
     assert [redis("LINSERT", "l", "BEFORE", "b", "x"), redis("LINSERT", "l", "AFTER", "none", "x")] == [

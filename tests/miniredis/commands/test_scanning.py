@@ -130,3 +130,22 @@ def test_a_cursor_of_thousands_of_digits_is_judged_by_its_value():
     redis = Redis()
     assert redis("SCAN", "1" * 5000) == b"-ERR invalid cursor\r\n"
     assert redis("SCAN", "0" * 5000) == b"*2\r\n$1\r\n0\r\n*0\r\n"
+
+
+@pytest.mark.parametrize("removal", ["ZREMRANGEBYSCORE z 0 1999", "ZREMRANGEBYRANK z 0 1999", "ZPOPMIN z 2000"])
+@pytest.mark.parametrize("unindexed_max", [1000, 5000])
+def test_a_scan_goes_on_after_a_large_removal_has_replaced_the_index(monkeypatch, removal, unindexed_max):
+    monkeypatch.setattr("miniredis.values.indexing.UNINDEXED_MAX", unindexed_max)
+    redis = Redis()
+    redis("ZADD", "z", *(word for number in range(6000) for word in (number, number)))
+    stored = redis.client.database.values[b"z"]
+    old_index = stored.index
+    cursor, found = redis.ask("ZSCAN z 0 COUNT 2000")
+
+    redis.ask(removal)
+    assert stored.index is not old_index
+    assert (stored.index is not None) == (len(stored) > unindexed_max)
+    while cursor != "0":
+        cursor, items = redis.ask(f"ZSCAN z {cursor} COUNT 500")
+        found += items
+    assert set(map(int, found)) >= set(range(2000, 6000))

@@ -271,3 +271,11 @@ def test_an_expired_set_counts_as_none():
     redis("PEXPIRE", "s", 100)
     redis.advance(101)
     assert [redis("SCARD", "s"), redis("SUNION", "s"), redis("SADD", "s", "b")] == [b":0\r\n", b"*0\r\n", b":1\r\n"]
+
+
+@pytest.mark.parametrize("size", [1, 2, 5, 6])
+def test_sintercard_with_a_limit_counts_each_member_once(size):
+    redis = Redis()
+    for key in ("a", "b"):
+        redis("SADD", key, *range(size))
+    assert redis.ask("SINTERCARD 2 a b LIMIT 100") == size

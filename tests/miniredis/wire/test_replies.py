@@ -81,3 +81,19 @@ def test_many_strings_of_one_length_are_joined_and_read_the_same(values, odd):
     reader = hiredis.Reader()
     reader.feed(encode2(values))
     assert reader.gets() == values
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [b"ab"] * 9,
+        [b""] * 9,
+        [b"x" * 2000] * 9,
+        [b"ab", b"", b"a\r\nc", b"%b", b"ab"],
+        [b"a", b"b", b"x" * 1024, b"c", b"d"],
+        [b"a", b"b", None, b"c", b"d"],
+        [b"a", b"b", Encoded(b":1\r\n"), bytearray(b"c"), b"d"],
+    ],
+)
+def test_an_array_that_begins_with_a_string_is_the_sum_of_its_elements(values):
+    assert encode2(values) == b"*%d\r\n" % len(values) + b"".join(map(encode2, values))
