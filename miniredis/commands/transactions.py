@@ -17,11 +17,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from miniredis.clients.fast import may_exec_fast, run_fast
-from miniredis.command import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE, Command, command
+from miniredis.command import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE, command
 from miniredis.errors import RedisError
 from miniredis.wire.replies import NO_REPLY, NULL_ARRAY, OK, Encoded, Status
-from miniredis.wire.requests import Request
 
 if TYPE_CHECKING:
     from miniredis.session import Session
@@ -56,29 +54,21 @@ def exec_(session: Session) -> Any:
     session.engine.pause.waits_for_exec = session.engine.pause.what is None
     session.engine.told_time_us = None  # TIME reads the clock only once in a transaction
     try:
-        if may_exec_fast(session, queued):
-            run_fast(session, [request for _, request in queued], for_exec=True)
-        else:
-            _run_queued(session, queued)
+        for row, request in queued:
+            # The permissions may have changed since the command was queued.  `fast_commands` follows each such change.
+            is_always_permitted = session.fast_commands.get(request[0]) is row
+            try:
+                if not is_always_permitted:
+                    session.engine.acl.check(session, row, request)
+            except RedisError as error:
+                _, last_request = queued[-1]
+                _deny(session, error, is_last=request is last_request)
+            else:
+                session.reply(session.carry_out(row, request))
     finally:
         session.in_exec = False
         session.engine.pause.waits_for_exec = False
     return NO_REPLY
-
-
-def _run_queued(session: Session, queued: list[tuple[Command, Request]]) -> None:
-    """Run the commands of a transaction in order, and queue their replies."""
-    for row, request in queued:
-        # The permissions may have changed since the command was queued.  `fast_commands` follows each such change.
-        is_always_permitted = session.fast_commands.get(request[0]) is row
-        try:
-            if not is_always_permitted:
-                session.engine.acl.check(session, row, request)
-        except RedisError as error:
-            _, last_request = queued[-1]
-            _deny(session, error, is_last=request is last_request)
-        else:
-            session.reply(session.carry_out(row, request))
 
 
 def _deny(session: Session, error: RedisError, is_last: bool) -> None:

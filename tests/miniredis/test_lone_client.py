@@ -42,6 +42,7 @@ async def test_replies_wait_again_as_soon_as_the_log_is_switched_on():
         await waits_for_the_turn(live, client, "PING")
         assert await waits_for_the_turn(live, client, "CONFIG", "SET", "appendonly", "yes")
         assert await waits_for_the_turn(live, client, "SET", "k", "v")
+        await waits_for_the_turn(live, client, "CONFIG", "SET", "appendonly", "no")  # or the server could not stop yet
 
 
 async def test_replies_wait_while_a_replica_needs_the_changes():

@@ -16,6 +16,8 @@ ABORTED = "-EXECABORT Transaction discarded because of"
 # The lines that begin with `!` come from another client.  Each story ends with a part of the reply to its last line.
 STORIES = {
     "no error": ("MULTI; SET a 1; incr a; GeT a; PING; SELECT 1; GET a; EXEC", "*6\r\n+OK\r\n:2\r\n$1\r\n2\r\n+PONG"),
+    "only data commands": ("MULTI; SET a 1; INCR a; EXPIRE a 9; LRANGE l 0 1; EXEC", "*4\r\n+OK\r\n:2\r\n:1\r\n*0"),
+    "empty": ("MULTI; EXEC", "*0"),
     "discarded": ("MULTI; SET a 1; DISCARD; GET a", "$-1"),
     "reset": ("MULTI; SET a 1; RESET; GET a", "$-1"),
     "a command fails": ("MULTI; SET a x; INCR a; LPUSH a 1; SET b 1; EXEC", "kind of value\r\n+OK"),
@@ -56,7 +58,7 @@ def outcome(story, fast_paths):
         reply = redis(*line.removeprefix("!").split(), client=client)
         seen += [redis.said(other), redis.client.last_command, reply]
     counters = redis.ask("INFO stats commandstats errorstats latencystats keyspace clients", client=observer)
-    return *reversed(seen), redis.written, counters, redis.ask("ACL LOG", client=observer)
+    return *reversed(seen), redis.written, sorted(counters.splitlines()), redis.ask("ACL LOG", client=observer)
 
 
 @pytest.mark.heavy
@@ -79,12 +81,13 @@ def test_a_slot_that_moves_after_multi_redirects_the_transaction(fast_paths, las
     assert (redis.ask(last), len(redis.engine.databases[0])) == ("MOVED 12182 127.0.0.1:97", 0)
 
 
-def test_only_exec_takes_the_plain_path_and_is_checked(monkeypatch):
+@pytest.mark.parametrize(("read", "checks"), [("GET a", 0), ("BLPOP l 0", 1)])
+def test_only_an_unusual_exec_takes_the_plain_path_and_is_checked(monkeypatch, read, checks):
     redis = Redis()
     monkeypatch.setattr(fast, "run_checked", Mock(wraps=fast.run_checked))
     redis.engine.acl.check = Mock(wraps=redis.engine.acl.check)
-    assert [redis.ask(line) for line in ("MULTI", "SET a 1", "GET a", "EXEC")][-1] == ["OK", "1"]
-    assert (fast.run_checked.call_count, redis.engine.acl.check.call_count) == (1, 1)
+    assert [redis.ask(line) for line in ("MULTI", "SET a 1", read, "EXEC")][-1][0] == "OK"
+    assert (fast.run_checked.call_count, redis.engine.acl.check.call_count) == (checks, checks)
 
 
 def test_each_command_that_must_not_be_queued_needs_the_session():
