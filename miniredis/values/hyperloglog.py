@@ -509,6 +509,8 @@ def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
         current = unpack(bytes(data[HEADER:]))
         data[HEADER:] = pack(union(current, registers))
         return
+    if data[HEADER:] == NEW[HEADER:] and _fill_empty(data, registers, sparse_max):
+        return
     walk = SparseWalk()
     for register in _higher(registers, registers_of(data)):
         run = registers[register]
@@ -516,6 +518,40 @@ def raise_registers(data: bytearray, registers: bytes, sparse_max: int) -> None:
             set_dense(data, register, run)
         else:
             set_sparse(data, register, run, sparse_max, walk)
+
+
+def _fill_empty(data: bytearray, registers: bytes, sparse_max: int) -> bool:
+    """Give an empty sparse value the bytes that it would get if `registers` were set one by one.  This is a fast path.
+
+    Returns False, and changes nothing, if only those single steps can tell whether the value stays sparse.
+    """
+    nonzero = registers.translate(None, b"\0")
+    if not nonzero or max(nonzero) > VALUE_MAX:
+        return False
+
+    *gaps, last_gap = map(len, registers.translate(_IS_NONZERO).split(b"\1"))
+    runs = bytearray()
+    for gap, value in zip(gaps, nonzero, strict=True):
+        if gap:
+            runs += zeros(gap)
+        runs += values(value, 1)
+        if not gap and len(runs) > 1:
+            _join_values(runs, len(runs) - 2)
+    if last_gap:
+        runs += zeros(last_gap)
+
+    size = HEADER + len(runs)
+    if size <= sparse_max < size + PASSING_BYTES:
+        return False
+    data[HEADER:] = runs
+    mark_stale(data)
+    if size > sparse_max:
+        make_dense(data)
+    return True
+
+
+_IS_NONZERO = bytes(byte > 0 for byte in range(256))
+PASSING_BYTES = 3  # between two steps, a value may also have a run that is not joined yet, and an XZERO run at its end
 
 
 def _higher(registers: bytes, others: bytes) -> list[int]:

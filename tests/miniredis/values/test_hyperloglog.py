@@ -1,5 +1,6 @@
 """The registers in both encodings, and how far the estimate is off."""
 
+from itertools import compress
 from random import Random
 
 import pytest
@@ -134,3 +135,23 @@ def test_a_walk_that_jumps_ahead_changes_the_same_bytes_as_one_from_the_start():
         changed = hyperloglog.set_sparse(walking, *hyperloglog.place(element), 3000, hyperloglog.SparseWalk())
         assert (hyperloglog.add(jumping, element, 3000), jumping) == (changed, walking)
     assert hyperloglog.walk_towards(jumping, REGISTERS // 2).first > 0.4 * REGISTERS
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_an_empty_value_is_filled_as_if_register_by_register(seed):
+    random = Random(seed)
+    registers = bytearray(hyperloglog.REGISTERS)
+    for start in random.sample([0, 1, 70, 200, 5000, 16_300, 16_372], 4):
+        registers[start : start + 12] = random.choices([0, 1, 1, 1, 2, 32], k=12)
+
+    for sparse_max in (0, *range(45, 75), 3000):
+        expected = bytearray(hyperloglog.NEW)
+        walk = hyperloglog.SparseWalk()
+        for register in compress(range(hyperloglog.REGISTERS), registers):
+            if expected[hyperloglog.ENCODING_BYTE] == hyperloglog.DENSE:
+                hyperloglog.set_dense(expected, register, registers[register])
+            else:
+                hyperloglog.set_sparse(expected, register, registers[register], sparse_max, walk)
+        filled = bytearray(hyperloglog.NEW)
+        hyperloglog.raise_registers(filled, bytes(registers), sparse_max)
+        assert filled[HEADER:] == expected[HEADER:]
