@@ -438,6 +438,8 @@ class Settings:
                 option = self.table.named[name.lower()]
                 if not option.hidden:
                     found.setdefault(name.lower(), (name, self.text(name)))
+        if len(found) <= 1:  # the usual case, which needs no walk through the table
+            return list(found.values())
         return [found[name] for name in self.table.named if name in found]
 
     def set(self, changes: Mapping[str, str] | Iterable[tuple[str, str]], *, protected: bool = False) -> None:
