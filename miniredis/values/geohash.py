@@ -62,7 +62,7 @@ class Cell(NamedTuple):
     def scores(self) -> tuple[int, int]:
         """The first score inside the cell, and the first score after it."""
         size = 4 ** (STEPS - self.step)
-        first = self.bits * size
+        first = interleaved(self.x, self.y) * size
         return first, first + size
 
     def moved(self, east: int, north: int) -> Cell:
@@ -77,23 +77,23 @@ class Cell(NamedTuple):
 
     @property
     def area(self) -> Area:
-        side = 1 << self.step
-        return Area(
-            WORLD.west + self.x / side * (WORLD.east - WORLD.west),
-            WORLD.south + self.y / side * (WORLD.north - WORLD.south),
-            WORLD.west + (self.x + 1) / side * (WORLD.east - WORLD.west),
-            WORLD.south + (self.y + 1) / side * (WORLD.north - WORLD.south),
-        )
+        x, y, step = self
+        west = _edge(x, step, LONGITUDE_MAX)
+        south = _edge(y, step, LATITUDE_MAX)
+        east = _edge(x + 1, step, LONGITUDE_MAX)
+        north = _edge(y + 1, step, LATITUDE_MAX)
+        return Area(west, south, east, north)
 
 
-def _spread(number: int) -> int:
-    """Return `number` with a zero bit before each of its bits.  That is the same as reading its binary digits in base 4."""
-    return int(f"{number:b}", 4)
+def _edge(index: int, step: int, limit: float) -> float:
+    """Return the coordinate at which the cell `index` begins, on an axis from -`limit` to `limit`."""
+    return -limit + index / (1 << step) * (2 * limit)
 
 
 def interleaved(x: int, y: int) -> int:
     """Return a number whose bits are those of `x` and `y` in turn.  This is also called Z-order, or a Morton code."""
-    return (_spread(x) << 1) | _spread(y)
+    # To read binary digits in base 4 puts a zero bit before each of them.
+    return (int(f"{x:b}", 4) << 1) | int(f"{y:b}", 4)
 
 
 X_BITS = interleaved(0xFFFF_FFFF, 0)
@@ -130,7 +130,7 @@ def decode(score: float) -> tuple[float, float]:
 def _centre(index: int, limit: float) -> float:
     """Return the centre of the smallest cell number `index` on an axis from `-limit` to `limit`, in degrees.
 
-    This is the arithmetic of `Cell.area`.  A search decodes hundreds of scores, so no Cell is built.
+    This is the arithmetic of `_edge`.  A search decodes hundreds of scores, so it saves those two calls.
     """
     low = -limit + index / SIDE * (2 * limit)
     high = -limit + (index + 1) / SIDE * (2 * limit)
@@ -317,9 +317,11 @@ def cells_around(shape: Shape) -> Iterator[Cell]:
 
 def _covers(centre: Cell, searched: Area) -> bool:
     """Return whether the neighbours of `centre` reach as far as `searched` in every direction."""
+    x, y, step = centre
+    side = 1 << step  # the map wraps around
     return (
-        centre.moved(0, 1).area.north >= searched.north
-        and centre.moved(0, -1).area.south <= searched.south
-        and centre.moved(1, 0).area.east >= searched.east
-        and centre.moved(-1, 0).area.west <= searched.west
+        _edge((y + 1) % side + 1, step, LATITUDE_MAX) >= searched.north
+        and _edge((y - 1) % side, step, LATITUDE_MAX) <= searched.south
+        and _edge((x + 1) % side + 1, step, LONGITUDE_MAX) >= searched.east
+        and _edge((x - 1) % side, step, LONGITUDE_MAX) <= searched.west
     )

@@ -35,6 +35,9 @@ from typing import Any
 from miniredis.errors import RedisError
 from miniredis.numbers import format_float
 
+Encoders = dict[type, Callable[[Any], bytes]]
+"""For each type of reply, the function that encodes it."""
+
 
 class Status(str):
     """A simple string: short, one line."""
@@ -183,7 +186,7 @@ def decode_nested(data: bytes) -> Any:
     return value()
 
 
-def _array(values: Sequence[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
+def _array(values: Sequence[Any], count: int, sign: bytes, encoders: Encoders) -> bytes:
     """Encode an array, a map, a set or a push.  Its first line has `sign` and `count`, and `values` follow."""
     first_line = b"%b%d\r\n" % (sign, count)
     if len(values) > FEW_ELEMENTS and type(values[0]) is bytes and countOf(map(type, values), bytes) == len(values):
@@ -195,7 +198,7 @@ def _array(values: Sequence[Any], count: int, sign: bytes, encode: Callable[[Any
             size = len(value)
             parts.append(BULK_FORMATS[size] % value if size < 1024 else encode_bulk(value))
         else:
-            parts.append(encode(value))
+            parts.append(encoders[type(value)](value))
     return b"".join(parts)
 
 
@@ -238,8 +241,8 @@ def _flat_with_texts(pairs: Pairs) -> list[Any]:
     return flat
 
 
-RESP2: dict[type, Callable[[Any], bytes]] = {}
-RESP3: dict[type, Callable[[Any], bytes]] = {}
+RESP2: Encoders = {}
+RESP3: Encoders = {}
 
 
 def encode2(value: Any) -> bytes:
@@ -252,7 +255,7 @@ def encode3(value: Any) -> bytes:
     return RESP3[type(value)](value)
 
 
-ALIKE: dict[type, Callable[[Any], bytes]] = {
+ALIKE: Encoders = {
     int: encode_integer,
     bytes: encode_bulk,
     bytearray: encode_bulk,
@@ -265,18 +268,18 @@ ALIKE: dict[type, Callable[[Any], bytes]] = {
 RESP2.update(
     {
         **ALIKE,
-        list: lambda values: _array(values, len(values), b"*", encode2),
-        tuple: lambda values: _array(values, len(values), b"*", encode2),
+        list: lambda values: _array(values, len(values), b"*", RESP2),
+        tuple: lambda values: _array(values, len(values), b"*", RESP2),
         type(None): lambda _: b"$-1\r\n",
         bool: lambda value: b":1\r\n" if value else b":0\r\n",
         float: lambda value: encode_bulk(format_float(value)),
         LongDouble: lambda value: encode_bulk(value.printed()),
-        dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", encode2),
-        SetReply: lambda value: _array(value, len(value), b"*", encode2),
-        Pairs: lambda value: _array(_flat_with_texts(value), 2 * len(value), b"*", encode2),
-        MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
+        dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", RESP2),
+        SetReply: lambda value: _array(value, len(value), b"*", RESP2),
+        Pairs: lambda value: _array(_flat_with_texts(value), 2 * len(value), b"*", RESP2),
+        MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", RESP2),
         NestedMap: lambda value: _nested_map(value, b"*%d\r\n", b"*2\r\n", encode2),
-        Push: lambda value: _array(value, len(value), b"*", encode2),
+        Push: lambda value: _array(value, len(value), b"*", RESP2),
         _NullArray: lambda _: b"*-1\r\n",
         Verbatim: encode_text,
         BigNumber: lambda value: encode_bulk(value),
@@ -287,23 +290,23 @@ RESP2.update(
 RESP3.update(
     {
         **ALIKE,
-        list: lambda values: _array(values, len(values), b"*", encode3),
-        tuple: lambda values: _array(values, len(values), b"*", encode3),
+        list: lambda values: _array(values, len(values), b"*", RESP3),
+        tuple: lambda values: _array(values, len(values), b"*", RESP3),
         type(None): lambda _: b"_\r\n",
         bool: lambda value: b"#t\r\n" if value else b"#f\r\n",
         float: lambda value: b",%b\r\n" % format_float(value),
         LongDouble: lambda value: b",%b\r\n" % value.printed(),
-        dict: lambda value: _array(_flat(value.items()), len(value), b"%", encode3),
-        SetReply: lambda value: _array(value, len(value), b"~", encode3),
-        Pairs: lambda value: _array(value, len(value), b"*", encode3),
-        MapReply: lambda value: _array(_flat(value), len(value), b"%", encode3),
+        dict: lambda value: _array(_flat(value.items()), len(value), b"%", RESP3),
+        SetReply: lambda value: _array(value, len(value), b"~", RESP3),
+        Pairs: lambda value: _array(value, len(value), b"*", RESP3),
+        MapReply: lambda value: _array(_flat(value), len(value), b"%", RESP3),
         NestedMap: lambda value: _nested_map(value, b"%%%d\r\n", b"", encode3),
-        Push: lambda value: _array(value, len(value), b">", encode3),
+        Push: lambda value: _array(value, len(value), b">", RESP3),
         _NullArray: lambda _: b"_\r\n",
         Verbatim: lambda text: _verbatim(text),
         BigNumber: lambda value: b"(%b\r\n" % value,
         Attributed: lambda reply: (
-            _array(_flat(reply.attributes.items()), len(reply.attributes), b"|", encode3) + encode3(reply.value)
+            _array(_flat(reply.attributes.items()), len(reply.attributes), b"|", RESP3) + encode3(reply.value)
         ),
     }
 )
@@ -314,7 +317,7 @@ def _verbatim(text: Verbatim) -> bytes:
     return b"=%d\r\n%b:%b\r\n" % (len(data) + 4, text.kind.encode(), data)
 
 
-class _ErrorEncoders(dict[type, Callable[[Any], bytes]]):
+class _ErrorEncoders(Encoders):
     """A table of encoders that adds each subclass of RedisError when it is first seen."""
 
     def __missing__(self, kind: type) -> Callable[[Any], bytes]:
