@@ -81,7 +81,7 @@ def bench(no_aims: bool = False) -> None:
     "--quick", is_flag=True, help="Send a fifth of the requests.  The figures are rough.  It takes 4 to 10 minutes."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
-@click.option("--only-jobs", is_flag=True, help="Measure only scripts, a large set, and commands that compute.")
+@click.option("--only-jobs", is_flag=True, help="Measure only the scripts of job queues and rate limiters.")
 @click.option("--settings", is_flag=True, help="Measure instead what maxmemory, a password and other settings cost.")
 @json_option
 def redis(
@@ -134,6 +134,16 @@ def redis_commands(
         raise click.ClickException("a cell has failed; see FAULT at the top of the report")
 
 
+@bench.command("redis-fsync")
+@rounds_option(5)
+@click.option("--requests", default=1000, show_default=True, type=COUNT, help="The SETs of each client in a round.")
+def redis_fsync(rounds: int, requests: int) -> None:
+    """Measure the SETs of miniredis and redis-server if both sync their append-only file before each reply."""
+    from lab.bench.redis import fsync as benchmark
+
+    show(benchmark.run(rounds, requests, note))
+
+
 @bench.command("redis-replication", context_settings={"show_default": True})
 @rounds_option(3)
 @click.option("--requests", default=100_000, type=COUNT, help="SETs without a pipeline; five times as many with one.")
@@ -149,7 +159,7 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
 @rounds_option(3)
 @click.option("--rows", default="", help=ONLY + "json,sessions,hashes,lists,sets,sorted-sets,stream,migrate.")
 def redis_data(rounds: int, rows: str) -> None:
-    """Measure miniredis and redis-server on an application's data: writes, snapshots, starts and MIGRATE."""
+    """Measure miniredis and redis-server on an application's data: writes, a start from them, and MIGRATE."""
     from lab.bench.redis import stored_data as benchmark
 
     show(benchmark.run(named(rows, {name: name for name in benchmark.ROWS}, "--rows"), rounds, note))

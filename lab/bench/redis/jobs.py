@@ -1,4 +1,4 @@
-"""The rows of `mini bench redis` that are whole jobs: the scripts of real libraries, a large set, and commands that compute.
+"""The rows of `mini bench redis` that are whole jobs: the scripts of real libraries.
 
 Their clients are slower than a server.  So the rate says little, and the figure is the server's CPU time for each job.
 """
@@ -11,7 +11,6 @@ from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from random import Random
 from typing import NamedTuple
 
 from redis import Redis
@@ -19,15 +18,12 @@ from redis import Redis
 from lab.bench.compiler import output_of
 from lab.bench.machine import with_cpu
 from lab.bench.printer import Aim, Measured, compared, judged, medians, table
-from lab.bench.redis.datasets import Request
 from lab.bench.runner import Note, Samples, collect
 from lab.processes.child import ChildError
 from lab.processes.peer import Peer
 
 REAL = "redis-server"
 DEADLINE_S = 300
-MEMBERS = 300_000
-BATCH = 1000
 NODE_MODULES = Path(__file__).parents[3] / "tests/java/redis/node_modules"  # `make test-redis-node` fills it
 PUSH_NUMBERS = """
 local numbers = {}
@@ -45,9 +41,6 @@ class Job(NamedTuple):
     repeats: int  # jobs in one measurement
     library: str = ""  # the client library, if it may be missing
     times_max: int = 0  # the aim: at most so many times the CPU time of redis-server
-
-
-# -- scripts ----------------------------------------------------------------------------------------------------------
 
 
 def node(*arguments: str) -> list[str]:
@@ -87,74 +80,12 @@ def fractions(client: Redis, port: int, count: int) -> Work:
     return lambda: [push(["numbers"], [1_700_000_000 + second]) for second in range(count)]
 
 
-# -- a large set ------------------------------------------------------------------------------------------------------
-
-
-def sadd(client: Redis, port: int, count: int) -> Work:
-    """Prepare `count` requests that each add BATCH new members."""
-    batches = [[b"member:%d" % (batch * BATCH + number) for number in range(BATCH)] for batch in range(count)]
-    return lambda: [client.sadd("large", *batch) for batch in batches]
-
-
-def sunionstore(client: Redis, port: int, count: int) -> Work:
-    sadd(client, port, MEMBERS // BATCH)()
-    return lambda: [client.sunionstore(f"copy:{number}", ["large"]) for number in range(count)]
-
-
-def restore(client: Redis, port: int, count: int) -> Work:
-    sadd(client, port, MEMBERS // BATCH)()
-    payload = client.dump("large")
-    assert isinstance(payload, bytes)
-    return lambda: [client.restore(f"copy:{number}", 0, payload) for number in range(count)]
-
-
-# -- commands that compute --------------------------------------------------------------------------------------------
-
-
-def pipelined(client: Redis, requests: list[Request]) -> Work:
-    """Prepare one pipeline, so that system calls hide little of the commands' own time."""
-    pipeline = client.pipeline(transaction=False)
-    queue: Callable[..., object] = pipeline.execute_command
-    for request in requests:
-        queue(*request)
-    return pipeline.execute
-
-
-def visitors(client: Redis, port: int, count: int) -> Work:
-    """Prepare PFADDs for twenty counters, which stay in the sparse encoding."""
-    requests: list[Request] = [
-        ("PFADD", f"visitors:{number % 20}", *(f"user{number}.{each}@example.com" for each in range(10)))
-        for number in range(count)
-    ]
-    return pipelined(client, requests)
-
-
-def prices(client: Redis, port: int, count: int) -> Work:
-    return pipelined(client, [("HINCRBYFLOAT", "sales", number % 50, number / 100) for number in range(count)])
-
-
-def nearby(client: Redis, port: int, count: int) -> Work:
-    """Prepare searches that each find 84 of 10,000 places."""
-    random = Random(1)
-    places: list[Request] = [
-        ("GEOADD", "shops", random.uniform(10, 11), random.uniform(50, 51), number) for number in range(10_000)
-    ]
-    pipelined(client, places)()
-    return pipelined(client, [("GEOSEARCH", "shops", "FROMLONLAT", 10.5, 50.5, "BYRADIUS", 5, "km", "ASC")] * count)
-
-
 JOBS = {
     "BullMQ adds and completes a job": Job(bullmq, 2000, "bullmq", times_max=4),
     "the same with addBulk, 500 at once": Job(partial(bullmq, bulk=500), 2000, "bullmq"),
     "limits, a hit of the moving window": Job(partial(moving_window, cost=1), 3000, "limits"),
     "limits, a hit that costs 5,000": Job(partial(moving_window, cost=5000), 50, "limits", times_max=3),
     "a script pushes 1,000 different fractions": Job(fractions, 100, times_max=3),
-    f"SADD of {BATCH:,} members, up to {MEMBERS:,}": Job(sadd, MEMBERS // BATCH),
-    f"SUNIONSTORE of {MEMBERS:,} members": Job(sunionstore, 1),
-    f"RESTORE of {MEMBERS:,} members": Job(restore, 1),
-    "PFADD of ten visitors": Job(visitors, 3000),
-    "HINCRBYFLOAT of a price": Job(prices, 10_000),
-    "GEOSEARCH within 5 km": Job(nearby, 300),
 }
 
 

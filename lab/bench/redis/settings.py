@@ -4,22 +4,20 @@ A server with the setting and one without it take many short turns, because the 
 seconds.  One client sends pipelines, so that system calls hide little of the cost.  The figure is the server's CPU time.
 """
 
-import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from itertools import count
-from select import select
 from typing import Any, NamedTuple
 
 from lab.bench.machine import facts, with_cpu
 from lab.bench.printer import Line, compared, heading, medians, table
+from lab.bench.redis.connection import Connection
 from lab.bench.redis.replication import REAL, SERVERS, TURNS, Start
-from lab.bench.redis.rows import ALLKEYS_LRU, BENCHMARK_DEADLINE_S, EVERYSEC, Size
+from lab.bench.redis.rows import ALLKEYS_LRU, EVERYSEC, Size
 from lab.bench.runner import Note, Samples, collect
-from lab.faults.redis.wire import Command, as_bytes, encode
-from lab.processes.child import ChildError
+from lab.faults.redis.wire import Command, as_bytes
 from lab.processes.peer import Peer
 
 PIPELINE = 100  # requests
@@ -27,7 +25,6 @@ _QUEUED_SETS = PIPELINE - 2  # with MULTI and EXEC, they fill a pipeline
 KEYS = 25_000  # that each server is given first; they do not fit into SMALL_LIMIT
 SMALL_LIMIT = "3mb"
 VALUE = b"x" * 100
-READ_BYTES = 1 << 16
 PASSWORD = "secret"
 USER_RULES = ("on", f">{PASSWORD}", "~app:*", "+@all", "-@dangerous")
 SHARE = 0.1  # each load sends this part of the requests of a row of rows.py
@@ -83,43 +80,6 @@ LOADS: dict[Load, str] = {
     transaction: "Transactions (MULTI, INCR of a new key, EXPIRE, EXEC)",
     sets_in_transaction: f"Transactions of {_QUEUED_SETS} SETs of a new key",
 }
-
-
-class Connection:
-    """Sends a pipeline in one write.  redis-py would cut it into parts, and so cause more reads in the server."""
-
-    def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), BENCHMARK_DEADLINE_S)
-        self.replies = self.socket.makefile("rb")
-
-    def ask(self, *requests: Command) -> None:
-        """Send all `requests`, and then wait for their replies.  Raises ChildError if one of them fails."""
-        self.socket.sendall(b"".join(map(encode, requests)))
-        for _ in requests:
-            self._skip_reply()
-
-    def _skip_reply(self) -> None:
-        line = self.replies.readline()
-        if not line or line.startswith(b"-"):
-            raise ChildError(f"a request has failed: {line.decode().strip() or 'the connection has ended'}")
-        if line.startswith(b"*"):
-            for _ in range(int(line[1:])):
-                self._skip_reply()
-        elif line.startswith(b"$") and line != b"$-1\r\n":
-            self.replies.read(int(line[1:]) + len(b"\r\n"))
-
-    def discard_messages(self) -> None:
-        """Read what has arrived for a subscriber, so that it does not pile up in the server."""
-        while True:
-            readable, _, _ = select([self.socket], [], [], 0)
-            if not readable:
-                return
-            if not self.socket.recv(READ_BYTES):
-                raise ChildError("the server has disconnected the subscriber")
-
-    def close(self) -> None:
-        self.replies.close()
-        self.socket.close()
 
 
 class Client:

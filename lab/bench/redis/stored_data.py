@@ -1,11 +1,9 @@
-"""`mini bench redis-data`: what an application's data costs on its way to the disk and back, and to another server.
+"""`mini bench redis-data`: what it costs to log an application's data, to load the log, and to move a large value.
 
 Each dataset of datasets.py takes these steps on a new server.  The figure of each is the server's CPU time.
 
     writes       a pipeline stores the data, with an append-only file
-    snapshot     SAVE
     replay       a start from the append-only file, less the start of an empty server
-    start        a start from the snapshot, less the start of an empty server
 
 The last table moves one large value with MIGRATE.  Nobody is served while the source encodes it.
 """
@@ -29,12 +27,6 @@ MIGRATE_TIMEOUT_MS = 60_000
 STEPS = {
     "writes_s": f"Writes in pipelines of {PIPELINE}, with an append-only file",
     "replay_s": "A start from the append-only file",
-    "snapshot_s": "A snapshot by SAVE",
-    "start_s": "A start from the snapshot",
-}
-AIMS = {
-    ("json", "snapshot_s"): [Aim("snapshot_s", 2, against=REAL)],
-    ("json", "start_s"): [Aim("start_s", 3, against=REAL)],
 }
 MIGRATE_AIM = Aim("source_s", 0.3)
 
@@ -48,10 +40,9 @@ def write(peer: Peer, requests: Sequence[Request]) -> None:
             pipeline.execute()
 
 
-def start_cpu_s(peer: Peer, *directives: str) -> float:
-    """Stop a server, and start it with these further directives.  Return its CPU seconds when it has loaded its data."""
+def start_cpu_s(peer: Peer) -> float:
+    """Stop a server, and start it again.  Return its CPU seconds when it has loaded its data."""
     peer.child.stop()
-    peer.child.command += directives
     peer.child.start()
     longest_wait_until_loaded(peer)
     return cpu_seconds(peer.child)
@@ -68,13 +59,10 @@ def store_and_load(start: Start, requests: Sequence[Request]) -> dict[str, float
     with start("--appendonly", "yes", "--auto-aof-rewrite-percentage", "0", "--enable-debug-command", "yes") as peer:
         empty_s = start_cpu_s(peer)
         _, figures["writes_s"] = with_cpu([peer.child], partial(write, peer, requests))
-        with client_of(peer) as client:
-            _, figures["snapshot_s"] = with_cpu([peer.child], client.save)
         written = digest_of(peer)
-        for figure, appendonly in (("replay_s", "yes"), ("start_s", "no")):
-            figures[figure] = max(start_cpu_s(peer, "--appendonly", appendonly) - empty_s, 0)
-            if digest_of(peer) != written:
-                raise ChildError(f"{peer.child.name} has other data after a start with appendonly {appendonly}")
+        figures["replay_s"] = max(start_cpu_s(peer) - empty_s, 0)
+        if digest_of(peer) != written:
+            raise ChildError(f"{peer.child.name} has other data after a start")
     return figures
 
 
@@ -101,10 +89,7 @@ def run(names: Sequence[str], rounds: int, note: Note, share: float = 1.0) -> li
     found = collect(rounds, rows, SERVERS, store_and_load, note)
     out = heading(f"Medians of {rounds} interleaved rounds. A start does not count what an empty server needs for it.")
     for figure, caption in STEPS.items():
-        lines = {
-            title: compared(measured, figure, REAL) | judged(measured, *AIMS.get((name, figure), []))
-            for name, (title, measured) in zip(datasets, found.items(), strict=True)
-        }
+        lines = {title: compared(measured, figure, REAL) for title, measured in found.items()}
         out += table(f"{caption}: CPU seconds.", lines)
     if "migrate" in names:
         text = large_json(round(MIGRATED_BYTES * share))

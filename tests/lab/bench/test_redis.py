@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.bench.redis import cluster, jobs, replication, stored_data
+from lab.bench.redis import cluster, fsync, jobs, replication, stored_data
 from lab.bench.redis import rows as redis
 from lab.bench.redis.datasets import DATASETS
 from lab.bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
@@ -104,7 +104,6 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
 
 @pytest.mark.slow
 def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr(jobs, "MEMBERS", 2000)
     monkeypatch.setattr(jobs, "JOBS", {title: job._replace(repeats=2) for title, job in jobs.JOBS.items()})
     monkeypatch.setattr(jobs, "NODE_MODULES", tmp_path)
     monkeypatch.delenv("NODE_PATH", raising=False)
@@ -136,18 +135,41 @@ def test_replication_is_measured_and_judged(monkeypatch):
 
 
 @pytest.mark.slow
-def test_each_dataset_is_written_saved_and_loaded_again(monkeypatch):
+def test_each_dataset_is_written_and_loaded_again(monkeypatch):
     monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
     report = "\n".join(stored_data.run(stored_data.ROWS, 1, lambda _: None, share=0.002))
     assert report.count("| 100 hashes with six fields") == len(stored_data.STEPS)
-    assert "snapshot <=2 of redis-server" in report and "source <=0.3 s" in report
+    assert "source <=0.3 s" in report
 
 
 @pytest.mark.slow
 def test_our_server_keeps_an_applications_data_through_both_kinds_of_start():
-    """The benchmark compares DEBUG DIGEST after each start.  There are enough keys for the fast paths."""
+    """There are enough keys for the fast paths."""
     requests = [each for dataset in DATASETS.values() for each in stored_data.requests_of(dataset, 0.02)[1]]
-    assert stored_data.store_and_load(OURS.start, requests).keys() == stored_data.STEPS.keys()
+    with OURS.start("--appendonly", "yes", "--enable-debug-command", "yes") as peer:
+        stored_data.write(peer, requests)
+        written = stored_data.digest_of(peer)
+        redis.say(peer.port, (b"SAVE",))
+        for appendonly in ("yes", "no"):
+            peer.child.command += ["--appendonly", appendonly]
+            stored_data.start_cpu_s(peer)
+            assert stored_data.digest_of(peer) == written
+
+
+@pytest.mark.slow
+def test_both_servers_sync_before_each_reply_in_the_report_on_the_fsync(monkeypatch):
+    policies = []
+
+    def measure(peer, *arguments, **options):
+        with replication.client_of(peer) as client:
+            policies.append((client.config_get("appendonly"), client.config_get("appendfsync")))
+        return real_measure(peer, *arguments, **options)
+
+    real_measure = fsync.measure
+    monkeypatch.setattr(fsync, "measure", measure)
+    result = CliRunner().invoke(main, ["bench", "redis-fsync", "--rounds", "1", "--requests", "10"])
+    assert "| SET from 50 clients" in result.output and "| SET from one client" in result.output
+    assert policies == [({"appendonly": "yes"}, {"appendfsync": "always"})] * 4
 
 
 def test_a_benchmark_without_its_client_library_says_how_to_get_it(monkeypatch):

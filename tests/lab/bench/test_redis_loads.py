@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from redis import Redis
 
 from cli.main import main
-from lab.bench.redis import cluster, jobs, rows, settings, stored_data, streams
+from lab.bench.redis import cluster, rows, settings, stored_data, streams
 from lab.processes.child import ChildError
 from lab.processes.redis import redis_server
 
@@ -78,14 +78,6 @@ def test_all_clients_of_a_cluster_node_fill_their_pipelines(unmeasured):
 def test_an_applications_data_is_written_in_pipelines_of_a_hundred(monkeypatch):
     monkeypatch.setattr(stored_data, "client_of", without_retries)
     assert windows(lambda peer: stored_data.write(peer, [("SET", "k", "v")] * 250), 1, 100) == [100]
-
-
-def test_commands_that_compute_are_sent_in_one_pipeline():
-    def load(peer):
-        with without_retries(peer) as client:
-            jobs.prices(client, peer.port, 1000)()
-
-    assert windows(load, 1, 1000) == [1000]
 
 
 @pytest.mark.parametrize("load", settings.LOADS)

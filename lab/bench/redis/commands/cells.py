@@ -8,6 +8,7 @@ that are separated by a semicolon are sent in one write, and are timed together.
 
 from typing import NamedTuple
 
+from lab.bench.redis.commands.data import without_number
 from lab.bench.redis.commands.replies import Comparison, any_order, exact, only_type
 from lab.bench.redis.rows import ALLKEYS_LRU, EVERYSEC
 
@@ -32,6 +33,17 @@ class Row(NamedTuple):
         str, ...
     ] = ()  # the request of each further client, which then gets one message for each request
     directives: tuple[str, ...] = ()  # if there are any, the cell gets new servers
+
+    @property
+    def words(self) -> set[str]:
+        """The words of all templates."""
+        templates = f"{self.stored} {self.before} {self.request} {self.after}"
+        return set(map(without_number, templates.replace(";", " ").split()))
+
+    @property
+    def changes_size(self) -> bool:
+        """Whether the repetitions of a turn may add up in one stored value."""
+        return bool(self.before or self.after) and "key" not in self.words
 
 
 def on_a_copy(request: str, source: str, first_change: str, daily: tuple[str, ...] = ()) -> Row:
@@ -98,12 +110,12 @@ BITMAPS = (
 )
 
 HYPERLOGLOGS = (
-    on_a_copy("PFADD key new", "hll", "PFADD key new2"),
-    on_a_copy("PFADD key new", "fuller_hll", "PFADD key new2")._replace(sizes=SMALL),
+    on_a_copy("PFADD key new", "hll", "PFADD key new#2"),
+    on_a_copy("PFADD key new", "fuller_hll", "PFADD key new#2")._replace(sizes=SMALL),
     Row("PFADD hll member"),
-    on_a_copy("PFADD key 20_new", "hll", "PFADD key new2")._replace(exception=BOTH),
+    on_a_copy("PFADD key 20_new", "hll", "PFADD key new#2")._replace(exception=BOTH),
     Row("PFADD hll 1000_uuids", LARGE, exception=LARGE),
-    on_a_copy("PFADD key new; PFCOUNT key", "hll", "PFADD key new2"),
+    on_a_copy("PFADD key new; PFCOUNT key", "hll", "PFADD key new#2"),
     Row("PFCOUNT hll"),
     Row("PFCOUNT 7_hlls"),
     Row("PFCOUNT 7_fuller_hlls", SMALL),
@@ -250,7 +262,7 @@ GEO = (
     Row("GEOADD places position member"),
     Row("GEOPOS places member"),
     Row("GEOHASH places member"),
-    Row("GEODIST places member member2 KM"),
+    Row("GEODIST places member member#2 KM"),
     Row("GEOSEARCH places FROMLONLAT position BYRADIUS 5 KM ASC", title="GEOSEARCH places within 5 km"),
     Row("GEOSEARCH places FROMLONLAT position BYRADIUS 20 KM ASC COUNT 10", title="GEOSEARCH places, nearest 10"),
     Row("GEOSEARCH places FROMMEMBER member BYBOX 10 10 KM ASC WITHDIST WITHCOORD", title="GEOSEARCH places in a box"),
@@ -358,13 +370,22 @@ def serialized(kind: str) -> tuple[Row, ...]:
 
 PERSISTENCE = (
     *(row for kind in CONVERTED for row in serialized(kind)),
+    Row("SAVE", LARGE, stored="keyspace", title="SAVE keyspace"),
+    Row("DEBUG RELOAD NOSAVE", LARGE, before="SAVE", after="DBSIZE", stored="keyspace", title="load keyspace"),
     Row("DEBUG LOADAOF", LARGE, after="DBSIZE", stored="keyspace hash zset", title="load AOF", directives=EVERYSEC),
 )
 
+
+def sets_in_a_transaction(count: int) -> Row:
+    """Return the row of a pipeline of SETs, as redis-py sends it by default."""
+    sets = "; ".join(f"SET member#{number} phrase#{number}" for number in range(count))
+    return Row(f"MULTI; {sets}; EXEC", stored="keyspace", title=f"MULTI; {count:,} SETs; EXEC")
+
+
 TRANSACTIONS = (
     Row("MULTI; INCR key; EXPIRE key ttl; EXEC", SMALL, daily=SMALL),
-    Row(f"MULTI; {'SET member phrase; ' * 20}EXEC", SMALL, daily=SMALL, title="MULTI; 20 SETs; EXEC"),
-    Row(f"MULTI; {'SET member phrase; ' * 1000}EXEC", LARGE, title="MULTI; 1,000 SETs; EXEC"),
+    sets_in_a_transaction(20)._replace(sizes=SMALL, daily=SMALL),
+    sets_in_a_transaction(1000)._replace(sizes=LARGE),
     Row("WATCH string; GET string; MULTI; SET string text; EXEC"),
     Row("WATCH members; UNWATCH"),
     Row("MULTI; SET key phrase; DISCARD", SMALL),

@@ -1,6 +1,7 @@
 """The data of `mini bench redis-commands`: what the lower-case words in a cell's request stand for.
 
 A word in STORED is a key that is filled before the cell begins.  A word in ARGUMENTS is drawn anew for each repetition.
+Within a repetition, a word keeps its value; `member#2` is a second draw of `member`.
 All data follows from a seed.  Texts have unequal lengths, because equal ones would flatter a server's shortcuts.
 """
 
@@ -55,6 +56,10 @@ class Size(NamedTuple):
 
 SMALL = Size("small", elements=20, text_bytes=200, saved_keys=2500)
 LARGE = Size("large", elements=10_000, text_bytes=1_000_000, saved_keys=1)
+
+
+def without_number(word: str) -> str:
+    return word.partition("#")[0]
 
 
 class Data:
@@ -130,7 +135,7 @@ class Data:
             arguments: list[Word] = []
             for word in request.split():
                 if word not in drawn:
-                    drawn[word] = self._draw(word)
+                    drawn[word] = self._draw(without_number(word))
                 arguments += drawn[word]
             requests.append(as_bytes(arguments))
         return requests
@@ -311,11 +316,9 @@ ARGUMENTS: dict[str, Callable[[Data], Words]] = {
     # Keys and members.  `key` is deleted after each turn.
     "key": lambda data: [data.name()],
     "new": lambda data: [data.name()],
-    "new2": lambda data: [data.name()],
     "20_new": lambda data: data.names(20),
     "1000_uuids": lambda data: [str(UUID(bytes=data.random.randbytes(16))) for _ in range(1000)],
     "member": lambda data: [next(data.shuffled_members)],
-    "member2": lambda data: [data.random.choice(data.members)],
     "members": Data.some_members,
     "all_members": lambda data: data.members,
     "pattern": lambda data: [f"{data.random.choice(NAMES)}:*"],

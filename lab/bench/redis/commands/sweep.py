@@ -7,7 +7,9 @@ Other processes can only add to that time, so the cheapest rounds count.  The cl
 core.  Otherwise the same request costs up to three times as much, depending on where the kernel runs them.
 """
 
+import math
 import os
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
@@ -30,7 +32,7 @@ from lab.processes.redis import mini_redis
 OTHER = "other mini"
 CHEAPEST = 2  # rounds that count
 TURN_S = 0.01  # of the slowest server's CPU time
-REPETITIONS_MAX = 20  # in a turn; more would change the size of a small value too much
+REPETITIONS_MAX = 100  # in a turn
 PIPELINE = 500  # requests that fill keys
 DIRECTIVES = ("--enable-debug-command", "yes")
 
@@ -102,11 +104,10 @@ class Client:
 
 def fill(clients: Mapping[str, Client], row: Row, data: Data) -> None:
     """Give each server the keys that `row` needs, and no others."""
-    words = " ".join((row.stored, row.before, row.request, row.after)).replace(";", " ").split()
-    requests = [request for word in STORED if word in words for request in data.filling(word)]
+    requests = [request for word in STORED if word in row.words for request in data.filling(word)]
     for client in clients.values():
         client.fill(requests)
-    if "payload" in words:
+    if "payload" in row.words:
         (data.payload,) = clients[REAL].connection.ask(as_bytes(["DUMP", row.stored])).values
 
 
@@ -119,7 +120,10 @@ def warm_up(clients: Mapping[str, Client], row: Row, data: Data) -> int:
         client.take_turn(first)
         _, cpu_s = with_cpu([client.child], partial(client.take_turn, second))
         longest_s = max(longest_s, cpu_s)
-    return max(1, min(int(TURN_S / longest_s), REPETITIONS_MAX, data.size.elements))
+    count = min(math.ceil(TURN_S / longest_s), REPETITIONS_MAX)
+    if row.changes_size:  # a value must neither run empty nor grow to many times its size
+        count = min(count, data.size.elements)
+    return count
 
 
 def measure(peers: Mapping[str, Peer], row: Row, data: Data, rounds: int) -> dict[str, float]:
@@ -146,7 +150,7 @@ def measure(peers: Mapping[str, Peer], row: Row, data: Data, rounds: int) -> dic
 @contextmanager
 def on_one_core() -> Iterator[None]:
     """Pin this thread, and the processes that it starts, to one core.  Raises OSError if the system cannot."""
-    if not hasattr(os, "sched_setaffinity") or not hasattr(os, "sched_getaffinity"):
+    if sys.platform != "linux":
         raise OSError("this benchmark needs Linux, because it pins the servers to one core")
     cores = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {max(cores)})
