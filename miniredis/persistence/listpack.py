@@ -59,8 +59,10 @@ UNPORTABLE_LENGTHS = frozenset(size - LONG_HEAD for size in PADDED_BACK_LENGTHS)
 _from_bytes = int.from_bytes  # each look-up of a class method makes a new object
 _SMALL_NUMBERS = [b"%d" % number for number in range(128)]
 _INTEGER_WIDTHS = {0xF1: 2, 0xF2: 3, 0xF3: 4, 0xF4: 8}  # in bytes, by the entry's first byte
-_INTEGER_FORMS = [(2 ** (8 * width - 1), bytes([kind]), width) for kind, width in _INTEGER_WIDTHS.items()]
-"""For each width: the lowest positive number that does not fit, the first byte, and the width."""
+_INTEGER_FORMS = [
+    (2 ** (8 * width - 1), bytes([kind]), width, bytes([width + 1])) for kind, width in _INTEGER_WIDTHS.items()
+]
+"""For each width: the lowest positive number that does not fit, the first byte, the width, and the back length."""
 
 
 # -- writing -----------------------------------------------------------------------------------
@@ -104,9 +106,9 @@ def encode_integer(number: int) -> bytes:
     if -(2**12) <= number < 2**12:
         bits = number & 0x1FFF  # two's complement in 13 bits
         return ((INTEGER_13_BITS << 8) | bits).to_bytes(2, "big") + b"\x02"
-    for limit, kind, width in _INTEGER_FORMS:
+    for limit, kind, width, back_length in _INTEGER_FORMS:
         if -limit <= number < limit:
-            return kind + number.to_bytes(width, "little", signed=True) + b"%c" % (width + 1)
+            return kind + number.to_bytes(width, "little", signed=True) + back_length
     raise AssertionError(f"{number} does not fit 64 bits")
 
 
@@ -161,7 +163,7 @@ def size_of(values: Iterable[bytes | bytearray]) -> int:
 def decode(data: bytes) -> list[bytes]:
     """Return the elements of a listpack.  Every length and back length is checked.  Raises Damaged."""
     end = len(data) - 1
-    stated_size = int.from_bytes(data[:4], "little")
+    stated_size = _from_bytes(data[:4], "little")
     if end < HEADER or stated_size != len(data):
         raise Damaged("a listpack whose size is not the size it states", 0)
     if not data.endswith(END):
@@ -208,7 +210,7 @@ def decode(data: bytes) -> list[bytes]:
             at = after + len(back)
 
     # The count in the header must match, unless it is COUNT_UNKNOWN.
-    stated = int.from_bytes(data[4:6], "little")
+    stated = _from_bytes(data[4:6], "little")
     if stated not in (COUNT_UNKNOWN, len(values)):
         raise Damaged(f"a listpack of {len(values)} elements that states {stated}", 4)
     return values

@@ -485,7 +485,7 @@ def scored_members(items: list[bytes]) -> list[tuple[bytes, float]]:
     """Return the pairs of a sorted set from `items`, which alternates members and scores.  Raises Damaged."""
     if len(items) % 2:
         raise Damaged("a sorted set whose last member has no score", 0)
-    return [(member, _score_of(text)) for member, text in zip(items[::2], items[1::2], strict=True)]
+    return list(zip(items[::2], map(_score_of, items[1::2]), strict=True))
 
 
 def _score_of(text: bytes) -> float:

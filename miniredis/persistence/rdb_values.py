@@ -98,8 +98,9 @@ def _let_expire(value: Hash, deadlines: Iterable[tuple[bytes, int]]) -> None:
 
 def make_sorted_set(pairs: list[tuple[bytes, float]], limits: Limits, *, packed: bool = False) -> SortedSet:
     """Build a sorted set from pairs of a member and its score."""
-    if any(math.isnan(score) for _, score in pairs):
-        raise Damaged("a score that is not a number", 0)
+    for _, score in pairs:
+        if math.isnan(score):
+            raise Damaged("a score that is not a number", 0)
     small = len(pairs) <= limits.zset_max_listpack_entries
     if small and not packed:
         members = [member for member, _ in pairs]

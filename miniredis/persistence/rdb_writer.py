@@ -18,7 +18,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from mini_former import keep_former_names
-from miniredis.numbers import INT64_MAX, format_float
+from miniredis.numbers import format_float
 from miniredis.persistence import intset, listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
@@ -320,9 +320,7 @@ _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
 
 def packed_score(score: float) -> bytes:
     """Format a score for a listpack: as an integer if it is whole (-0 becomes 0), otherwise as the shortest text."""
-    if score.is_integer() and abs(score) <= INT64_MAX // 2:  # the bound of Redis's double2ll (`util.c`)
-        return b"%d" % int(score)
-    return format_float(score)
+    return format_float(score) if score else b"0"
 
 
 keep_former_names(globals())

@@ -88,7 +88,7 @@ class SortedSet:
 
     def __init__(self, pairs: Iterable[tuple[bytes, float]] = ()) -> None:
         self.scores: dict[bytes, float] = dict(pairs)
-        order = sorted((score, member) for member, score in self.scores.items()) if self.scores else []
+        order = sorted(zip(self.scores.values(), self.scores, strict=True)) if self.scores else []
         self.order: list[Pair] | SortedList = order if len(order) <= PLAIN_MAX else SortedList(order)
         self.encoding = "listpack"
         self.index: Buckets | None = None  # for ZSCAN; indexing.py says when it is built
