@@ -459,18 +459,10 @@ def ltrim(db: Database, key: bytes, start: bytes, stop: bytes) -> Status:
     size = len(stored)
     first = max(first + size, 0) if first < 0 else first
     last = last + size if last < 0 else min(last, size - 1)
-    if first <= last:
-        from_head = first
-        from_tail = size - 1 - last
-    else:  # an empty range keeps nothing
-        from_head = size
-        from_tail = 0
-
-    removed = [stored.popleft() for _ in range(from_head)]
-    removed += [stored.pop() for _ in range(from_tail)]
-    if len(removed) > len(stored):
-        stored.forget_size()  # measuring the rest is cheaper
-    stored.give_back(removed, db.engine.settings)
-    db.changed(key, "ltrim", len(removed))
+    if first > last:  # an empty range keeps nothing
+        first = size
+        last = size - 1
+    stored.keep(first, last + 1, db.engine.settings)
+    db.changed(key, "ltrim", size - len(stored))
     db.removed_if_empty(key, stored)
     return OK

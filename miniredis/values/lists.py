@@ -21,6 +21,7 @@ from miniredis.persistence import listpack, quicklist
 from miniredis.settings.typed_settings import RedisSettings
 
 ENTRY_MIN = 2  # bytes that an element takes at least
+POP_COST = 2  # to pop an element costs more than to copy so many
 SKIPPED_MAX = 64  # elements that a slice walks past; for more, turning the deque is faster
 
 
@@ -64,6 +65,26 @@ class List(deque[bytes]):
         finally:
             self.rotate(start)
 
+    def keep(self, start: int, stop: int, settings: RedisSettings) -> None:
+        """Remove all elements but those from position `start` up to `stop`, and convert back where Redis would."""
+        kept_count = stop - start
+        removed_count = len(self) - kept_count
+        if removed_count * POP_COST <= kept_count:
+            removed = [self.pop() for _ in range(len(self) - stop)]
+            if start:
+                removed += [self.popleft() for _ in range(start)]
+            self.give_back(removed, settings)
+            return
+
+        # So much goes that it is faster to fill the list anew, and to measure it again.
+        kept = self.slice(start, stop)
+        self.clear()
+        self.extend(kept)
+        self.packed_size = None
+        if self.element_bytes is not None:
+            self.element_bytes = sum(map(len, kept))
+        self.give_back((), settings)
+
     def make_room(self, added: Iterable[bytes], settings: RedisSettings) -> None:
         """Update the sizes, and convert where Redis would.  Call this before the elements are added."""
         if self.element_bytes is not None:
@@ -105,10 +126,6 @@ class List(deque[bytes]):
         may_fit = len(self) * ENTRY_MIN <= bytes_max  # a long list need not be measured
         if may_fit and self._size() <= bytes_max:
             self.encoding = "listpack"
-
-    def forget_size(self) -> None:
-        """Forget the packed size after a change of many elements.  It is counted again when it is needed."""
-        self.packed_size = None
 
     def _size(self) -> int:
         if self.packed_size is None:

@@ -338,3 +338,15 @@ def test_what_is_pushed_in_a_transaction_is_served_after_it():
 )
 def test_a_wrong_timeout_says_why(timeout, error):
     assert Redis()("BLPOP", "l", timeout) == error
+
+
+@pytest.mark.parametrize(("start", "stop"), [(1, -2), (0, 9), (150, -1), (200, 210), (5, 4), (400, 500)])
+def test_ltrim_keeps_the_sizes_right_whether_it_pops_or_fills_anew(start, stop):
+    elements = [f"e{number}" for number in range(300)]
+    redis = Redis(maxmemory=10**9)
+    redis("RPUSH", "l", *elements)
+    stored = redis.client.database.values[b"l"]
+    redis("LTRIM", "l", start, stop)
+    kept = elements[start : stop + 1 or None]
+    assert whole(redis) == array(*kept)
+    assert stored.element_bytes == sum(map(len, kept))
