@@ -1,6 +1,6 @@
 """The data of `mini bench redis-commands`: what the lower-case words in a cell's request stand for.
 
-A word in STORED is a key that is filled before the cell begins.  A word in ARGUMENTS is drawn anew for each repetition.
+A word in STORED is a key that is filled before the cell begins.  A word in ARGUMENTS is drawn again for each repetition.
 Within a repetition, a word keeps its value; `member#2` is a second draw of `member`.
 All data follows from a seed.  Texts have unequal lengths, because equal ones would flatter a server's shortcuts.
 """
