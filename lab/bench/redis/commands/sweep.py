@@ -31,6 +31,7 @@ from lab.processes.redis import mini_redis
 
 OTHER = "other mini"
 CHEAPEST = 2  # rounds that count
+WARM_UPS = 3  # requests
 TURN_S = 0.01  # of the slowest server's CPU time
 REPETITIONS_MAX = 100  # in a turn
 PIPELINE = 500  # requests that fill keys
@@ -112,14 +113,13 @@ def fill(clients: Mapping[str, Client], row: Row, data: Data) -> None:
 
 
 def warm_up(clients: Mapping[str, Client], row: Row, data: Data) -> int:
-    """Send the request twice to each server.  Return how many repetitions fit into a turn."""
-    first = [draw(row, data)]  # it may load a library or build an index
-    second = [draw(row, data)]
+    """Send the request a few times to each server.  Return how many repetitions fit into a turn."""
+    trials = [draw(row, data) for _ in range(WARM_UPS)]
     longest_s = 0.0
     for client in clients.values():
-        client.take_turn(first)
-        _, cpu_s = with_cpu([client.child], partial(client.take_turn, second))
-        longest_s = max(longest_s, cpu_s)
+        # A trial may load a library, build an index or collect garbage.  So the cheapest one counts.
+        costs_s = [with_cpu([client.child], partial(client.take_turn, [trial]))[1] for trial in trials]
+        longest_s = max(longest_s, min(costs_s))
     count = min(math.ceil(TURN_S / longest_s), REPETITIONS_MAX)
     if row.changes_size:  # a value must neither run empty nor grow to many times its size
         count = min(count, data.size.elements)
