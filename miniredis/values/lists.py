@@ -76,7 +76,7 @@ class List(deque[bytes]):
             self.give_back(removed, settings)
             return
 
-        # So much goes that it is faster to fill the list anew, and to measure it again.
+        # So much goes that it is faster to refill the list, and to measure it again.
         kept = self.slice(start, stop)
         self.clear()
         self.extend(kept)

@@ -341,7 +341,7 @@ def test_a_wrong_timeout_says_why(timeout, error):
 
 
 @pytest.mark.parametrize(("start", "stop"), [(1, -2), (0, 9), (150, -1), (200, 210), (5, 4), (400, 500)])
-def test_ltrim_keeps_the_sizes_right_whether_it_pops_or_fills_anew(start, stop):
+def test_ltrim_keeps_the_sizes_right_whether_it_pops_or_refills(start, stop):
     elements = [f"e{number}" for number in range(300)]
     redis = Redis(maxmemory=10**9)
     redis("RPUSH", "l", *elements)
