@@ -10,6 +10,7 @@ Source: Redis 7.2 `t_zset.c`, zrangeGenericCommand.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 
 GROUP = "sorted_sets"
 NO_LIMIT = -1
+UNBOUNDED = {b"-inf": -inf, b"+inf": inf}  # the most frequent bounds, which are the slowest to parse
 
 
 # -- the ends of a range ----------------------------------------------------------------------------------------------
@@ -38,6 +40,8 @@ def score_range(low: bytes, high: bytes) -> ScoreRange:
 
 def _score_bound(text: bytes) -> tuple[float, bool]:
     """Parse a bound into (score, excluded).  As in strtod, leading blanks are skipped, a zero byte ends it, "" is 0."""
+    if text in UNBOUNDED:
+        return UNBOUNDED[text], False
     is_open = text[:1] == b"("
     if is_open:
         text = text[1:]

@@ -129,6 +129,14 @@ def encode_bulk(data: bytes | bytearray) -> bytes:
     return b"".join((b"$%d\r\n" % len(data), data, b"\r\n"))
 
 
+def bulk_headers(strings: Sequence[bytes]) -> list[bytes]:
+    """Return the line before each of `strings`, such as `$3`, without its line end."""
+    try:
+        return [BULK_HEADERS[len(string)] for string in strings]
+    except IndexError:  # a long string
+        return [b"$%d" % len(string) for string in strings]
+
+
 def encode_text(text: str) -> bytes:
     return encode_bulk(text.encode("utf-8", "surrogateescape"))
 
@@ -211,12 +219,8 @@ def _strings(first_line: bytes, values: Sequence[bytes]) -> bytes:
         separator = b"\r\n" + header
         return b"".join((first_line, header, separator.join(values), b"\r\n"))
 
-    try:
-        headers = [BULK_HEADERS[len(value)] for value in values]
-    except IndexError:  # a long string
-        headers = [b"$%d" % len(value) for value in values]
     lines = [b""] * (2 * len(values) + 1)  # the last one stays empty, so that the last value gets its line end
-    lines[0:-1:2] = headers
+    lines[0:-1:2] = bulk_headers(values)
     lines[1::2] = values
     return first_line + b"\r\n".join(lines)
 

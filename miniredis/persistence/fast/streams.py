@@ -9,6 +9,7 @@ of the work runs in C.  Both functions return None for any other block.
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import repeat
 from operator import lt
 
 from miniredis.numbers import parse_integer
@@ -17,6 +18,7 @@ from miniredis.persistence.damage import Damaged
 from miniredis.persistence.fast import listpack
 from miniredis.values.stream_blocks import Block
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId, split_id
+from miniredis.wire.replies import bulk_headers
 
 ID_BYTES = 16
 SAME_NAMES = b"2"  # the flags of a live entry that has the names of the header
@@ -126,11 +128,9 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
 
     # Build the entries from the columns.
     id_texts = [b"%d-%d" % parts for parts in zip(ms, sequences, strict=True)]
-    columns = [id_texts]
-    for index in range(name_count):
-        columns.append(table[FIRST_VALUE_COLUMN + index :: width])
+    columns = [table[FIRST_VALUE_COLUMN + index :: width] for index in range(name_count)]
     block = Block(first_id, tuple(names))
-    block.fill(ids, _replies(names, columns), len(data))
+    block.fill(ids, _replies(id_texts, names, columns), len(data))
     return block
 
 
@@ -147,17 +147,13 @@ def _id_parts(first: int, column: list[bytes]) -> list[int] | None:
     return [parts[text] for text in column]
 
 
-def _replies(names: list[bytes], columns: list[list[bytes]]) -> list[bytes]:
-    """Return each row as `encode_entry` does.  The first column has the ids, and the others the values for `names`."""
-    # The template is a reply with the names filled in, and with gaps for the id and the values.
-    gap = b"$%d\r\n%b\r\n"  # takes a length and a text
-    pieces = [b"*2\r\n", gap, b"*%d\r\n" % (2 * len(names))]
-    for name in names:
-        encoded_name = gap % (len(name), name)
-        pieces += [encoded_name.replace(b"%", b"%%"), gap]
-    template = b"".join(pieces)
-
-    arguments: list[Iterable[int | bytes]] = []
-    for column in columns:
-        arguments += [map(len, column), column]
-    return [template % row for row in zip(*arguments, strict=True)]
+def _replies(id_texts: list[bytes], names: list[bytes], columns: list[list[bytes]]) -> list[bytes]:
+    """Return each row as `encode_entry` does.  `columns` has the values for each of `names`."""
+    # Each item of `lines` yields one line of every reply.  Those that are the same in all replies repeat without end.
+    word_count = b"*%d" % (2 * len(names))
+    lines: list[Iterable[bytes]] = [repeat(b"*2"), bulk_headers(id_texts), id_texts, repeat(word_count)]
+    for name, column in zip(names, columns, strict=True):
+        name_lines = b"$%d\r\n%b" % (len(name), name)
+        lines += [repeat(name_lines), bulk_headers(column), column]
+    lines.append(repeat(b""))  # so that the last value gets its line end
+    return list(map(b"\r\n".join, zip(*lines, strict=False)))
