@@ -97,5 +97,5 @@ NAMES: dict[str, dict[str, str]] = {
         "mini_infra.former.redis_names": "no_defragmentation something",
         "miniredis.settings.option_kinds": "CLIENT_CLASSES memory_size",
     },
-    "miniredis.wire.requests": {"miniredis.wire.fast": "COUNTS LENGTHS"},
+    "miniredis.wire.requests": {"miniredis.wire.fast": "COUNTS"},
 }
