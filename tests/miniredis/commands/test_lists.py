@@ -115,6 +115,14 @@ def test_a_range_counts_from_either_end(start, stop, expected):
     assert filled(*"abcd")("LRANGE", "l", start, stop) == array(*expected)
 
 
+@pytest.mark.parametrize(("start", "stop"), [(64, 70), (65, 70), (150, 299), (290, 999), (299, 299)])
+def test_a_range_in_the_middle_leaves_the_list_as_it_was(start, stop):
+    elements = [f"e{number}" for number in range(300)]
+    redis = filled(*elements)
+    assert redis("LRANGE", "l", start, stop) == array(*elements[start : stop + 1])
+    assert whole(redis) == array(*elements)
+
+
 def test_linsert_lset_and_lrem_work_in_the_middle():
     redis = filled("a", "b", "a", "c", "a")
     assert [redis("LINSERT", "l", "BEFORE", "b", "x"), redis("LINSERT", "l", "AFTER", "none", "x")] == [
@@ -330,3 +338,15 @@ def test_what_is_pushed_in_a_transaction_is_served_after_it():
 )
 def test_a_wrong_timeout_says_why(timeout, error):
     assert Redis()("BLPOP", "l", timeout) == error
+
+
+@pytest.mark.parametrize(("start", "stop"), [(1, -2), (0, 9), (150, -1), (200, 210), (5, 4), (400, 500)])
+def test_ltrim_keeps_the_sizes_right_whether_it_pops_or_refills(start, stop):
+    elements = [f"e{number}" for number in range(300)]
+    redis = Redis(maxmemory=10**9)
+    redis("RPUSH", "l", *elements)
+    stored = redis.client.database.values[b"l"]
+    redis("LTRIM", "l", start, stop)
+    kept = elements[start : stop + 1 or None]
+    assert whole(redis) == array(*kept)
+    assert stored.element_bytes == sum(map(len, kept))
