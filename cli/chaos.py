@@ -22,7 +22,6 @@ from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
 from lab.terminal import mini
 from lab.up.report import outcome_of, run_and_report
-from mini_former import keep_former_names
 
 DRILLS_BY_SERVER = real.drills_by_server()
 ALL_DRILLS = real.all_drills()
@@ -285,5 +284,3 @@ run = click.Command(
 )
 for _command in (run, chaos_worker.explore, chaos_worker.worker, *map(_command_of, ALL_DRILLS.values())):
     chaos.add_command(_command)
-
-keep_former_names(globals())

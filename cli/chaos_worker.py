@@ -13,7 +13,6 @@ import click
 
 from cli.words import Choice
 from lab.terminal import mini
-from mini_former import keep_former_names
 from mini_infra import testing
 from mini_infra.testing.chaos.chaos import (
     EVENTUALLY_S,
@@ -270,6 +269,3 @@ def _run(name: str, command: str, urls: Mapping[str, str], timeout_s: float | No
         except subprocess.TimeoutExpired:
             ending = "does not end"
         raise failure("\n  ".join([f"{name} {ending}", *shell.last_lines()]))
-
-
-keep_former_names(globals())

@@ -14,7 +14,6 @@ import click
 from cli.words import Group, suggestion
 from lab.mechanisms import where_to_look_up, where_to_watch
 from lab.terminal import drawable, mini
-from mini_former import keep_former_names
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.lessons import CHAPTERS, LESSONS, draw
@@ -162,6 +161,3 @@ def balancing(algorithms: tuple[str, ...], seed: int, svg: Path | None, step: bo
 for _name, _lesson in LESSONS.items():
     if _name not in learn.commands:
         learn.command(_name, help=_lesson.summary)(step_option(svg_option(partial(play, _name))))
-
-
-keep_former_names(globals())

@@ -28,7 +28,6 @@ from lab.faults.redis.shapes import STRESSES
 from lab.faults.redis_cluster import simulated as simulated_redis_cluster
 from lab.faults.redis_ha import simulated as simulated_redis_ha
 from lab.terminal import table
-from mini_former import keep_former_names
 
 F = TypeVar("F", bound=Callable[..., Any])
 Judge = Callable[..., Coroutine[Any, Any, object]]
@@ -187,6 +186,3 @@ idempotency = command(
     "idempotency", simulated_idempotency.judge_idempotency, simulated_idempotency.UNTIL_S,
     help="Clients retry requests while workers crash: each request must be executed once.")
 # fmt: on
-
-
-keep_former_names(globals())

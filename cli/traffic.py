@@ -16,7 +16,6 @@ from cli.up import asked, data_option
 from cli.words import Group
 from lab import terminal
 from lab.terminal import mini
-from mini_former import keep_former_names
 
 EPILOG = """
 \b
@@ -265,6 +264,3 @@ add_verb(
     "The exit code is 1 if something is lost, and 3 if something cannot be read now or if nothing was examined.",
 )
 add_verb("remove", "Stop, and delete the traffic's data in all servers.")
-
-
-keep_former_names(globals())

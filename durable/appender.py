@@ -28,7 +28,6 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from durable.disk import DiskError, File
-from mini_former import keep_former_names
 
 
 class Appender:
@@ -146,6 +145,3 @@ class Appender:
         """Close the file without an fsync."""
         self._wanted = self.durable  # or the end of a running fsync would begin another, on the closed file
         self.file.close()
-
-
-keep_former_names(globals())

@@ -7,7 +7,6 @@
     ratelimit/            mini_infra/parts/miniredis/
     ...                   mini_infra/parts/ratelimit/ ...
     README.md, docs/      mini_infra/manual/              what `mini book` shows
-    mini_former/          mini_former/                    keeps former names working; found even without the next line
                           zz_mini_infra.pth               puts `parts` on the path, behind everything else
 
 Names like `cli`, `serving` and `ratelimit` are common.  A project's own `cli`, or PyPI's `ratelimit`, wins over ours and
@@ -23,10 +22,6 @@ The wheel is laid out by wheel_layout.py.
 import sys
 from importlib import import_module
 from pathlib import Path
-
-from mini_former import keep_former_modules
-
-keep_former_modules(__name__)
 
 PARTS = Path(__file__).parent / "parts"
 """Where our packages lie: in a checkout, beside this one."""

@@ -8,9 +8,6 @@ It is not enough that `parts` is the last folder on `sys.path`.  Python would st
 So Python's search of the path is made blind for `parts`.  A finder of ours asks all other finders first, and offers our
 package if they have found no Python code.  `parts` stays on the path, because type checkers look there.
 
-The same finder offers the packages that have only former names (see mini_former), in an editable installation too.
-Those are empty, so a project's folder of data can take their place, and our former modules still import below it.
-
 An installation has this file as `mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
 imports as little as it can.  PYTEST_DONT_REWRITE keeps pytest from warning that it was imported so early.
 """
@@ -26,7 +23,6 @@ if TYPE_CHECKING:
 
 PARTS = os.path.dirname(__file__)
 SITE_PACKAGES = os.path.dirname(os.path.dirname(PARTS))
-FORMER_PACKAGES = {"scenarios", "testbeds"}
 
 
 def is_put_first() -> bool:
@@ -61,10 +57,8 @@ class BareNames:
         self, name: str, path: "Sequence[str] | None" = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return the project's package of that name if it holds Python, and otherwise ours."""
-        is_former = name.partition(".")[0] in FORMER_PACKAGES
-        if not is_former and (name not in self._names or PARTS not in sys.path or is_put_first()):
+        if name not in self._names or PARTS not in sys.path or is_put_first():
             return None
-        folder_of_data = None
         for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
             spec = finder.find_spec(name, path, target) if hasattr(finder, "find_spec") else None
             if spec is None:
@@ -72,17 +66,11 @@ class BareNames:
             is_only_folders = spec.origin in (None, "namespace") and spec.submodule_search_locations is not None
             if not is_only_folders or any(map(holds_python, spec.submodule_search_locations or ())):
                 return spec
-            folder_of_data = folder_of_data or spec
-        if name in FORMER_PACKAGES:
-            from mini_former.finder import former_package
-
-            return former_package(name, folder_of_data)
-        return folder_of_data if is_former else self._ours.find_spec(name, target)
+        return self._ours.find_spec(name, target)
 
 
-def install(editable: bool = False) -> None:
-    """Add the finders to Python's import system.  An editable installation has no `parts`."""
-    if not editable:
-        sys.path_importer_cache[PARTS] = BlindFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
+def install() -> None:
+    """Add the finders to Python's import system."""
+    sys.path_importer_cache[PARTS] = BlindFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
     if not any(isinstance(finder, BareNames) for finder in sys.meta_path):
-        sys.meta_path.insert(0, BareNames(set() if editable else set(os.listdir(PARTS))))
+        sys.meta_path.insert(0, BareNames(set(os.listdir(PARTS))))

@@ -11,8 +11,9 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import Any
 
-from mini_former.finder import PREFIX
 from mini_infra.our_packages import NAMES, is_ours
+
+PREFIX = "mini_infra."
 
 
 class PrefixedNames:

@@ -1,7 +1,7 @@
 """How the wheel is laid out: our packages under `mini_infra/parts`, and beside them the line that makes them importable.
 
 Hatch calls this hook for each wheel it builds.  An editable installation is a wheel as well, but one that only points to the
-checkout: a copy of the packages beside it would soon be an old one, so it gets only the finder of former names.
+checkout: a copy of the packages beside it would soon be an old one.
 
 Type checkers run no finders, so the wheel has stubs that show them `mini_infra.ratelimit` and `ratelimit` as one package.
 """
@@ -30,8 +30,6 @@ class WheelLayout(BuildHookInterface[Any]):
         included = build_data["force_include"]
         finder = str(root / "mini_infra/bare_names.py")
         if version == "editable":
-            included[finder] = "mini_infra_bare_names.py"
-            included[str(root / "mini_infra/editable.pth")] = PATH_LINE
             return
         for package in self.config["parts"]:
             included[str(root / package)] = f"mini_infra/parts/{package}"

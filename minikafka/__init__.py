@@ -3,11 +3,5 @@
 learn/7-kafka.md explains it, and docs/minikafka.md is the reference.  The process begins in main.py.
 """
 
-from mini_former import keep_former_modules, keep_former_names
-
-keep_former_modules(__name__)
-
 KAFKA_VERSION = "4.1.1"
 """The version of Apache Kafka whose protocol, errors, settings and file formats minikafka follows."""
-
-keep_former_names(globals())

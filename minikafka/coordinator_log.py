@@ -189,11 +189,6 @@ class CoordinatorLog(Generic[CoordinatorType]):
         self._committed_or_resigned.set()
         self.coordinator.resign(self.moment())
 
-    # Former names
-
-    def settle(self) -> None:
-        self.append_records()
-
 
 class CoordinatorLogs(Generic[LogType]):
     """The partitions of the internal `topic` that `broker` leads.  `begin` creates the coordinator for one of them."""

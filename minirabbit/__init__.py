@@ -3,14 +3,8 @@
 learn/5-rabbit.md explains it, and docs/minirabbit.md is the reference.  The process begins in server.py.
 """
 
-from mini_former import keep_former_modules, keep_former_names
-
-keep_former_modules(__name__)
-
 PRODUCT = "RabbitMQ"
 RABBIT_VERSION = "3.13.7"
 """The version reported to clients by default (versions.py).  Celery uses it to choose how to limit deliveries: with a 4.x
 version, a worker stalls if it holds more delayed tasks than its prefetch count.
 """
-
-keep_former_names(globals())

@@ -136,7 +136,3 @@ class Services:
     def forward_letters(self, held: HeldLetters) -> None:
         """Let one queue forward its held letters.  In a replica, a failure ends the whole batch, as in all releases."""
         held.forward()
-
-    # Former names
-
-    bury = publish_dead_letters

@@ -3,10 +3,6 @@
 learn/1-redis.md explains it, and docs/miniredis.md is the reference.  The process begins in main.py.
 """
 
-from mini_former import keep_former_modules
-
-keep_former_modules(__name__)
-
 REDIS_VERSION = "7.2.4"
 """The version of Redis that HELLO and INFO report, unless `redis-version` chooses another."""
 

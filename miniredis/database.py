@@ -543,8 +543,3 @@ class Database:
     def _expiry_command(self) -> bytes:
         """Return the command that is logged for an expired key."""
         return b"UNLINK" if self.engine.settings.lazyfree_lazy_expire else b"DEL"
-
-    # Former names
-
-    def clear_lazily(self) -> int:
-        return self.engine.lazy_free.flush([self])

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
-
 if TYPE_CHECKING:
     from miniredis.wire.requests import Request
 
@@ -132,6 +130,3 @@ def printed(word: bytes, limit: int = SHOWN_MAX) -> str:
     """Return `word` as C prints it in an error: up to `limit` bytes, or to the first zero byte."""
     before_zero, _, _ = word[:limit].partition(b"\0")
     return before_zero.decode("latin-1")
-
-
-keep_former_names(globals())

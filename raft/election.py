@@ -16,7 +16,6 @@ Sources: the Raft paper [R] §5.2, §5.4.1, §6 (the lease); Ongaro's thesis [T]
 
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from raft import rules
 from raft.messages import PreVoteReply, RequestPreVote, RequestVote, VoteReply
 from raft.ready import Role
@@ -125,6 +124,3 @@ def win_if_majority(node: "Node", voter: int) -> None:
     node.granted.add(voter)
     if node.membership.is_majority(node.granted):
         node.become_leader()
-
-
-keep_former_names(globals())

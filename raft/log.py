@@ -216,12 +216,6 @@ class Log:
             self._saving.popleft()
             self.saved = max(self.saved, last_index)
 
-    # Former names
-
-    def is_older_or_same(self, last_index: int, last_term: int) -> bool:
-        """Return whether a log with this last entry is at least as up-to-date as ours: by term, then length ([R] §5.4.1)."""
-        return (self.last_term, self.last_index) <= (last_term, last_index)
-
 
 def rooted(saved: SavedState) -> tuple[int, int, list[Entry]]:
     """Return the base index, the base term and the later entries of a saved log.

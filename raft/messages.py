@@ -91,10 +91,6 @@ class SavedState:
     def bootstrap(cls, membership: Membership) -> "SavedState":
         return cls(snapshot=Snapshot(membership=membership))
 
-    # Former names
-
-    founding = bootstrap
-
 
 @dataclass(slots=True)
 class RequestPreVote:

@@ -334,11 +334,6 @@ class GroupStorage:
         if self._state is not None and self._state_at < limit:
             self._state_at = self.store.write(self._state)
 
-    # Former names
-
-    def settle(self) -> None:
-        self.finish_loading()
-
 
 def packed_snapshot(snapshot: Snapshot) -> bytes:
     """Return the contents of a snapshot file: one journal record, whose checksum reveals corruption."""

@@ -8,8 +8,6 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
-from mini_former import former, keep_former_modules
-
 from .decision import Ask, CostTooHigh, Decision
 from .limit import Limit, LimitError
 from .limiter import AsyncLimiter, Limiter, RateLimited
@@ -21,7 +19,6 @@ if TYPE_CHECKING:
     from .stores.redis import RedisStore
     from .stores.sync_redis import SyncRedisStore
 
-keep_former_modules(__name__)
 
 __all__ = [
     "Ask", "AsyncLimiter", "CostTooHigh", "Decision", "Limit", "LimitError", "Limiter", "MemoryStore", "RateLimitMiddleware",
@@ -38,9 +35,9 @@ LATER = {
 
 
 def _import_lazily(name: str) -> Any:
-    """Import and return a name that is listed in LATER, or a module that has moved."""
+    """Import and return a name that is listed in LATER."""
     if name not in LATER:
-        return former(__name__)(name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(LATER[name], __name__), name)
 
 

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from mini_former import keep_former_names
 from serving.advancing import CaughtUp
 from serving.background import Background
 from serving.installing import install_command
@@ -191,6 +190,3 @@ class Server:
         """Count one decision of a policy, for the metrics."""
         key = policy.name, result
         self.decided[key] = self.decided.get(key, 0) + 1
-
-
-keep_former_names(globals())

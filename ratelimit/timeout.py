@@ -8,8 +8,6 @@ So this timeout passes in steps, and each step sets the timer for the next.  A p
 
 import asyncio
 
-from mini_former import keep_former_names
-
 STEPS = 4
 STEP_S_MIN = 0.001
 """uvloop rounds a timer to whole milliseconds, so a shorter step might take no time at all."""
@@ -53,6 +51,3 @@ class PauseAwareTimeout:
             self._begin_step(seconds)
         else:
             self._task.cancel()
-
-
-keep_former_names(globals())

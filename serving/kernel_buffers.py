@@ -4,7 +4,6 @@ import asyncio
 import os
 from contextlib import suppress
 
-from mini_former import keep_former_names
 from serving.system import unsent_bytes
 
 READ_BYTES = 256 * 1024
@@ -34,6 +33,3 @@ def output_left_in(transport: asyncio.Transport) -> int:
         if sock is not None and sock.fileno() >= 0:
             return unsent_bytes(sock)
     return 0
-
-
-keep_former_names(globals())

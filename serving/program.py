@@ -38,7 +38,6 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, Generic, Protocol, runtime_checkable
 
-from mini_former import keep_former_names
 from serving import connection_log
 from serving.absent_peers import NeededPeers, until_absent
 from serving.background import Background, FailureLog
@@ -448,6 +447,3 @@ def _signal_handlers(process: Process, server: Server, log: logging.Logger) -> H
         signal.SIGINT: partial(asked_to_stop, "SIGINT"),
         signal.SIGHUP: server.reload if isinstance(server, Reloadable) else nothing_to_reload,
     }
-
-
-keep_former_names(globals())

@@ -22,8 +22,6 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
-from mini_former import keep_former_names
-
 State = Hashable
 Operation = tuple[Any, ...]
 Apply = Callable[[State, Operation], tuple[State, Any]]
@@ -226,6 +224,3 @@ def register(state: State, operation: Operation) -> tuple[State, Any]:
         case ("compare_and_set", old, new):
             return (new, True) if state == old else (state, False)
     raise ValueError(f"a register has no {operation!r}")
-
-
-keep_former_names(globals())

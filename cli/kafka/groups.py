@@ -19,7 +19,6 @@ from cli.kafka.client import bootstrap_option, text_of, with_cluster
 from cli.status import print_json
 from cli.words import Group
 from lab.terminal import printable
-from mini_former import keep_former_names
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.group_member import PROTOCOL_TYPE, decode_share
@@ -409,6 +408,3 @@ def ago(text: str) -> int:
     except OverflowError:
         raise click.BadParameter(f"{text!r} is too long a duration", param_hint="--by-duration") from None
     return SystemClock().now_ms() - int(total.total_seconds() * 1000)
-
-
-keep_former_names(globals())

@@ -16,7 +16,6 @@ from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
 from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
 from cli.kafka.client import PATIENCE_S, bootstrap_option, setting, text_of, with_cluster
 from lab.plurals import count_of
-from mini_former import keep_former_names
 from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.producer import RECORD_OVERHEAD, Producer, ProducerSettings, Promise
@@ -287,6 +286,3 @@ async def records_of(body: str | None) -> AsyncIterator[list[bytes]]:
         return
     async for lines in pieces():
         yield lines
-
-
-keep_former_names(globals())

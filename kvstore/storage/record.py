@@ -21,8 +21,6 @@ from zlib import crc32
 import msgpack
 from xxhash import xxh3_64_intdigest
 
-from mini_former import keep_former_names
-
 MAGIC = b"k1"
 FIELDS = Struct(">2sBHIQ")  # the header of a record without its CRC
 HEADER = Struct(">2sBHIQI")
@@ -165,6 +163,3 @@ def decode_hint_file(content: bytes, data_size: int) -> tuple[list[bytes], list[
         return None
     size, keys, entries = msgpack.unpackb(memoryview(content)[_CRC.size :])
     return (keys, entries) if size == data_size else None
-
-
-keep_former_names(globals())

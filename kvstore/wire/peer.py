@@ -14,8 +14,6 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from mini_former import keep_former_names
-
 PROTOCOL = 1
 PROTOCOL_WITH_FOLDERS = 2
 """The same messages.  A node names it to keep away the nodes of older versions, which cannot tell folders apart."""
@@ -140,6 +138,3 @@ class FrameReader:
         elif start < len(data):
             self._buffer += data[start:]
         return frames
-
-
-keep_former_names(globals())

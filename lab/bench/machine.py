@@ -10,7 +10,6 @@ import sysconfig
 from collections.abc import Callable, Collection
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from mini_former import keep_former_names
 from serving.system import cpu_model, memory_bytes, process_cpu_seconds
 
 Result = TypeVar("Result")
@@ -80,6 +79,3 @@ def peak_mb(child: Process) -> float:
 def resident_mb(child: Process) -> float:
     """Return the resident memory of a process, in MB."""
     return memory_mb(child, "Rss")
-
-
-keep_former_names(globals())

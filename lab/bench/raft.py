@@ -9,7 +9,6 @@ from random import Random
 
 from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
-from mini_former import keep_former_names
 from raft.membership import Membership
 from raft.messages import SavedState
 from raft.node import Node, Role, Settings
@@ -47,6 +46,3 @@ def run(rounds: int, note: Note) -> list[str]:
     found = collect(rounds, {f"{count} at once": count for count in (1, 10, 100)}, {"three nodes": 3}, measure, note)
     lines = {title: medians(measured, "cpu_us") for title, measured in found.items()}
     return heading(f"Medians of {rounds} interleaved rounds.") + table("CPU time for one proposal, in µs.", lines)
-
-
-keep_former_names(globals())

@@ -21,7 +21,6 @@ from lab.bench.machine import family_of, memory_mb, with_cpu
 from lab.bench.printer import heading, medians, table
 from lab.bench.runner import Note, collect
 from lab.processes.child import Child, environment, our_program
-from mini_former import keep_former_names
 from mini_infra.fast_settings import FAST_SETTINGS, variable_of
 from mini_infra.servers import TABLE
 
@@ -102,6 +101,3 @@ def run(rounds: int, seconds: float, note: Note = lambda _: None) -> Iterator[st
     yield from heading(f"Medians of {rounds} interleaved rounds.")
     figures = vars(measured["with relays"])
     yield from table("`mini up` with the fast settings.", {figure: medians(measured, figure) for figure in figures})
-
-
-keep_former_names(globals())

@@ -26,7 +26,6 @@ from lab.faults.promises import PROMISES
 from lab.faults.story import tell
 from lab.plurals import count_of
 from lab.terminal import WIDTH, mini
-from mini_former import keep_former_names
 from simulation import runner
 from simulation.runner import SeedResult
 from simulation.world import Scenario
@@ -244,6 +243,3 @@ class Campaign:
         outcome = "failed" if result.failure is not None else f"ok {result.trace_hash}"
         with self.path.open("a") as file:
             file.write(f"{result.seed} {outcome}\n")
-
-
-keep_former_names(globals())

@@ -28,7 +28,6 @@ from typing import IO, Protocol
 
 from lab.processes._private_options import hide_options
 from lab.processes.lifeline import Lifeline
-from mini_former import keep_former_names
 from mini_infra import REAL_SERVERS_VARIABLES
 from serving.open_files import open_private
 from serving.signals import SUPERVISED_VARIABLE
@@ -306,6 +305,3 @@ def claim_port(port: int, host: str = "127.0.0.1") -> bool:
         _hold_back(probe)
         return True
     return False
-
-
-keep_former_names(globals())

@@ -30,7 +30,6 @@ from typing import IO
 
 from lab.processes.child import SUPERVISED, Child, Process, environment, our_program
 from lab.processes.lifeline import Lifeline
-from mini_former import keep_former_names
 from serving.system import FORKS_ARE_SAFE, name_process
 
 PYTHON = our_program("")[:-1]
@@ -207,6 +206,3 @@ def main() -> None:
 
 if __name__ == "__main__":
     main()
-
-
-keep_former_names(globals())

@@ -23,7 +23,6 @@ import os
 import shutil
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 import threading
@@ -72,27 +71,6 @@ class Rabbit:
         """Stop the broker and its epmd."""
         self.child.stop(30.0)
         self.epmd.stop()
-
-    # Former names
-
-    def ctl(self, *words: str, check: bool = True) -> str:
-        """Return what rabbitmqctl prints, after about two seconds.  Raises ChildError if it fails and `check` is set."""
-        ended = subprocess.run(
-            [
-                str(server_script().with_name("rabbitmqctl")),
-                "--quiet",
-                "--node",
-                self.environment["RABBITMQ_NODENAME"],
-                *words,
-            ],
-            env=self.environment,
-            capture_output=True,
-            text=True,
-            timeout=60,
-        )
-        if check and ended.returncode:
-            raise ChildError(f"rabbitmqctl {' '.join(words)}: {ended.stderr or ended.stdout}".rstrip())
-        return ended.stdout
 
 
 def accepts(port: int) -> bool:

@@ -12,7 +12,6 @@ from typing import Any
 
 from lab.processes.links import Dial
 from lab.up.logins import Login
-from mini_former import keep_former_names
 from mini_infra.servers import TABLE, Row
 
 
@@ -158,6 +157,3 @@ def meaning_of(name: str, among: Collection[Server]) -> list[str]:
     if any(server.name == name for server in among):
         return [name]
     return [server.name for server in among if server.group == name]
-
-
-keep_former_names(globals())

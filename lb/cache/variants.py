@@ -16,8 +16,6 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-from mini_former import keep_former_names
-
 from ..wire.http1 import encode_fields
 from .syntax import members
 
@@ -103,6 +101,3 @@ def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
         elif name != b"cookie" and b"," in value:
             found[name] = b",".join(members(value))  # without the spaces around the commas
     return found
-
-
-keep_former_names(globals())

@@ -7,7 +7,6 @@ import ssl
 from dataclasses import dataclass, field, replace
 from math import inf
 
-from mini_former import keep_former_names
 from ratelimit.config.toml_reading import choice, number, text, truth
 
 from ..balancing import ALGORITHMS
@@ -197,6 +196,3 @@ class PoolSettings:
         """Return these settings with the `written` timeouts, which hold for requests and for gRPC calls."""
         timeouts = replace(self.timeouts, **written)
         return replace(self, timeouts=timeouts, call_timeouts=replace(self.call_timeouts, **written))
-
-
-keep_former_names(globals())

@@ -1,5 +1,1 @@
 """Service discovery: the backends of a pool come from a watched file, or register themselves.  README.md has the tour."""
-
-from mini_former import keep_former_names
-
-keep_former_names(globals())

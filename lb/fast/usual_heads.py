@@ -19,8 +19,6 @@ from functools import cached_property
 from string import ascii_letters
 from typing import Any
 
-from mini_former import keep_former_names
-
 from ..wire.heads import HOP_BY_HOP, Fields, RequestHead, ResponseHead, fields_in
 
 # The parts of a pattern.  `*+` and `++` never give back what they have matched.
@@ -209,6 +207,3 @@ def usual_response(data: bytes) -> ResponseHead | None:
     head.keep_alive = not close
     head.upgrade = b""
     return head
-
-
-keep_former_names(globals())

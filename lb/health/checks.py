@@ -69,19 +69,3 @@ class Health:
             seconds /= 2
         jitter = check.jitter * random.random()
         return seconds * (1 - jitter)
-
-    # Former names
-
-    @property
-    def contrary(self) -> int:
-        """The failures in a row while the backend is up, or the passes in a row while it is down."""
-        count = 0
-        for passed in reversed(self.results):
-            if passed == self.up:
-                break
-            count += 1
-        return count
-
-    @contrary.setter
-    def contrary(self, count: int) -> None:
-        self.results = [not self.up] * count

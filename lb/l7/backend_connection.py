@@ -23,7 +23,6 @@ from enum import Enum, auto
 from math import inf
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from serving.resolver import is_ip_address
 from serving.system import acknowledge_at_once
 
@@ -456,6 +455,3 @@ class BackendConnection(Leg):
         self.reusable = False
         if self in self._backend.idle or self in self._backend.private:
             self.retire()
-
-
-keep_former_names(globals())

@@ -17,8 +17,6 @@ the message is streamed: data follows any number of times, and then either the e
 
 from typing import NamedTuple, Protocol
 
-from mini_former import keep_former_names
-
 from ..config.pools import Timeouts
 from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, ResponseHead
@@ -93,6 +91,3 @@ class ClientSide(Protocol):
     def pause_request(self) -> None: ...
     def resume_request(self) -> None: ...
     def is_delivering(self) -> bool: ...
-
-
-keep_former_names(globals())

@@ -11,8 +11,6 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
-
 from ..config.pools import FixedResponse
 from ..frontend import Frontend
 from ..wire.heads import Field, ResponseHead, without
@@ -74,6 +72,3 @@ def in_place_of_a_backend(exchange: Exchange) -> Response:
     if head.method == b"OPTIONS":  # Max-Forwards has run out, so the request is meant for the balancer
         return whole(frontend, 200, [], b"")
     return error(frontend, Failure(501, "the balancer does not answer TRACE itself"))
-
-
-keep_former_names(globals())

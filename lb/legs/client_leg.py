@@ -260,7 +260,3 @@ class ClientLeg(Leg):
     def _notify_close(self) -> None:
         if self.tls is not None and self.tls.established and not self.eof_written and not self.closing:
             self.write(self.tls.close_notify())
-
-    # Former names
-
-    turn_away = refuse_connection

@@ -12,7 +12,6 @@ import ssl
 from collections.abc import Iterable
 from typing import cast
 
-from mini_former import keep_former_names
 from serving.resolver import create_connection
 
 from ..config.pools import BackendTls
@@ -145,6 +144,3 @@ class TlsLayer(asyncio.Protocol):
         if not self._eof_written and not self._socket.is_closing():
             self._eof_written = True
             self._socket.write(self._tls.close_notify())
-
-
-keep_former_names(globals())

@@ -12,8 +12,6 @@ Source: RFC 9110 §6 (message abstraction) and §7.6.1 (hop-by-hop fields).
 import re
 from dataclasses import dataclass, field
 
-from mini_former import keep_former_names
-
 Field = tuple[bytes, bytes]
 """The name and the value of a header field."""
 Fields = tuple[Field, ...]
@@ -86,6 +84,3 @@ def fields_in(block: bytes) -> Fields:
 def without(fields: Fields, names: frozenset[bytes] | set[bytes]) -> Fields:
     """Return the fields whose names are not among `names`, which are in lower case."""
     return tuple([field for field in fields if field[0].lower() not in names])
-
-
-keep_former_names(globals())

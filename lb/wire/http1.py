@@ -11,8 +11,6 @@ import re
 
 import httptools
 
-from mini_former import keep_former_names
-
 from .heads import HOP_BY_HOP, BadMessage, Field, Fields, RequestHead, ResponseHead, without
 
 Parser = type[httptools.HttpRequestParser | httptools.HttpResponseParser]
@@ -235,6 +233,3 @@ def encode_chunk(data: bytes) -> bytes:
 def encode_last_chunk(trailers: Fields) -> bytes:
     """Return the end of a chunked body."""
     return b"0\r\n%b\r\n" % encode_fields(trailers)
-
-
-keep_former_names(globals())

@@ -16,8 +16,6 @@ from typing import Generic, TypeVar
 
 import httptools
 
-from mini_former import keep_former_names
-
 from .heads import RESERVED, BadMessage, Body, Field, Fields, RequestHead, ResponseHead, without
 from .http1 import parse_request, parse_response
 
@@ -208,6 +206,3 @@ def _possible_ends(data: bytes) -> Iterator[int]:
         end = found + len(EMPTY_LINE)
         yield end
     yield len(data)
-
-
-keep_former_names(globals())

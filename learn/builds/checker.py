@@ -11,8 +11,6 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import NamedTuple
 
-from mini_former import keep_former_names
-
 from . import harness, tasks
 from .page import page
 from .report import report
@@ -45,6 +43,3 @@ def check(subject: str, label: str, options: Options, show_progress: Callable[[s
     (folder / "run.html").write_text(page(result), encoding="utf-8", errors="replace")
     passed = [rule for rule in dict.fromkeys(result.passed_rules) if rule != result.rule]
     return Verdict(report(result), passed, folder)
-
-
-keep_former_names(globals())

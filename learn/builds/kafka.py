@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
-from mini_former import keep_former_names
 from minikafka.wire.errors import ErrorCode
 
 from . import kafka_groups as groups
@@ -260,6 +259,3 @@ STAGES = [
     Stage(replication.controller_faults, nodes=4),
     Stage(idempotence, nodes=4),
 ]
-
-
-keep_former_names(globals())

@@ -6,8 +6,6 @@ from functools import partial
 from itertools import cycle
 from time import monotonic
 
-from mini_former import keep_former_names
-
 from .cluster import EVENTUALLY_S, LARGEST_BYTES, QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .failure import Failure, NoReply, Retriable
 from .kv_client import SLOW_S, Key, Keys, Read, expect_all, expect_status, few_at_once, words_of
@@ -390,6 +388,3 @@ STAGES = [
     Stage(ring, nodes=5),
     Stage(chaos, nodes=5),
 ]
-
-
-keep_former_names(globals())

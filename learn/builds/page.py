@@ -4,7 +4,6 @@ from html import escape
 from pathlib import Path
 
 from lab.terminal import printable
-from mini_former import keep_former_names
 
 from .run import Evidence
 
@@ -41,6 +40,3 @@ def page(evidence: Evidence) -> str:
 def as_html(text: str) -> str:
     """Return any text as harmless HTML."""
     return escape("\n".join(printable(line) for line in text.split("\n")))
-
-
-keep_former_names(globals())

@@ -7,7 +7,6 @@ from time import monotonic
 
 from lab.faults.redis import wire
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 from .cluster import QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .connection import as_text
@@ -445,6 +444,3 @@ STAGES = [
     Stage(wait, nodes=2),
     Stage(failover, nodes=2),
 ]
-
-
-keep_former_names(globals())

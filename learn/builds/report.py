@@ -3,7 +3,6 @@
 from textwrap import wrap
 
 from lab.terminal import WIDTH, printable
-from mini_former import keep_former_names
 
 from .run import Evidence
 
@@ -46,6 +45,3 @@ def printed(evidence: Evidence) -> tuple[str, list[str]]:
 def wrap_output(lines: list[str]) -> list[str]:
     wrapped = (wrap(f"  {printable(line)}", WIDTH, subsequent_indent="    ", max_lines=2) for line in lines)
     return [part for parts in wrapped for part in parts]
-
-
-keep_former_names(globals())

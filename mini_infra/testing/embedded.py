@@ -7,7 +7,6 @@ from importlib import import_module
 from random import Random
 from typing import Any
 
-from mini_former import keep_former_names
 from mini_infra.our_packages import our_packages
 from mini_infra.testing.server import ServerError
 
@@ -68,6 +67,3 @@ def _redis(process: Any) -> Any:
         snapshotter=snapshotter,
         background=process.background,
     )
-
-
-keep_former_names(globals())

@@ -22,7 +22,6 @@ from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
 
-from mini_former import keep_former_names
 from mini_infra.our_packages import our_packages
 from mini_infra.testing.clock import clocks_in
 from mini_infra.testing.remote import answer_requests
@@ -213,6 +212,3 @@ if __name__ == "__main__":
     if sys.argv[1] == AS_SERVER:
         _run_as_server(*sys.argv[2:], *take_options())
     main(*sys.argv[1:])
-
-
-keep_former_names(globals())

@@ -15,7 +15,6 @@ from unittest import SkipTest
 
 import pytest
 
-from mini_former import keep_former_names
 from mini_infra.our_packages import our_module
 from mini_infra.prefixed_names import PrefixedNames
 from mini_infra.servers import FIXTURES
@@ -460,6 +459,3 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
         terminalreporter.line(f"{report.nodeid}: {summary}")
         for doubt in doubts:
             terminalreporter.line(f"  NO EVIDENCE: {doubt}", red=True, bold=True)
-
-
-keep_former_names(globals())

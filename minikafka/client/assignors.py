@@ -13,8 +13,6 @@ Source: Kafka's `RangeAssignor`, `RoundRobinAssignor`.
 from collections.abc import Callable, Mapping
 from itertools import cycle
 
-from mini_former.attributes import keep_former_names
-
 TopicPartition = tuple[str, int]
 """The name of a topic, and the index of one of its partitions."""
 Assignments = dict[str, list[TopicPartition]]
@@ -56,5 +54,3 @@ def assign_round_robin(wanted: Mapping[str, list[str]], partitions: Mapping[str,
 
 ASSIGNORS: dict[str, Assignor] = {"range": assign_range, "roundrobin": assign_round_robin}
 """The assignors, by the names under which members offer them."""
-
-keep_former_names(globals())

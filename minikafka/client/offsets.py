@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from mini_former.attributes import keep_former_names
 from minikafka.client._outcomes import NoAnswer
 from minikafka.client.cluster import Cluster, Pauses
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
@@ -150,6 +149,3 @@ def _read(response: ListOffsetsResponse) -> dict[TopicPartition, Found]:
                 raise KafkaError(error_named(each.error_code))
             found[topic.name, each.partition_index] = Found(each.offset, each.timestamp)
     return found
-
-
-keep_former_names(globals())

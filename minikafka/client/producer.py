@@ -29,7 +29,6 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import NamedTuple
 
-from mini_former.attributes import keep_former_names
 from minikafka.client._outcomes import AFTER_THE_WRITE, InDoubt
 from minikafka.client.cluster import Cluster, Pauses, raise_for
 from minikafka.client.partitioner import Partitioner
@@ -440,6 +439,3 @@ class Producer:
             return False
         self._identity = response.producer_id, response.producer_epoch
         return True
-
-
-keep_former_names(globals())

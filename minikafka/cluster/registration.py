@@ -10,7 +10,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.controller.features import FEATURES
 from minikafka.controller.image import FULL_DISK, Broker
 from minikafka.network.controller_channel import ControllerChannel, ControllerUnavailable
@@ -67,6 +66,3 @@ async def register_again(node: Node, registered: Broker, channel: ControllerChan
     request.log_dirs = list(registered.directories)  # only a heartbeat moves the leaderships off a failed one
     with suppress(ControllerUnavailable):
         await channel.call(request, ANSWER_S)
-
-
-keep_former_names(globals())

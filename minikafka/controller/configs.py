@@ -18,7 +18,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from mini_former import keep_former_names
 from minikafka.controller.image import ResourceType
 from minikafka.controller.state import ControllerState, Decision, Options, decided
 from minikafka.records.metadata import ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord
@@ -282,6 +281,3 @@ def keeping_candidates(state: ControllerState, records: list[MetadataRecord]) ->
         if not partition.isr and (topic.name in cleared or "" in cleared)  # the empty name stands for all topics
     ]
     return [*records, *kept]
-
-
-keep_former_names(globals())

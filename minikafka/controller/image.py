@@ -23,7 +23,6 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from typing import Any, NamedTuple
 
-from mini_former import keep_former_names
 from minikafka.records.metadata import (
     BrokerRegistrationChangeRecord,
     ClearElrRecord,
@@ -569,6 +568,3 @@ APPLY: dict[type[MetadataRecord], Callable[[MetadataImage, Any, int, Delta], Non
     UserScramCredentialRecord: set_credential,
     RemoveUserScramCredentialRecord: remove_credential,
 }
-
-
-keep_former_names(globals())

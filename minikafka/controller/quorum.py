@@ -33,7 +33,6 @@ from typing import Any
 
 from durable.disk import Disk
 from durable.folder_names import ignores_case
-from mini_former import keep_former_names
 from minikafka.controller.controller import Controller
 from minikafka.controller.describe_quorum import describe_quorum
 from minikafka.controller.events import tell
@@ -396,13 +395,6 @@ class Quorum:
             for decision in due:
                 self._propose(decision)
 
-    # Former names
-
-    @property
-    def mind(self) -> Controller | None:
-        """The former name of `active`."""
-        return self.active
-
 
 async def encoded(image: MetadataImage) -> bytes:
     """Encode a snapshot in slices.  The image must not change until this returns."""
@@ -509,6 +501,3 @@ class MetadataFetch:
             self._timer.cancel()
         self.quorum._fetching.pop(self, None)
         self.respond(response)
-
-
-keep_former_names(globals())

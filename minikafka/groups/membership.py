@@ -418,11 +418,6 @@ class Membership:
         self._forget(group, member_id)
         return ErrorCode.NONE
 
-    # Former names
-
-    def bury(self, group: Group) -> None:
-        self.remove_group(group)
-
 
 def left(members: list[LeaveGroupResponse.Member], error: ErrorCode) -> LeaveGroupResponse:
     """Return the LeaveGroup response: the result for each of `members`, or only `error` if there is one."""

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
 
-from mini_former import keep_former_names
 from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
@@ -352,6 +351,3 @@ class CommitAnswers:
 
     def response(self) -> OffsetCommitResponse:
         return OffsetCommitResponse(topics=list(self._topics.values()))
-
-
-keep_former_names(globals())

@@ -14,8 +14,6 @@ Source: KIP-447; Kafka `OffsetMetadataManager.replayEndTransactionMarker`.
 
 from collections.abc import Collection
 
-from mini_former.attributes import keep_former_names
-
 TopicPartition = tuple[str, int]
 """The name of a topic, and the index of one of its partitions."""
 
@@ -68,6 +66,3 @@ class PendingOffsets:
             if not self.by_group[group_id]:
                 del self.by_group[group_id]
         return winners
-
-
-keep_former_names(globals())

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.coordinator_log import CoordinatorLog, CoordinatorLogs, logger
 from minikafka.groups.consumer_protocol.assignors import ASSIGNORS
 from minikafka.groups.coordinator import GroupCoordinator
@@ -95,6 +94,3 @@ def known_assignors(names: Iterable[str]) -> tuple[str, ...]:
         else:
             logger.warning("group.consumer.assignors: minikafka cannot load %r, and goes on without it", name)
     return tuple(known or ASSIGNORS)
-
-
-keep_former_names(globals())

@@ -24,7 +24,6 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from mini_former import keep_former_names
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
 from serving.background import isolated
@@ -79,11 +78,6 @@ class Write:
         self.settled = None
         if settled is not None:
             settled(error)
-
-    # Former names
-
-    def settle(self, error: ErrorCode) -> None:
-        self.answer(error)
 
 
 class Writes:
@@ -200,6 +194,3 @@ class Writes:
         self._by_deadline.clear()
         for write in everything:
             write.end(error)
-
-
-keep_former_names(globals())

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from mini_former import keep_former_names
 from minikafka.handlers.acls_and_quotas import (
     create_acls,
     delete_acls,
@@ -131,5 +130,3 @@ CONTROLLER: dict[int, Handler] = {
 """What a controller answers: a client's first requests, and those that brokers pass on."""
 
 HANDLERS = {"broker": BROKER, "controller": CONTROLLER}
-
-keep_former_names(globals())

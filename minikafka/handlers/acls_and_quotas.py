@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from minikafka.wire.messages.security import (
@@ -70,6 +69,3 @@ def describe_client_quotas(
 ) -> None:
     """Answer that no client has a quota."""
     reply(DescribeClientQuotasResponse(error_message=None, entries=[]))
-
-
-keep_former_names(globals())

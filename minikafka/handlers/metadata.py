@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.controller.image import MetadataImage, PartitionRegistration
 from minikafka.controller.image import Topic as TopicImage
 from minikafka.handlers.internal_topics import is_internal
@@ -206,6 +205,3 @@ def is_offline(image: MetadataImage, registration: PartitionRegistration, replic
         or holder.endpoint(listener) is None
         or not holder.has_online(registration.directory_of(replica))
     )
-
-
-keep_former_names(globals())

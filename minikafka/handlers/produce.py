@@ -23,7 +23,6 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.controller.features import has_transactions
 from minikafka.handlers.internal_topics import ADMIN_CLIENT, INTERNAL
 from minikafka.handlers.produce_request import ACKS, ACKS_NONE, Asked, find_topic, named_once
@@ -188,6 +187,3 @@ def after_flush(broker: Broker, unflushed: list[tuple[Partition, Answer]], then:
 def outcome(answer: Answer, error: ErrorCode) -> None:
     """Write the outcome for one partition into its response.  The offset stays there, because the records are in the log."""
     answer.error_code = error
-
-
-keep_former_names(globals())

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.handlers.transactions import init_transactions
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
@@ -45,6 +44,3 @@ def init_producer_id(
         reply(InitProducerIdResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, producer_epoch=-1))
     else:
         reply(InitProducerIdResponse(producer_id=producer_id, producer_epoch=0))
-
-
-keep_former_names(globals())

@@ -14,7 +14,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.handlers.internal_topics import INTERNAL
 from minikafka.handlers.produce_request import ACKS, Asked
 from minikafka.log.producer_state import FirstBatch
@@ -140,6 +139,3 @@ def add_current_leaders(broker: Broker, response: ProduceResponse, listener: str
         ProduceResponse.NodeEndpoint(node_id=each.node_id, host=each.host, port=each.port, rack=each.rack)
         for each in broker.endpoints(leaders, listener)
     ]
-
-
-keep_former_names(globals())

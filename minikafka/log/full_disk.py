@@ -26,7 +26,6 @@ from posixpath import basename, dirname, join
 
 from durable.replace_file import leave_marker
 from durable.reserve import ReserveFile, ReservingDisk
-from mini_former import keep_former_names
 from minikafka.log.data_folder import FULL_MARKER, DataFolder
 from minikafka.log.leftovers import CLEANED
 from minikafka.log.open_logs import OpenLogs
@@ -105,6 +104,3 @@ def has_room(log_dir: DataFolder) -> bool:
 def any_full(logs: OpenLogs) -> bool:
     """Return whether a log directory is full, or was so within FULL_FOR_MS."""
     return any(log_dir.full_ms is not None for log_dir in logs.folder_set.online())
-
-
-keep_former_names(globals())

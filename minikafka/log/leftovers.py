@@ -18,7 +18,6 @@ import logging
 from posixpath import join
 
 from durable.disk import Disk
-from mini_former import keep_former_names
 from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.segment import DELETED, LOG
 from minikafka.records.batch import HEADER_SIZE, read_header
@@ -102,6 +101,3 @@ def end_offset(disk: Disk, path: str, base_offset: int) -> int:
             end = batch.last_offset + 1
     finally:
         file.close()
-
-
-keep_former_names(globals())

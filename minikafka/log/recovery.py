@@ -33,7 +33,6 @@ from itertools import chain
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.log import producer_snapshot
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
 from minikafka.log.closed_logs import UNKNOWN, ClosedLog, DamagedLog, derived_crc, segments_in
@@ -365,6 +364,3 @@ def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
         if name.endswith(SNAPSHOT) and offset_in(name) not in wanted:
             with suppress(FileNotFoundError):
                 log.disk.unlink(join(log.folder, name))
-
-
-keep_former_names(globals())

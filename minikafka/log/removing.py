@@ -17,7 +17,6 @@ from collections.abc import Iterable, Iterator
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minikafka.log.file_names import files_of_log
 from minikafka.log.folder_names import DELETED, STRAY, renamed
 from minikafka.log.open_logs import OpenLogs
@@ -220,6 +219,3 @@ class Remover:
     def _failed(self, log: PartitionLog, error: KafkaError) -> None:
         logger.error("%s: %s", log.name, error)
         self.logs.went_offline(log)
-
-
-keep_former_names(globals())

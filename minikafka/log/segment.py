@@ -502,8 +502,3 @@ class Segment:
             yield batch, data[in_data : in_data + batch.size]
             position += batch.size
             next_offset = batch.last_offset + 1
-
-    # Former names
-
-    def settle(self) -> list[str]:
-        return self.write_indexes()

@@ -12,8 +12,6 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
-from mini_former.attributes import keep_former_names
-
 HELLO_BEGINS = b"\x95\xa9"
 """The bytes after the length in the hello of `raft/transport.py`: an array of five, then a string of nine bytes."""
 SIZE_BYTES = 4
@@ -65,6 +63,3 @@ def feed(protocol: asyncio.BufferedProtocol, data: bytes) -> None:
         buffer[:size] = data[position : position + size]
         position += size
         protocol.buffer_updated(size)
-
-
-keep_former_names(globals())

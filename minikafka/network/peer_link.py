@@ -14,7 +14,6 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from mini_former import keep_former_names
 from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import APIS, Api
 from minikafka.wire.frame import read_response, request_frame
@@ -120,6 +119,3 @@ async def connect(
     """Dial another node.  Raises OSError, TimeoutError."""
     async with asyncio.timeout(timeout_s):
         return await dial(PeerLink, host, port, client_id, on_lost, dialler)
-
-
-keep_former_names(globals())

@@ -15,7 +15,6 @@ Source: Kafka `ReplicaManager.readFromLog`, `Partition.fetchRecords`.
 
 from __future__ import annotations
 
-from mini_former import keep_former_names
 from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import LENGTH_MIN, PREFIX, PREFIX_SIZE, Buffer
 from minikafka.replication import rules
@@ -149,6 +148,3 @@ def read(
         preferred_read_replica=-1,
         records=records,
     )
-
-
-keep_former_names(globals())

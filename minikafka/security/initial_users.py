@@ -14,7 +14,6 @@ from base64 import b64decode
 from collections.abc import Container
 from random import Random
 
-from mini_former.attributes import keep_former_names
 from minikafka.security.scram import ITERATIONS, SCRAMS, Credential
 
 logger = logging.getLogger("minikafka.security")
@@ -66,6 +65,3 @@ def warn_of_missing_users(text: str, existing: Container[tuple[str, int]]) -> No
     if missing:
         names = ", ".join(sorted(missing))
         logger.warning("mini.add.scram counts only for a new cluster.  Make these users with kafka-configs: %s", names)
-
-
-keep_former_names(globals())

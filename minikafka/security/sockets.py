@@ -17,7 +17,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar, cast
 
-from mini_former.attributes import keep_former_names
 from minikafka.security.login import ClientLogin, Refused, ServerLogin
 from minikafka.security.plain import LoginFailed
 from serving.resolver import create_connection
@@ -224,5 +223,3 @@ class Dialler:
 
 
 UNPROTECTED = Dialler()
-
-keep_former_names(globals())

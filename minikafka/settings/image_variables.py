@@ -20,7 +20,6 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import PurePosixPath
 
-from mini_former import keep_former_names
 from minikafka.settings import bitnami
 from minikafka.settings.addresses import PROTOCOL_MAP
 from minikafka.settings.block import Block
@@ -265,6 +264,3 @@ def _with_item(setting: Given, item: str) -> Given:
 def without_value(error: SettingError) -> SettingError:
     """Return `error`, but without the value if that came from a variable of the images."""
     return refusal_at(error.where, error.reason) if VARIABLE.fullmatch(error.where) else error
-
-
-keep_former_names(globals())

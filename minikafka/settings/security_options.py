@@ -18,7 +18,6 @@ import logging
 from random import Random
 from typing import Any
 
-from mini_former import keep_former_names
 from minikafka.security.initial_users import parse_initial_users
 from minikafka.settings.kinds import (
     Boolean,
@@ -217,6 +216,3 @@ CLIENT_OPTIONS = Table(
     ]
 )
 """The properties with which our own client logs in.  They have the names that Java's client uses."""
-
-
-keep_former_names(globals())

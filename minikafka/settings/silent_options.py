@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from mini_former import keep_former_names
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, Long, OneInAnyCase, Or, compression_codec
 from minikafka.settings.topic_options import as_of_topics
 from serving.config import Option
@@ -150,6 +149,3 @@ SILENT_OPTIONS = [
     *INTERNAL,
     *GONE,
 ]
-
-
-keep_former_names(globals())

@@ -19,7 +19,6 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Any
 
-from mini_former import keep_former_names
 from minikafka.settings.java_values import Type, real_number, real_text, trimmed, whole_number
 from minikafka.wire.errors import ErrorCode, KafkaError
 
@@ -350,6 +349,3 @@ class Source(IntEnum):
     FILE = 4  # the broker's own file
     DEFAULT = 5
     GROUP = 8  # 6 and 7 are for loggers and clients' metrics
-
-
-keep_former_names(globals())

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from mini_former import keep_former_names
 from minirabbit.connections.direct_replies import REPLY_NAME, deliver_reply
 from minirabbit.wire.content import returned
 
@@ -57,6 +56,3 @@ def _handle_unroutable(channel: Channel, message: Message, mandatory: bool) -> N
         session.broker.counts.dropped += 1
     if is_reply:
         deliver_reply(channel.vhost, message.routing_key, message)
-
-
-keep_former_names(globals())

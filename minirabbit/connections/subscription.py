@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from mini_former import keep_former_names
 from minirabbit.queues.consumers import Consumer
 from minirabbit.wire.content import Deliveries
 from minirabbit.wire.methods import BasicCancel
@@ -88,6 +87,3 @@ class Subscription(Consumer):
         is_open = channel.subscriptions.pop(self.tag, None) is not None  # else its channel has ended already
         if is_open and channel.session.understands("consumer_cancel_notify"):
             channel.send(BasicCancel(consumer_tag=self.tag, no_wait=True))
-
-
-keep_former_names(globals())

@@ -16,7 +16,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from minirabbit.connections.confirms import Confirms, waits_for_fsync
 from minirabbit.connections.direct_replies import PREFIX, with_reply_name
 from minirabbit.connections.fair_share import ROUTE_WORK
@@ -202,6 +201,3 @@ def check_properties(properties: Properties, user: User | None) -> None:
         return
     if claimed != user.name and "impersonator" not in user.tags:
         raise PreconditionFailed(f"user_id property set to '{claimed}' but authenticated user was '{user.name}'")
-
-
-keep_former_names(globals())

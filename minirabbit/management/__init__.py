@@ -2,7 +2,3 @@
 
 Begin with routes.py, the table of all routes.
 """
-
-from mini_former import keep_former_names
-
-keep_former_names(globals())

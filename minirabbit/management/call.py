@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
 
-from mini_former import keep_former_names
 from minirabbit.cluster.changes import CHANGES, encode_change
 from minirabbit.definitions import document
 from minirabbit.definitions.parameters import COMPONENTS
@@ -354,6 +353,3 @@ def login_of(request: web.Request) -> tuple[str, str] | None:
         return None
     name, colon, password = credentials.partition(":")
     return (name, password) if colon else None
-
-
-keep_former_names(globals())

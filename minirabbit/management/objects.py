@@ -12,7 +12,6 @@ from urllib.parse import quote
 
 from aiohttp import web
 
-from mini_former import keep_former_names
 from minirabbit.definitions.policies import check_matchable
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
@@ -394,6 +393,3 @@ def delete_vhost(call: Call) -> int:
         raise not_found()
     call.change("delete_vhost", call["vhost"])
     return DONE
-
-
-keep_former_names(globals())

@@ -16,7 +16,3 @@ In reading order:
     timers.py         what has to be done at a certain moment;  purging.py: how the log learns of a purge
     host.py           what a queue asks of the server around it;  queue_types.py: which class a declaration makes
 """
-
-from mini_former import keep_former_names
-
-keep_former_names(globals())

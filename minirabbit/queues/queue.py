@@ -28,7 +28,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from mini_former import keep_former_names
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
@@ -573,12 +572,3 @@ class Queue(DeclaredQueue):
         in_memory = self.ready - only_in_log + self.unacked
         body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES
-
-    # Former names
-
-    def drop_expired(self) -> None:
-        """Drop the messages that have expired."""
-        limits.on_expiry(self)
-
-
-keep_former_names(globals())

@@ -10,7 +10,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from mini_former import keep_former_names
 from serving.clock import SystemClock, steady_clock, uptime_s
 from serving.system import CONTAINER_LIMITS, file_limits, machine_bytes, resident_bytes
 
@@ -64,6 +63,3 @@ def resident_octets() -> int:
 def open_files_max() -> int:
     """How many files and sockets the process may have open."""
     return file_limits()[0]
-
-
-keep_former_names(globals())

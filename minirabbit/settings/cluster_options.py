@@ -15,7 +15,6 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
-from mini_former import keep_former_names
 from minirabbit.settings.option_kinds import LOOPBACK, Address, AddressKind, Size
 from minirabbit.settings.security_options import not_encrypted
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -141,6 +140,3 @@ def is_this_machine(host: str) -> bool:
     with suppress(ValueError):
         return ip_address(host).is_loopback
     return host == LOOPBACK
-
-
-keep_former_names(globals())

@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from mini_former import keep_former_names
 from serving.config import Option
 from serving.kinds import Choice, Integer, Kind
 
@@ -126,6 +125,3 @@ def regular_expression(what: str) -> Callable[[str], None]:
             raise ValueError(f"{what} must be a valid regular expression: {error}") from None
 
     return check
-
-
-keep_former_names(globals())

@@ -37,7 +37,6 @@ from typing import NamedTuple
 
 from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
-from mini_former import keep_former_names
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
 from minirabbit.store.errors import REMEDY, DamagedLog, damaged, missing
@@ -385,6 +384,3 @@ class Recovery:
                 rewrite_or_sync(self._disk, path, self._disk.read(path)[:end], marker)
         if self._disk.exists(marker):
             self._disk.unlink(marker)
-
-
-keep_former_names(globals())

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import struct
 
-from mini_former import keep_former_names
 from minirabbit.wire.methods import BasicAck, BasicDeliver, BasicGetOk, BasicNack, BasicReturn
 from minirabbit.wire.properties import without_bcc
 from minirabbit.wire.reader import BODY, END, HEADER, METHOD, OVERHEAD
@@ -136,6 +135,3 @@ def nack(channel: int, delivery_tag: int, multiple: bool = False, requeue: bool 
     if requeue:
         bits |= REQUEUE
     return ack_or_nack(METHOD, channel, ACK_SIZE, BasicNack.ID, delivery_tag, bits, END)
-
-
-keep_former_names(globals())

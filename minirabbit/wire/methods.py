@@ -11,7 +11,6 @@ Source: amqp0-9-1.xml and its extensions, https://www.rabbitmq.com/amqp-0-9-1-re
 
 from __future__ import annotations
 
-from mini_former import keep_former_names
 from minirabbit.wire.declaring import (
     EMPTY,
     Bit,
@@ -543,6 +542,3 @@ class TxRollback(Method):
 @method(90, 31)
 class TxRollbackOk(Method):
     pass
-
-
-keep_former_names(globals())

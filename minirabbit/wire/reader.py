@@ -22,7 +22,6 @@ from __future__ import annotations
 import struct
 from typing import TypeAlias
 
-from mini_former import keep_former_names
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
 from minirabbit.wire.declaring import METHODS
 from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelOpen
@@ -274,6 +273,3 @@ def _refusal(kind: int, size: int, frame_max: int) -> str:
     if kind not in KINDS:
         return f"there is no frame type {kind}"
     return f"a frame with {size} octets of payload, and frame-max {frame_max} allows {frame_max - OVERHEAD}"
-
-
-keep_former_names(globals())

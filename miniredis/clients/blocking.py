@@ -70,10 +70,6 @@ class Wait:
         """Return the reply of a command that is run where it may not wait."""
         return self.final_reply() if self.refused_reply is UNSET else self.refused_reply
 
-    # Former names
-
-    reply_in_vain = final_reply
-
 
 @dataclass(slots=True)
 class Blocked:

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 
-from mini_former import keep_former_names
 from miniredis.clients.listing import line_of
 from miniredis.clients.pausing import ALL, WRITES
 from miniredis.command import ADMIN, LOADING, NOSCRIPT, STALE, command
@@ -304,6 +303,3 @@ def milliseconds(session: Session, text: bytes) -> int:
 
 
 add_help("CLIENT", since="5.0.0")
-
-
-keep_former_names(globals())

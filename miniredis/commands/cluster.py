@@ -17,7 +17,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn, cast
 
-from mini_former import keep_former_names
 from miniredis.cluster.messages import Type, normal_ip
 from miniredis.cluster.nodes_file import node_line
 from miniredis.cluster.view import BUS_PORT_OFFSET, Node, new_id
@@ -571,6 +570,3 @@ def _end_move(cluster: Cluster, slot: int, owner: Node, was_mine: bool) -> None:
         view.bump_epoch()
     elif was_mine and not myself.slots and cluster.settings.cluster_allow_replica_migration:
         cluster.follow(owner)  # a master that has given away its last slot becomes a replica
-
-
-keep_former_names(globals())

@@ -15,15 +15,13 @@ table grows or shrinks.  The reason is that the cursor counts with its bits reve
 `dict.c` dictScan).  In that order, the two halves of a split bucket come directly after each other.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
 from copy import copy
 from math import floor
 from random import Random
 from typing import Any, Self
 
 from xxhash import xxh3_64_intdigest
-
-from mini_former import keep_former_names
 
 LOAD = 12  # keys a bucket holds on average before the next is split
 CURSOR_BITS = 64
@@ -174,16 +172,6 @@ class Buckets:
         first = floor(random.random() * len(keys))
         return keys[first:] + keys[:first]
 
-    # Former names
-
-    def fill(self, keys: Collection[bytes]) -> Iterator[None]:
-        self.add_all(keys)
-        yield
-
-    @property
-    def lists(self) -> list[list[bytes]]:
-        return self._buckets
-
 
 def index_of(keys: Collection[bytes], seed: int) -> Buckets:
     """Return a new index of `keys`."""
@@ -199,6 +187,3 @@ def _reversed_bits(number: int) -> int:
     """Return the lowest 64 bits of `number` in reverse order."""
     data = (number & CURSOR_MASK).to_bytes(8, "little")
     return int.from_bytes(data.translate(_REVERSED_BYTES), "big")
-
-
-keep_former_names(globals())

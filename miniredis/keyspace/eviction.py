@@ -20,7 +20,6 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from miniredis.command import Flag
 from miniredis.errors import OutOfMemory
 from miniredis.keyspace import rules
@@ -292,22 +291,3 @@ class Eviction:
         """Return the logarithmic use counter of `key`, after decay."""
         stamp = database.touched.get(key, 0)
         return rules.use_counter(stamp, self.engine.now_ms, self.engine.settings.lfu_decay_time)
-
-    # Former names
-
-    def weigh(self, database: Database, key: bytes) -> None:
-        self.memory.weigh(database, key)
-
-    def weigh_all(self) -> None:
-        self.memory.weigh_all()
-
-    @property
-    def booked(self) -> int:
-        return self.memory.booked
-
-    @booked.setter
-    def booked(self, total: int) -> None:
-        self.memory.booked = total
-
-
-keep_former_names(globals())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from mini_former import keep_former_names
 from miniredis.wire.quoting import quoted
 from miniredis.wire.requests import Request
 
@@ -28,6 +27,3 @@ def monitor_line(now_us: int, session: _Sender, request: Request) -> str:
     words = " ".join(quoted(word) for word in request)
     source = "lua" if session.in_script else session.address
     return f"{now_us // 1_000_000}.{now_us % 1_000_000:06d} [{session.database.index} {source}] {words}"
-
-
-keep_former_names(globals())

@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from miniredis.persistence import rdb
 from miniredis.persistence.contract import PersistenceState
 from miniredis.persistence.snapshotter import Copying, Progress, Snapshotter
@@ -89,6 +88,3 @@ def snapshot_bytes(
     position = None if base else engine.replication.position()
     version = engine.settings.rdb_version
     return rdb.snapshot(engine, version=version, aof_base=base, progress=progress, position=position, parts=parts)
-
-
-keep_former_names(globals())

@@ -28,7 +28,6 @@ from typing import NoReturn
 
 from durable.disk import Disk, File
 from durable.real_disk import RealDisk
-from mini_former import keep_former_names
 from miniredis.persistence.snapshotter import Chunks, Copying, Done, Progress
 from serving.system import die_with_parent, highest_descriptor
 
@@ -202,6 +201,3 @@ class ForkedCopy:
             os.kill(self.child, signal.SIGKILL)
         self._collect()
         self._remove()
-
-
-keep_former_names(globals())

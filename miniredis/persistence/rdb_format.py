@@ -33,8 +33,6 @@ Source: Redis 7.2 `rdb.h` and `rdb.c`; version history in the commits of `rdb.h`
 
 from typing import NamedTuple, Protocol
 
-from mini_former import keep_former_names
-
 MAGIC = b"REDIS"
 VALKEY_MAGIC = b"VALKEY"
 VERSION_OLDEST = 1
@@ -158,6 +156,3 @@ class Limits(Protocol):
     zset_max_listpack_entries: int
     zset_max_listpack_value: int
     list_max_listpack_size: int
-
-
-keep_former_names(globals())

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Any, NamedTuple
 
-from mini_former import keep_former_names
 from miniredis.numbers import format_float
 from miniredis.persistence import intset, listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
@@ -321,6 +320,3 @@ _BODIES: dict[int, Callable[[Any, Encoding], Iterator[bytes]]] = {
 def packed_score(score: float) -> bytes:
     """Format a score for a listpack: as an integer if it is whole (-0 becomes 0), otherwise as the shortest text."""
     return format_float(score) if score else b"0"
-
-
-keep_former_names(globals())

@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 from durable.system import is_byte_locked, share_byte
-from mini_former import keep_former_names
 from miniredis.settings.typed_settings import RedisSettings
 
 _logger = logging.getLogger("miniredis")
@@ -96,6 +95,3 @@ os.register_at_fork(after_in_child=_release)  # a snapshot's child must not keep
 
 def byte_of(name: str) -> int:
     return zlib.crc32(os.fsencode(name))
-
-
-keep_former_names(globals())

@@ -8,8 +8,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Protocol
 
-from mini_former import keep_former_names
-
 
 @dataclass(slots=True)
 class ProcessFacts:
@@ -96,6 +94,3 @@ class NoHost:
 
     def write_acl_file(self, content: bytes) -> None:
         raise FileNotFoundError(2, "No such file or directory", "")
-
-
-keep_former_names(globals())

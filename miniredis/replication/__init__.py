@@ -8,7 +8,3 @@ origin.py       why a replica refuses a master that has restarted empty
 roles.py        promotion and demotion, and what each role refuses
 connection.py   the replica's socket
 """
-
-from mini_former import keep_former_names
-
-keep_former_names(globals())

@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from mini_former import keep_former_names
 from miniredis.database import Database
 from miniredis.persistence import rdb
 from miniredis.persistence.contract import ReplicaStorage
@@ -107,6 +106,3 @@ class FullResync:
         self._file.close()
         remove_temporary(self.files.disk, self._path)
         self.engine.lazy_free.flush(self._databases)
-
-
-keep_former_names(globals())

@@ -230,7 +230,3 @@ class Replication:
                 database.expire(key)
             else:
                 self.note_own_write(database, [key])
-
-    # Former names
-
-    judge = update_guard

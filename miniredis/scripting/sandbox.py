@@ -20,7 +20,6 @@ from typing import Any
 
 import lupa.lua51 as lua
 
-from mini_former import keep_former_names
 from miniredis.errors import RedisError
 from miniredis.numbers import INT64_MIN, format_float
 from miniredis.scripting.tail_calls import without_tail_calls
@@ -309,6 +308,3 @@ def _float_number(letter: bytes, data: bytes) -> float:
 def _deny(obj: object, name: object, setting: bool) -> object:
     """Refuse a script's access to any attribute of a Python object."""
     raise AttributeError("not for scripts")
-
-
-keep_former_names(globals())

@@ -13,8 +13,6 @@ without limit.
 Source: Lua 5.1 `lopcodes.h` (the instructions), `ldump.c` (the layout of a compiled chunk).
 """
 
-from mini_former import keep_former_names
-
 HEADER = 12  # bytes: signature, version, format, byte order, sizes of int, size_t, instruction, number, integral
 INT_BYTES = 4
 SIZE_T_BYTES = 8
@@ -122,6 +120,3 @@ class _Walker:
         """Return the position after a string, which consists of its size and that many bytes."""
         size = int.from_bytes(self.code[at : at + SIZE_T_BYTES], "little")
         return at + SIZE_T_BYTES + size
-
-
-keep_former_names(globals())

@@ -15,7 +15,6 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from mini_former import keep_former_names
 from miniredis.command import commands_of
 from miniredis.keyspace.notifications import parse_classes
 from serving.config import Option
@@ -285,6 +284,3 @@ def possible_renames(renames: tuple[tuple[str, str], ...]) -> tuple[tuple[str, s
 
     commands_of(renames)
     return renames
-
-
-keep_former_names(globals())

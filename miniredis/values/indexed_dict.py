@@ -76,7 +76,3 @@ class IndexedDict(dict[bytes, V]):
         if self.index is None:
             self.index = index_of(self, seed)
         return self.index
-
-    # Former names
-
-    weight = 0

@@ -131,7 +131,3 @@ class List(deque[bytes]):
         if self.packed_size is None:
             self.packed_size = listpack.size_of(self)
         return self.packed_size
-
-    # Former names
-
-    weight = 0

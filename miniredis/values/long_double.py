@@ -5,7 +5,6 @@ is rounded to 64 bits as the hardware would round it.
 """
 
 from decimal import Decimal
-from fractions import Fraction
 
 from miniredis.errors import NotAFloat, RedisError
 from miniredis.numbers import parse_float
@@ -118,9 +117,3 @@ def _nearest(numerator: int, denominator: int) -> int:
     if 2 * rest == denominator:
         return quotient + quotient % 2
     return quotient + 1 if 2 * rest > denominator else quotient
-
-
-# Former names
-
-LONG_DOUBLE_LIMIT = Fraction(2) ** POWER_MAX
-LONG_DOUBLE_LEAST = Fraction(2) ** POWER_MIN

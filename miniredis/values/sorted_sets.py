@@ -275,7 +275,3 @@ class SortedSet:
             first_beyond = high.member if high.open else high.member + b"\0"
             stop = self._position((score, first_beyond))
         return start, stop
-
-    # Former names
-
-    weight = 0

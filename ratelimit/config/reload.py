@@ -16,7 +16,6 @@ import os
 from collections.abc import Callable
 from typing import Any
 
-from mini_former import keep_former_names
 from serving.encodings import read_text
 
 from ..clock import steady_ms
@@ -141,6 +140,3 @@ def warn_in_middleware(source: RulesFile | RuleSet, store: object, knows_users: 
     warn(source if isinstance(source, RuleSet) else source.rules)
     if isinstance(source, RulesFile):
         source.on_change(lambda _, now: warn(now))
-
-
-keep_former_names(globals())

@@ -17,8 +17,6 @@ from collections.abc import Callable, Collection, Sequence
 from itertools import count
 from operator import attrgetter
 
-from mini_former import keep_former_names
-
 from ..algorithms import algorithm
 from ..clock import steady_ms
 from ..decision import Ask, Decision
@@ -195,6 +193,3 @@ def _hit_all_or_none(tables: Sequence[Table], shards: list[Shard], asks: Sequenc
         if table.algorithm.keeps_denied and not decision.allowed:
             table.hit(ask.key, ask.cost, now_ms)  # it is denied again, and stores what a denial stores
     return decisions
-
-
-keep_former_names(globals())

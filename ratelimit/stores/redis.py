@@ -41,8 +41,6 @@ import copy
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from mini_former import keep_former_names
-
 from ..decision import Ask, Decision
 from ..limit import Limit
 from .outage import Cause
@@ -421,6 +419,3 @@ class Evaluation:
         """Stop counting the callers of this call as waiting."""
         self._over = True
         self._store.asking -= len(self._callers)
-
-
-keep_former_names(globals())

@@ -35,7 +35,6 @@ from lab.faults.kafka.real_clients import confluent
 from lab.processes.child import ChildError
 from lab.processes.kafka import Kafka
 from lab.processes.peer import PeerMissing
-from mini_former import keep_former_names
 
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
@@ -444,6 +443,3 @@ def as_json(results: Results) -> dict[str, Any]:
     """Return every figure of every round, to be saved as JSON."""
     run = {"rounds": results.rounds, "seconds": results.seconds, "absent": results.absent, "faults": results.faults}
     return facts() | run | {"rows": listed(results.figures), "warm_up": listed(results.warm_up)}
-
-
-keep_former_names(globals())

@@ -30,7 +30,6 @@ from lab.bench.runner import Note, Samples, may_be_absent, turns
 from lab.processes.child import Child, ChildError, our_program
 from lab.processes.peer import Peer, PeerMissing, running
 from lab.processes.rabbit import Rabbit, mini_rabbit, newest_script, rabbit_answers, rabbitmq_server
-from mini_former import keep_former_names
 
 REST_S = 1.0  # after a start, before memory is read
 POLL_S = 0.002
@@ -359,6 +358,3 @@ def as_json(results: Results) -> dict[str, Any]:
     """Return every figure of every round, to be saved as JSON."""
     run = {"size": asdict(results.size), "absent": results.absent, "faults": results.faults}
     return facts() | run | {"figures": listed(results.figures), "warm-up": listed(results.warm_up)}
-
-
-keep_former_names(globals())

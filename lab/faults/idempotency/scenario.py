@@ -43,7 +43,6 @@ from lab.faults import frame
 from lab.faults.frame import LOST, Action, Note, cancel, fork, next_fault, quiet
 from lab.faults.violations import Gravity, with_story
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 WORKER_FAULTS = ("kill", "pause", "cut")
@@ -401,6 +400,3 @@ async def ask(streams: Streams, key: str, who: bytes, order: bytes, boundary: by
 async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the guarantees were kept."""
     return await Run(stage, plan, random, note).run()
-
-
-keep_former_names(globals())

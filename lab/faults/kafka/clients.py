@@ -26,7 +26,6 @@ from lab.faults.kafka import wire
 from lab.faults.kafka.checker import Commits, History, Sent
 from lab.faults.kafka.wire import LOST, Connection, LeaderAndIsr
 from lab.faults.violations import Gravity, found_now
-from mini_former import keep_former_names
 
 TOPIC = "chaos"
 TIMESTAMP_MS = 1_700_000_000_000
@@ -454,6 +453,3 @@ def _fatal(text: str, client: str, partition: int, error: int) -> str:
     """Return the violation `text`, with a story that names the error."""
     found = f"the leader of partition {partition} answers with the error {FATAL.get(error, error)}"
     return found_now(text, Gravity.ERROR, f"A {client} gets an error that no retry can fix.", found)
-
-
-keep_former_names(globals())

@@ -140,11 +140,6 @@ class Layout:
     def longer(self, range_s: tuple[float, float]) -> tuple[float, float]:
         return range_s[0] * self.slowness, range_s[1] * self.slowness
 
-    # Former names
-
-    def weather(self, weather: NemesisSettings) -> NemesisSettings:
-        return self.nemesis(weather)
-
 
 def draw_layout(world: World, moves: bool = False) -> Layout:
     """Return the layout that the seed of `world` draws.  With `moves`, partitions move whatever it draws."""

@@ -22,7 +22,6 @@ from typing import Protocol
 
 from lab.faults.frame import Note, quiet
 from lab.faults.nemesis import BaseCluster, BaseNemesis, Schedule
-from mini_former import keep_former_names
 
 FAULTS = (
     "kill", "kill_all", "kill_controller", "restart_storm", "power_loss", "pause", "cut_off", "cut_one_way", "cut_pair",
@@ -225,6 +224,3 @@ class Nemesis(BaseNemesis):
         self.cluster.cut(other, one)
         await self._lasting()
         self.cluster.heal()
-
-
-keep_former_names(globals())

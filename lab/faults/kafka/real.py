@@ -39,7 +39,6 @@ from lab.faults.violations import Violation
 from lab.plurals import listed, words_for
 from lab.processes.child import ChildError
 from lab.processes.peer import PeerMissing
-from mini_former import keep_former_names
 
 TOPIC = "chaos"
 PARTITIONS = 3
@@ -397,6 +396,3 @@ DRILLS = by_name(
         Plan(("rolling_restart",)),
     ),
 )
-
-
-keep_former_names(globals())

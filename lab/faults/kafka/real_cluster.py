@@ -25,7 +25,6 @@ from lab.processes import kafka_nodes
 from lab.processes.child import Child, ChildError, free_port
 from lab.processes.kafka import brokers_alive
 from lab.processes.relays import Relay
-from mini_former import keep_former_names
 
 NODES = (1, 2, 3)
 READY_S = 60.0
@@ -252,6 +251,3 @@ class RealCluster(RealNodes[int]):
             return False
 
         await wait_until(what, reached_or_raise, seconds, poll_s)
-
-
-keep_former_names(globals())

@@ -17,7 +17,6 @@ from lab.faults.kafka import wire
 from lab.faults.kafka.checker import Election
 from lab.faults.kafka.wire import LOST, Connection, LeaderAndIsr
 from lab.plurals import count_of, listed, words_for
-from mini_former import keep_former_names
 
 LOOK_S = 0.1
 ANSWER_S = 0.5
@@ -190,10 +189,6 @@ class Watch:
                 self.say(f"  kafka-{node} has caught up, and is in sync")
         self._out_of_sync = out
 
-    # Former names
-
-    office = roles_of
-
 
 def figures_of(text: str) -> dict[str, float]:
     """Parse the lines of Prometheus' text format that have no labels, such as `minikafka_leaders 3.0`."""
@@ -215,6 +210,3 @@ def leadership(led: LeaderAndIsr) -> str:
 
 def members(isr: tuple[int, ...]) -> str:
     return " ".join(map(str, sorted(isr))) or "nobody"
-
-
-keep_former_names(globals())

@@ -36,7 +36,6 @@ from lab.faults.kafka.simulated_flushing import FlushChanges
 from lab.faults.kafka.stops import STOPS
 from lab.faults.kafka.transactions.scenario import DEAD_CONNECTIONS
 from lab.faults.kafka.transactions.simulated import judge_transactions
-from mini_former import keep_former_names
 from minikafka.log import segment
 from simulation.world import World
 
@@ -193,6 +192,3 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
 
 
 JUDGE = judge_kafka
-
-
-keep_former_names(globals())

@@ -42,7 +42,6 @@ from typing import Any
 from crc32c import crc32c
 
 from lab.faults.kafka.compression import CODEC_MASK, pack, unpack
-from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LOST = (OSError, EOFError, TimeoutError)  # IncompleteReadError is an EOFError
@@ -436,6 +435,3 @@ def offset_fetch(answer: Reader) -> tuple[int, int]:
             answer.take("i"), answer.string()
             error = answer.take("h")
     return answer.take("h") or error, offset
-
-
-keep_former_names(globals())

@@ -24,7 +24,6 @@ from math import inf
 from lab.faults.timeline import Moment
 from lab.faults.violations import Gravity, with_story
 from lab.plurals import listed
-from mini_former import keep_former_names
 
 ACKNOWLEDGED = "acknowledged"
 REFUSED = "refused"
@@ -206,6 +205,3 @@ def _not_lost(read: Read, writes: Sequence[Write], by_value: dict[bytes, Write])
             not_lost.add(value)
             to_follow += by_value[value].knew
     return not_lost
-
-
-keep_former_names(globals())

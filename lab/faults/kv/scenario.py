@@ -29,7 +29,6 @@ from lab.faults.losses import Harm, Losses
 from lab.faults.summary import Summary
 from lab.faults.violations import Gravity, Violation, found_now, with_story
 from lab.plurals import listed
-from mini_former import keep_former_names
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 N = 3
@@ -331,6 +330,3 @@ class Run:
                     found_now(text, Gravity.WRONG, f"A key lacks {n} equal replicas.", found)
                 )
             history.reads.append(Read(held[0][1] if held else [], STRICT, self._now(), self._now()))
-
-
-keep_former_names(globals())

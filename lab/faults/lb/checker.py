@@ -21,7 +21,6 @@ from lab.faults.lb.clients import Call
 from lab.faults.timeline import Moment
 from lab.faults.violations import Gravity, with_story
 from lab.plurals import listed
-from mini_former import keep_former_names
 
 PRIMARIES = ("a", "b", "c")
 STANDBY = "d"
@@ -139,6 +138,3 @@ def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
     if call.habit == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
         return bool(meanwhile)
     return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)
-
-
-keep_former_names(globals())

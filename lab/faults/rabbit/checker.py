@@ -530,16 +530,6 @@ class History:
         lines += [f"{at:.3f} {what}" for at, what in sorted(events)]
         return "".join(f"\n    {line}" for line in lines)
 
-    # Former names
-
-    @property
-    def stays(self) -> dict[tuple[bytes, str], list[Delivery]]:
-        return self.deliveries
-
-    @stays.setter
-    def stays(self, deliveries: dict[tuple[bytes, str], list[Delivery]]) -> None:
-        self.deliveries = deliveries
-
 
 def moment_of(delivery: Delivery) -> Moment:
     """Return a delivery and its settlement as a line of a story."""

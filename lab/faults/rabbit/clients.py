@@ -29,7 +29,6 @@ from lab.faults.rabbit.queues import MARKET, MAX_PRIORITY, NEWS, ROUTES, TOPICS,
 from lab.faults.rabbit.records import NO_ACK, Delivery, Message, Reader
 from lab.faults.rabbit.wire import Client, Received, Refused
 from lab.faults.timeline import Moment
-from mini_former import keep_former_names
 
 LOST = (OSError, EOFError, TimeoutError, asyncio.TimeoutError, Refused)
 RECONNECT_S = 0.1
@@ -379,6 +378,3 @@ def routes_of(random: Random, most: int) -> tuple[str, ...]:
         routes.remove(MARKET)
         routes.extend(TOPICS)
     return tuple(routes)
-
-
-keep_former_names(globals())

@@ -26,7 +26,6 @@ from lab.faults.rabbit.wire import Client, Refused
 from lab.faults.timeline import Moment
 from lab.faults.violations import with_story
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 NOT_FOUND = 404
 PERSISTENT = {"delivery-mode": 2}
@@ -236,6 +235,3 @@ async def read_all(client: Client, name: str) -> list[bytes] | None:
         found.append(received.body)
         client.send("basic.ack", received.arguments[0], False)
     return found
-
-
-keep_former_names(globals())

@@ -24,7 +24,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from lab.faults.rabbit.wire import Client
-from mini_former import keep_former_names
 
 GRAVES = "graves"
 NEWS = "news"
@@ -215,6 +214,3 @@ async def count_ready(client: Client, name: str) -> tuple[int, int]:
 async def count_consumers(client: Client, name: str) -> int:
     """Return how many consumers a queue has."""
     return int((await client.call("queue.declare", 0, name, True, False, False, False, False, {})).arguments[2])
-
-
-keep_former_names(globals())

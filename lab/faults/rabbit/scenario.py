@@ -53,7 +53,6 @@ from lab.faults.summary import Summary
 from lab.faults.timeline import Moment
 from lab.faults.violations import with_story
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 CRASHES = ("kill", "power_failure", "stop")
 ALARMS = ("memory_alarm", "disk_alarm")
@@ -379,6 +378,3 @@ class Run(Workload):
 async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the server kept its guarantees."""
     return await Run(server, plan, random, note).run()
-
-
-keep_former_names(globals())

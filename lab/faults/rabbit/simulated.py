@@ -37,7 +37,6 @@ from lab.faults.rabbit.operators import OPERATIONS
 from lab.faults.rabbit.owners import ARGUMENTS
 from lab.faults.rabbit.queues import ROUTES
 from lab.faults.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
-from mini_former import keep_former_names
 from minirabbit.connections import fair_share
 from simulation.world import Software, World
 
@@ -204,5 +203,3 @@ async def judge_rabbit(world: World) -> object:
 
 
 JUDGE = judge_rabbit
-
-keep_former_names(globals())

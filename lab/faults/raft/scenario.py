@@ -36,7 +36,6 @@ import msgpack
 from lab.faults import frame
 from lab.faults.frame import LOST, Violated, cancel, fork, wait_until
 from lab.faults.nemesis import BaseCluster, BaseNemesis, Schedule
-from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 FAULTS = (
@@ -546,6 +545,3 @@ class Nemesis(BaseNemesis):
 async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> Report:
     """Run the whole scenario.  Raises Violated."""
     return await Run(cluster, plan, history, random).run()
-
-
-keep_former_names(globals())

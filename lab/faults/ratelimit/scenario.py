@@ -52,7 +52,6 @@ from typing import NamedTuple, Protocol
 from lab.faults import frame
 from lab.faults.frame import LOST, Note, cancel, fork, next_fault, quiet
 from lab.faults.violations import Gravity, with_story
-from mini_former import keep_former_names
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LIMITER_FAULTS = ("kill", "pause", "cut")
@@ -513,6 +512,3 @@ async def hang_up(streams: Streams) -> None:
 async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the guarantees were kept."""
     return await Run(stage, plan, random, note).run()
-
-
-keep_former_names(globals())

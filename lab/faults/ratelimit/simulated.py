@@ -28,7 +28,6 @@ from lab.faults.ratelimit import scenario
 from lab.faults.redis.host import miniredis
 from lab.faults.restarts import draw_stops, groups_of, restart_in_order, until_sigterm
 from lab.faults.simulated import STORE, Workers, meet_all
-from mini_former import keep_former_names
 from ratelimit import Ask, Decision
 from ratelimit.config.reload import RulesFile
 from ratelimit.config.watched_file import SETTLE_MS
@@ -296,6 +295,3 @@ async def judge_ratelimit(world: World, appendfsync: str = "always") -> object:
 
 
 JUDGE = judge_ratelimit
-
-
-keep_former_names(globals())

@@ -1,5 +1,1 @@
 """miniredis under faults.  Start with scenario.py."""
-
-from mini_former import keep_former_names
-
-keep_former_names(globals())

@@ -29,7 +29,6 @@ from lab.faults.redis.wire import Client, Command, Reply
 from lab.faults.timeline import Moment
 from lab.faults.violations import NO_FAULT, with_story
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 DATABASES = 3
 CLOCKS_DIFFER_S = 0.05  # the server's wall clock against our monotonic one, plus rounding to milliseconds
@@ -440,6 +439,3 @@ def _values_of(claims: list[Claim]) -> str:
 def shown(values: list[bytes], limit: int = 5) -> str:
     text = ", ".join(repr(value) for value in values[:limit])
     return f"{text} and {len(values) - limit} more" if len(values) > limit else text
-
-
-keep_former_names(globals())

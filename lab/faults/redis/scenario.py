@@ -55,7 +55,6 @@ from lab.faults.redis.streams import StreamWriter
 from lab.faults.redis.wire import Client, Command, PatientReader, Reply, ReplyError
 from lab.faults.summary import Summary
 from lab.plurals import count_of
-from mini_former import keep_former_names
 
 T = TypeVar("T")
 CHECK_DEADLINE_S = 60.0
@@ -606,6 +605,3 @@ def is_refusal(reply: list[Reply]) -> bool:
 async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the server kept its guarantees."""
     return await Run(server, plan, random, note).run()
-
-
-keep_former_names(globals())

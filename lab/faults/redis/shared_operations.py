@@ -21,7 +21,6 @@ from typing import cast
 
 from lab.faults.redis.checker import Claim, History, Lease, Pool
 from lab.faults.redis.wire import Client, Command, as_bytes
-from mini_former import keep_former_names
 
 LEASE_MS = (50, 4000)
 
@@ -132,6 +131,3 @@ class SharedOperations:
         """The operations to draw from.  Some are listed twice, so that they race with each other more often."""
         often = (self.count, self.push, self.queue, self.take, self.look)
         return (*often, *often, self.lease, self.put, self.put, self.draw, self.consume)
-
-
-keep_former_names(globals())

@@ -112,10 +112,6 @@ class Cluster:
                 raise ValueError(f"{masters[0]} is the master, but {sentinel} says {view}")
         return masters[0], replicas
 
-    # Former names
-
-    settled_master = agreed_master
-
 
 class Writer:
     """One application.

@@ -293,7 +293,3 @@ class Run:
                     found = Moment(self.now(), f"{failure}: {str(error) or 'a node does not answer'}")
                     raise Violated(with_story(text, Gravity.ERROR, "The nodes do not recover.", found)) from None
             await asyncio.sleep(poll_s or max(0.2, 4 * self.plan.think_s))
-
-    # Former names
-
-    settle = until_stable

@@ -27,7 +27,6 @@ from lab.up.compose.selecting import Services
 from lab.up.compose.service import Network
 from lab.up.compose.translating import Translator, has_broker_image
 from lab.up.compose.variables import ComposeError
-from mini_former import keep_former_names
 
 __all__ = ["Application", "ComposeError", "Translation", "read_compose", "services_called"]
 
@@ -135,6 +134,3 @@ def _why_nothing_starts(file: Path, names: Sequence[str], services: Services, en
     for name, service in services.items():
         if name not in enabled and service.get("profiles") and selecting.kind_of(service):
             yield f"{name} is in a profile: name the service, or add --profile {service['profiles'][0]}"
-
-
-keep_former_names(globals())

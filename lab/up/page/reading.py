@@ -77,7 +77,7 @@ def readable_files() -> dict[str, Path]:
     places = [
         *((manual, pattern) for pattern in (MANUAL, GLOSSARY, "CHANGELOG.md", "docs/**/*")),
         *((Path(top), f"{name}/**/*") for top in mini_infra.__path__ for name in (*NAMES, "learn", "examples")),
-        *((package.parent, f"{name}/**/*") for name in ("mini_infra/testing", "mini_infra/former", "mini_former")),
+        *((package.parent, f"{name}/**/*") for name in ("mini_infra/testing",)),
         (package.parent, "mini_infra/*"),
     ]
     paths = ((top, path) for top, pattern in places for path in top.glob(pattern))

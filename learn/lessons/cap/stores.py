@@ -20,7 +20,6 @@ from lab.faults.rabbit_cluster.scenario import Plan as RabbitPlan
 from lab.faults.redis.wire import ReplyError
 from lab.faults.redis_ha import simulated as redis
 from lab.faults.redis_ha.scenario import Plan as RedisPlan
-from mini_former import keep_former_names
 from simulation.world import World
 
 NAME = "values"  # of the list, the key, the queue and the topic
@@ -168,6 +167,3 @@ class Kafka:
 def sides_around(leader: int | None) -> Sides:
     """Return the sides of the hosts n1 to n3, with the leader alone in the minority."""
     return [f"n{leader}"], [f"n{node}" for node in (1, 2, 3) if node != leader]
-
-
-keep_former_names(globals())

@@ -6,8 +6,6 @@ Each function has the name of its trace.  What it does before `lab.begin()` is n
 from collections.abc import Callable, Coroutine
 from importlib import import_module
 
-from mini_former import keep_former_names
-
 Client = Callable[..., Coroutine[None, None, None]]
 
 
@@ -17,6 +15,3 @@ def client_of(server: str, trace: str) -> Client:
     module = import_module(f".{kind}", __name__)
     client: Client = getattr(module, trace.replace("-", "_"))
     return client
-
-
-keep_former_names(globals())

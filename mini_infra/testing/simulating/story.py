@@ -36,7 +36,7 @@ TRACEBACK = re.compile(r"Traceback \(most recent call last\):\n(?:.*\n)*  File .
 NOT_THE_USERS = (
     "<",
     *(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")),
-    *(f"{PARTS / name}{os.sep}" for name in (*NAMES, "mini_infra", "mini_former")),
+    *(f"{PARTS / name}{os.sep}" for name in (*NAMES, "mini_infra")),
 )
 
 

@@ -11,7 +11,6 @@ import re
 from collections.abc import Generator
 from functools import lru_cache
 
-from mini_former import keep_former_names
 from minikafka.groups.consumer_protocol.re2_dialect import translated
 from minikafka.wire.errors import ErrorCode, KafkaError
 from serving.position_sets import NotUnderstood, parse
@@ -73,6 +72,3 @@ def topic_pattern(text: str) -> TopicPattern:
         except (ValueError, RecursionError) as error:
             reason = f"{error!s:.20} is not supported" if isinstance(error, NotUnderstood) else str(error)
     raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION, f"The pattern {text!r:.100} is not valid: {reason}.")
-
-
-keep_former_names(globals())

@@ -24,7 +24,6 @@ from lab.faults.kafka.clients import MAY_BE_REPEATED, TOPIC, Pace, Place, Readin
 from lab.faults.kafka.groups import wire as group_wire
 from lab.faults.kafka.groups.checker import GroupHistory
 from lab.faults.kafka.wire import Membership
-from mini_former import keep_former_names
 
 ILLEGAL_GENERATION = 22
 UNKNOWN_MEMBER = 25
@@ -360,6 +359,3 @@ class Crew:
             return
         await self._kill(task)
         self._start(member.name if self.ways.static else "")
-
-
-keep_former_names(globals())

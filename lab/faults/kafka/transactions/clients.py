@@ -33,7 +33,6 @@ from lab.faults.kafka.transactions.wire import (
     stable_offset,
 )
 from lab.faults.violations import Gravity, found_now, with_story
-from mini_former import keep_former_names
 
 INPUT = "input"
 OUTPUT = ("output", 0)
@@ -276,6 +275,3 @@ class CarelessClient(Transactor):
         await self.call((group, GROUP), plain_commit(group, TABLE, 2))
         self.ledger.offsets[group, TABLE] = 2
         await self.end(commit=True)
-
-
-keep_former_names(globals())

@@ -2,7 +2,6 @@
 
 from importlib import import_module
 
-from mini_former import keep_former_names
 from mini_infra.testing.chaos.protocols.frames import Protocol
 
 
@@ -10,6 +9,3 @@ def parser_of(name: str) -> type[Protocol]:
     """Import the parser of amqp, http, kafka, postgres or redis.  Some load a server's tables, which takes a moment."""
     parser: type[Protocol] = getattr(import_module(f"{__name__}.{name}"), name.capitalize())
     return parser
-
-
-keep_former_names(globals())

@@ -1,1 +1,0 @@
-"""What released programs may still use, and nothing of ours needs: thin adapters on the present code."""
