@@ -4,11 +4,8 @@ import click
 from click.core import ParameterSource
 
 
-def say_if_typed_without(partner: str, *flags: str) -> None:
-    """Say of each of these options that it has no effect, if the user has typed it without `partner`.
-
-    This is no error, because scripts may pass such an option, and earlier releases have accepted it.
-    """
+def refuse_without(partner: str, *flags: str) -> None:
+    """Raise UsageError if the user has typed one of these options without `partner`."""
     context = click.get_current_context()
     typed = {
         flag
@@ -18,4 +15,4 @@ def say_if_typed_without(partner: str, *flags: str) -> None:
     }
     for flag in flags:
         if flag in typed and partner not in typed:
-            click.echo(f"{flag} has no effect without {partner}.", err=True)
+            raise click.UsageError(f"{flag} needs {partner}")

@@ -185,7 +185,7 @@ Example:
     "--kind",
     "kinds",
     multiple=True,
-    type=Choice([*KINDS, "cut"]),
+    type=Choice(KINDS),
     metavar="KIND",
     help=f"Inject only these faults: {', '.join(KINDS)}.",
 )

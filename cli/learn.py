@@ -22,7 +22,6 @@ else:
     from mini_infra.learn.lessons import CHAPTERS, LESSONS, draw
     from mini_infra.learn.lessons.picture import Line, Part
 
-PAUSE_S = (0.02, 1.2)  # between two lines, at speed 1
 STEP_PROMPT = "-- any key continues, q quits --"
 
 speed_option = click.option(

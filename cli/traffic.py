@@ -132,15 +132,13 @@ def _lines_of_rounds(status: dict[str, Any]) -> list[str]:
 
 @traffic.command()
 @click.option("--set", "settings", metavar="NAME=VALUE", multiple=True, help="Change a setting, such as acks=1.")
-@click.option("--knob", "knobs", multiple=True, hidden=True)  # the former name of --set
 @data_option
 @json_option
-def start(settings: tuple[str, ...], knobs: tuple[str, ...], data: Path, as_json: bool) -> None:
+def start(settings: tuple[str, ...], data: Path, as_json: bool) -> None:
     """Send ten requests a second to each server.
 
     `mini traffic settings` lists the settings.  A change lasts until the traffic stops.
     """
-    settings = (*knobs, *settings)
     if wrong := [word for word in settings if "=" not in word]:
         raise click.BadParameter(f"{wrong[0]!r} is not NAME=VALUE, such as acks=1", param_hint="--set")
     status = status_after(data, "start", knobs=dict(word.split("=", 1) for word in settings) or None)

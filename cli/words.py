@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 PASS_ALL = {"ignore_unknown_options": True, "allow_extra_args": True, "allow_interspersed_args": False}
 """The context settings of a command that passes all its arguments to a server, which reads them itself."""
 VERBS_OF_THE_LAB = (
-    "up", "stop", "restart", "kill", "pause", "resume", "partition", "cut", "slow", "heal", "wipe", "logs", "events",
+    "up", "stop", "restart", "kill", "pause", "resume", "partition", "slow", "heal", "wipe", "logs", "events",
     "port", "wait",
 )  # fmt: skip
 """The verbs that stand before the name of a server, while the server's own commands stand behind it."""
@@ -44,19 +44,6 @@ class Word:
         command = getattr(module, self.attribute)
         assert isinstance(command, click.Command)
         return command
-
-
-FORMER_COMMANDS = {
-    # (group, former name): the command, and its name today
-    ("main", "open"): Word("cli.open", "open_page", "mini dashboard"),
-    ("main", "cut"): Word("cli.up", "cut", "mini partition"),
-    ("learn", "book"): Word("cli.book", "book", "mini book"),
-    ("traffic", "loop"): Word("cli.traffic", "experiment", "mini experiment"),
-    ("traffic", "knobs"): Word("cli.traffic", "list_settings", "mini traffic settings"),
-    ("chaos", "run"): Word("cli.chaos", "run", "mini chaos server"),
-    ("chaos", "test"): Word("cli.chaos_worker", "worker", "mini chaos worker"),
-}
-"""Released names keep working, but no help lists them."""
 
 
 def import_server(package: str) -> Any:
@@ -86,11 +73,7 @@ def suggestion(typed: str, known: Iterable[str]) -> str:
 
 
 class Group(click.Group):
-    """A group that answers an unknown subcommand with advice, and knows the former names of its commands."""
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        former = FORMER_COMMANDS.get((str(self.name), cmd_name))
-        return former.load() if former else super().get_command(ctx, cmd_name)
+    """A group that answers an unknown subcommand with advice."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -155,7 +138,7 @@ class Words(Group):
         return list(self.words)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        return self.words[cmd_name].load() if cmd_name in self.words else super().get_command(ctx, cmd_name)
+        return self.words[cmd_name].load() if cmd_name in self.words else None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):

@@ -369,7 +369,7 @@ def whole_records(
         offset += HEADER.size + length
 
 
-def ends_in_empty_sectors(content: bytes, start: int, size: int | None = None) -> bool:
+def ends_in_empty_sectors(content: bytes, start: int, size: int | None) -> bool:
     """Return whether the file ends in zeros that begin at `start`, or at a sector boundary in the next `size` bytes.
 
     A file grows before its data arrives; the sectors in between read as zeros, up to the end of the file.

@@ -25,7 +25,7 @@ USAGE = """Usage: mini kv start [kv.toml] [--option value ...]
 One node of a key-value store after Amazon's Dynamo.  `mini kv cluster` starts
 five.  Every option can also be set in the file (n_val = 3) or in the
 environment (MINI_KV_N_VAL=3)."""
-SWITCHES = ("--allow-mult", "--accept-data-loss", "--ready-file-strict")
+SWITCHES = ("--allow-mult", "--accept-data-loss")
 RESERVED_FILES = 64
 """The descriptors that no client gets.  They are for new data files, and for the links to the other nodes."""
 

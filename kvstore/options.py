@@ -7,7 +7,7 @@ from functools import partial
 from serving.config import Given, Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Kind, Memory, Real, Text, Words
 from serving.logs import LEVELS
-from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
+from serving.our_options import OUR_OPTIONS
 from serving.readers import Include, read_toml
 
 from .cluster.buckets import N_MAX, count_of
@@ -164,7 +164,6 @@ OPTIONS = Table([
     fixed("max-connections", Integer, 10_000, "The most Redis clients at once.", minimum=1),
     fixed("loglevel", Choice, "notice", "The lowest level that is logged.", choices=tuple(LEVELS)),
     *OUR_OPTIONS,
-    READY_FILE_STRICT,
 ], settle=_complete_and_check, view=KvSettings,
    unknown="there is no such option; `mini kv start --help` lists them")
 # fmt: on

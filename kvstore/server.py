@@ -16,9 +16,8 @@ from importlib import import_module
 from random import Random
 
 from durable.disk import Disk
-from serving.absent_peers import HangUp, NeededPeers
 from serving.clock import Clock
-from serving.listener import Listener, Tcp
+from serving.listener import HangUp, Listener, Tcp
 from serving.open_connections import OpenConnections
 from serving.program import StartError
 
@@ -58,7 +57,6 @@ class Server:
         self._to_stop = AsyncExitStack()
         self.places: dict[str, Address] = {}
         self._answers_peers = False
-        self._needed = NeededPeers()
 
     def addresses(self) -> list[Address]:
         return [self.places[name] for name in ("http", "resp", "peer") if name in self.places]
@@ -85,19 +83,13 @@ class Server:
                 logged = awaited
             await asyncio.sleep(TICK_S)
 
-    def needed_peers(self) -> NeededPeers:
-        """Return the seeds or the members for which `until_serving` waits."""
-        return self._needed
-
     async def _why_not_ready(self) -> str:
-        """Return in words what this node waits for, or "" if it is ready.  This also updates `needed_peers`."""
+        """Return in words what this node waits for, or "" if it is ready."""
         node = self.node
         view = self.node.view
 
         # First, any one seed must tell this node the ring.
         if not view.ring.version or view.refusal:
-            silent_seeds = [seed for seed in self._settings.join if seed not in node.peers.seeds_up]
-            self._needed = NeededPeers(silent_seeds, 1)
             return "a cluster"
 
         # Then it must receive its ranges from the members.
@@ -105,8 +97,6 @@ class Server:
         reached = {view.name, *replied} - node.peers.down
         if not view.ring.has_joined(view.name):
             silent = sorted(set(view.others) - reached)
-            addresses = self._addresses_of(silent)
-            self._needed = NeededPeers(addresses, len(addresses))  # any one of them may hold up the join
             if silent:
                 return f"its share of the ring, with no reply from {', '.join(silent)}"
             return "its share of the ring"
@@ -118,13 +108,7 @@ class Server:
         needed = min(largest_quorum, len(members))
         lacking = needed - len(members & reached)
         missing = sorted(members - reached)
-        addresses = self._addresses_of(missing)
-        self._needed = NeededPeers(addresses, lacking)
         return f"{lacking} more of the members {', '.join(missing)}" if lacking > 0 else ""
-
-    def _addresses_of(self, names: list[str]) -> list[Address]:
-        """Return the addresses of these members, as far as gossip knows them."""
-        return [self.node.peers.address_of(name) for name in names if name in self.node.view.membership.table]
 
     async def stop(self) -> None:
         """Let the clients take their replies, and close everything in the reverse order."""

@@ -47,4 +47,3 @@ class KvSettings(TypedSettings):
     allowed_hosts: str
     ready_file: str
     drain_seconds: int
-    ready_file_strict: bool

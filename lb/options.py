@@ -12,7 +12,7 @@ from ratelimit.stores.redis_address import RedisAddress
 from serving.config import Option, SettingError, Table
 from serving.kinds import Boolean, Choice, Integer, Milliseconds, Text, Words
 from serving.logs import LEVELS
-from serving.our_options import OUR_OPTIONS, READY_FILE_STRICT
+from serving.our_options import OUR_OPTIONS
 
 from .balancing import ALGORITHMS
 from .config.typed_settings import LbSettings
@@ -62,7 +62,6 @@ OF_THE_PROCESS = [
     fixed("fast-paths", Boolean, True, "With false, all requests take the plain path, which is only slower."),
     fixed("loglevel", Choice, "notice", "The lowest level that is logged.", choices=tuple(LEVELS)),
     *(option for option in OUR_OPTIONS if option.name != "admin-port"),
-    READY_FILE_STRICT,
 ]
 
 

@@ -1,7 +1,7 @@
 """Options that all our servers have and the real ones lack.  Each table includes them, marked `ours`."""
 
 from serving.config import Option
-from serving.kinds import Boolean, Choice, Integer, Seconds, Text
+from serving.kinds import Choice, Integer, Seconds, Text
 
 OUR_OPTIONS = [
     Option(
@@ -50,13 +50,3 @@ OUR_OPTIONS = [
         ours=True,
     ),
 ]
-
-READY_FILE_STRICT = Option(
-    "ready-file-strict",
-    Boolean,
-    False,
-    'Write the ready file only when clients are served. Otherwise it appears with "serving": false if peers are absent.',
-    mutable=False,
-    ours=True,
-)
-"""An option of the servers that may write their ready file early: see absent_peers.py."""

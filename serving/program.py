@@ -12,8 +12,8 @@ read their replies, and saves its data.  A second signal ends the process at onc
 (signals.py says why).  SIGHUP calls the server's `reload`, if it has one.
 
 When a client would be served, the server logs its ready line and creates `ready-file`.  That file appears atomically, holds
-{"name", "pid", "addresses"} as JSON, and is removed at exit.  A node that needs peers adds "serving".  If those peers are
-absent, it writes the file early with "serving": false, and again later; absent_peers.py says why.
+{"name", "pid", "addresses"} as JSON, and is removed at exit.  A node that needs peers waits for them, and adds
+"serving": true.
 
 Only this file and main() know uvloop, signals, the environment and the machine's files.  A server gets what it needs as
 arguments, so the simulator can run it with other arguments.
@@ -39,7 +39,6 @@ from pathlib import Path
 from typing import Any, Generic, Protocol, runtime_checkable
 
 from serving import connection_log
-from serving.absent_peers import NeededPeers, until_absent
 from serving.background import Background, FailureLog
 from serving.config import Given, SettingError, Settings, SettingsType, Table
 from serving.encodings import decode_bytes
@@ -83,37 +82,17 @@ class NeedsPeers(Protocol):
         """Return when a client would be served.  Until then, the log says what the node waits for."""
 
 
-@runtime_checkable
-class NamesPeers(Protocol):
-    """A node that can say for which peers it waits.  Its table has the option `ready-file-strict`."""
-
-    def needed_peers(self) -> NeededPeers: ...
-
-
 before_waiting_for_peers: list[Callable[[], None]] = []
 """Called when a server of this process has started, and needs only its peers.  The fixtures learn of that moment so."""
 
 
-async def start_serving(server: Server, on_absent_peers: Callable[[], None] | None = None) -> None:
-    """Start `server`, and return when a client would be served.
-
-    on_absent_peers    is called once before that, if the peers that the server needs are not running
-    """
-
-    async def watch_peers() -> None:
-        if on_absent_peers and isinstance(server, NamesPeers):
-            await until_absent(server.needed_peers)
-            on_absent_peers()
-
+async def start_serving(server: Server) -> None:
+    """Start `server`, and return when a client would be served."""
     await server.start()
     if isinstance(server, NeedsPeers):
         for callback in before_waiting_for_peers:
             callback()
-        watching = asyncio.create_task(watch_peers(), name="watch peers")
-        try:
-            await server.until_serving()
-        finally:
-            watching.cancel()
+        await server.until_serving()
 
 
 class StartError(Exception):
@@ -272,12 +251,9 @@ async def serve(program: Program, settings: Settings, config_file: str = "") -> 
 
 async def _start_and_run(program: Program, process: Process, server: Server, log: logging.Logger) -> int:
     loop = asyncio.get_running_loop()
-    settings = process.settings
-    may_write_early = isinstance(server, NamesPeers) and settings.ready_file and not settings.ready_file_strict
-    on_absent_peers = partial(_announce_waiting, program, process, server, log) if may_write_early else None
 
     # Starting can take long, so a request to stop cancels it.
-    starting = loop.create_task(start_serving(server, on_absent_peers), name="start")
+    starting = loop.create_task(start_serving(server), name="start")
     stop_asked = loop.create_task(process._stop.wait(), name="stop asked")
     _bound_start_after_signal(starting, process, log)
     try:
@@ -349,24 +325,19 @@ def _announce_ready(program: Program, process: Process, server: Server, log: log
             process.own_files.append(os.path.abspath(pid_file))
         except OSError as error:
             log.warning("Cannot write the pid file %s: %s", pid_file, error.strerror)
-    if process.settings.ready_file and not _write_ready_file(program, process, server, log, serving=True):
+    if process.settings.ready_file and not _write_ready_file(program, process, server, log):
         return
     log.info("Ready to accept connections on %s", ", ".join(map(shown, server.addresses())) or "nothing")
     if program.notifies(process.settings):
         tell_systemd("READY=1", log)
 
 
-def _announce_waiting(program: Program, process: Process, server: Server, log: logging.Logger) -> None:
-    if _write_ready_file(program, process, server, log, serving=False):
-        log.info('The peers that this node needs refuse connections, so its ready file says "serving": false for now')
-
-
-def _write_ready_file(program: Program, process: Process, server: Server, log: logging.Logger, serving: bool) -> bool:
-    """Create or replace the ready file.  If that fails, stop the server and return False."""
+def _write_ready_file(program: Program, process: Process, server: Server, log: logging.Logger) -> bool:
+    """Create the ready file.  If that fails, stop the server and return False."""
     ready_file = process.settings.ready_file
     content = {"name": program.name, "pid": os.getpid(), "addresses": list(server.addresses())}
-    if isinstance(server, NamesPeers):
-        content["serving"] = serving
+    if isinstance(server, NeedsPeers):
+        content["serving"] = True
     aside = Path(f"{ready_file}.{os.getpid()}")
     try:
         aside.write_text(json.dumps(content) + "\n")

@@ -109,7 +109,6 @@ class World:
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
         self.met: Met = {}
-        self.zeros = 0.0  # `DiskOptions.zeros` of each disk whose options are drawn from now on
 
         # A kill may come just before a task's error is awaited, so it discards such errors, except for these.
         self.is_failed_check: Callable[[BaseException], object] = _has_assertion
@@ -140,9 +139,7 @@ class World:
     def disk_options(self, name: str) -> DiskOptions:
         if self._disk_options is not None:
             return self._disk_options
-        options = DiskOptions.drawn(self.random(f"weather of the disk of {name}"))
-        options.zeros = self.zeros
-        return options
+        return DiskOptions.drawn(self.random(f"weather of the disk of {name}"))
 
     def host(self, name: str) -> Host:
         """Return the host of that name, and create it if it is new."""

@@ -112,7 +112,7 @@ CONNECTIONS = {
 }
 HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
-HANDED_DOWN |= {"serving.absent_peers", "serving.advancing", "serving.patterns", "serving.position_sets"}
+HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
 HANDED_DOWN |= {"serving._bounded_search", "serving._cpu_limit", "serving.reserved_files", "serving.credentials"}
 ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}

@@ -71,6 +71,3 @@ def messages_in(records: Iterable[ConsumerRecord]) -> Iterator[Message]:
             yield Message.model_validate_json(record.value)
         except ValidationError:
             log.warning("offset %d of partition %d holds no message, and is skipped", record.offset, record.partition)
-
-
-PATIENCE = CLIENT_SETTINGS  # a deprecated alias; a copy of this example does not need it

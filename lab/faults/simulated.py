@@ -25,7 +25,6 @@ from simulation.world import Host, Software, World
 CLIENTS, STORE = OUTSIDE, "store"  # the names of two hosts
 STORE_PORT = 6379
 STRIKE_WITHIN_S = 0.3
-ZEROS = 0.5  # chance that a power failure leaves zeros at the end of a torn file, as ext4 often does
 LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
 
 logging.lastResort = logging.NullHandler()  # the logs of simulated servers are not printed, in worker processes either
@@ -43,7 +42,6 @@ class Stage:
 
     def __init__(self, world: World) -> None:
         self.world = world
-        world.zeros = ZEROS
 
     def host_name(self, server: int | str | None) -> str:
         """Return the name of a server's host.  None stands for the shared store."""

@@ -13,7 +13,7 @@ ADMIN_STEP = 9
 """The admin port of an application's balancer is this far above its own port, if that is free."""
 
 
-def servers_of(example: Example, elsewhere: Mapping[str, str], among: Sequence[Server] = ()) -> list[Server]:
+def servers_of(example: Example, elsewhere: Mapping[str, str], among: Sequence[Server]) -> list[Server]:
     """Return the services of an application, and last its balancer.
 
     elsewhere   the addresses of servers that run outside the lab, by the names of those that they replace
@@ -62,6 +62,6 @@ def servers_of(example: Example, elsewhere: Mapping[str, str], among: Sequence[S
     return [*services, balancer]
 
 
-def example_servers(among: Sequence[Server] = ()) -> list[Server]:
+def example_servers(among: Sequence[Server]) -> list[Server]:
     """Return the servers of all applications, as they run on the lab's own Redis, Kafka and so on."""
     return [server for example in all_examples().values() for server in servers_of(example, {}, among)]

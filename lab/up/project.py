@@ -114,7 +114,7 @@ class ProjectError(Exception):
 class Project(NamedTuple):
     servers: tuple[Server, ...]  # all that the lab knows, as the file wants them
     chosen: tuple[str, ...]  # the names of those that a bare `mini up` starts
-    warnings: tuple[str, ...] = ()
+    warnings: tuple[str, ...]
 
 
 @dataclass

@@ -70,7 +70,7 @@ def run_and_report(drill: Drill, file: Path | None, *, seed: int, note: Note, **
             save(outcome, timeline_of(recording, Path(folder)) if file else {})
 
 
-def outcome_of(report: Report, name: str = "") -> dict[str, Any]:
+def outcome_of(report: Report, name: str) -> dict[str, Any]:
     """Return the verdict of the finished chaos test `name`, with its losses, its figures and its violations."""
     losses = report.losses()
     headlines = headlines_of(losses, bool(report.violations)) if losses else []

@@ -43,8 +43,8 @@ class Cache:
     edited: EditedFields
     trusts_proxies: bool
     is_cdn: bool  # the cache works for the backends, and not for the clients
-    guesses: bool = False  # a response without a lifetime gets one
-    bypass_cookies: tuple[bytes, ...] = ()  # a request goes past the cache if a cookie has one of these prefixes
+    guesses: bool  # a response without a lifetime gets one
+    bypass_cookies: tuple[bytes, ...]  # a request goes past the cache if a cookie has one of these prefixes
 
     def status(self, outcome: bytes) -> Field:
         """Return the Cache-Status field that reports `outcome`."""

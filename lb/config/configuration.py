@@ -39,7 +39,7 @@ class ListenerConfig:
     tls_contexts: tuple[ssl.SSLContext, ...]  # one for each of `settings.tls`
     rules: RuleSet | None
     error_pages: Mapping[int, FixedResponse]
-    authorities: bytes = b""  # the content of `settings.client_authorities`
+    authorities: bytes  # the content of `settings.client_authorities`
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,4 +49,4 @@ class Configuration:
     listeners: tuple[ListenerConfig, ...]
     pools: Mapping[str, PoolSettings]
     discovered: Mapping[str, tuple[BackendSettings, ...]]  # what the `backends_file` of each pool held when it was read
-    warnings: tuple[str, ...] = ()  # settings that probably do not do what was meant, each with its line
+    warnings: tuple[str, ...]  # settings that probably do not do what was meant, each with its line

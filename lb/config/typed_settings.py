@@ -27,4 +27,3 @@ class LbSettings(TypedSettings):
     allowed_hosts: str
     ready_file: str
     drain_seconds: int
-    ready_file_strict: bool

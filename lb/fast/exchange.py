@@ -50,4 +50,4 @@ class FastExchange(Exchange):
             self._finish("")
         # A usual head has a Date and no id, so nothing but `added` is left of `_response_fields`.
         block = b"".join((head.block, b"X-Request-Id: ", self._request_id, b"\r\n"))
-        self._downstream.send_head(head, self._step_fields, body, block)
+        self._downstream.send_head(head, self.added, body, block)

@@ -39,7 +39,7 @@ class Shortcut(Forward):
     __slots__ = ("_arrived", "_body", "_client_side", "_has_exchange", "_head", "_request_id")
 
     def __init__(
-        self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes = b""
+        self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes
     ) -> None:
         # Set what Forward's constructor would.  It cannot be called without an Exchange.
         Dispatch.__init__(self, frontend, frontend.settings.pool or "")

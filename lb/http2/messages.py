@@ -45,7 +45,7 @@ class StreamError(BadMessage):
         self.code = code
 
 
-def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast_paths: bool = True) -> RequestHead:
+def request_head(block: Fields, has_body: bool, settings: ListenerSettings, fast_paths: bool) -> RequestHead:
     """Return the request in a header block.  Raises BadMessage."""
     # The pseudo-header fields come first.  They stand for the request line and for Host.
     pseudo = {}

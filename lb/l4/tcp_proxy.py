@@ -75,7 +75,7 @@ class TcpDispatch(Dispatch[Leg]):
 
     __slots__ = ("_accepted_at", "_backend_leg", "_client")
 
-    def __init__(self, client: TcpClient, pool: str, timeouts: RouteTimeouts | None = None) -> None:
+    def __init__(self, client: TcpClient, pool: str, timeouts: RouteTimeouts | None) -> None:
         super().__init__(client.port.frontend.with_timeouts(timeouts), pool)
         self._client = client
         self._accepted_at = client.now()

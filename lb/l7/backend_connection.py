@@ -57,7 +57,7 @@ class Fault(Enum):
     STALE_CONNECTION = auto()  # a connection that had been used before has ended without a byte: see forward.py
 
 
-def take_idle(backend: Backend, used_since: float, caller: Caller | None = None) -> BackendConnection | None:
+def take_idle(backend: Backend, used_since: float, caller: Caller | None) -> BackendConnection | None:
     """Take the most recently used connection of `backend`, unless it was last used before `used_since`.
 
     Taking the newest one lets the surplus connections of a past burst grow old and be closed.  The connections that are

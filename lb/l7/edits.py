@@ -12,7 +12,7 @@ def edited(
     fields: Fields,
     of_listener: Edits | None,
     of_route: Edits | None,
-    variables: Callable[[], Mapping[bytes, bytes]] = dict,
+    variables: Callable[[], Mapping[bytes, bytes]],
 ) -> Fields:
     """Apply the edits of a listener, and then those of a route, unless they are the same object.
 

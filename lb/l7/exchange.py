@@ -58,7 +58,7 @@ class Exchange:
 
     __slots__ = (
         "_began", "_body_bytes_left", "_downstream", "_forward", "_request_id", "_sent_bytes", "_status",
-        "_step_fields", "_tunnel_leg", "_upstream", "asked", "block", "body", "caller", "client", "fields", "frontend",
+        "_tunnel_leg", "_upstream", "added", "asked", "block", "body", "caller", "client", "fields", "frontend",
         "handling", "head", "waiting",
     )  # fmt: skip
 
@@ -86,7 +86,7 @@ class Exchange:
         self._tunnel_leg: Leg | None = None  # the backend's connection, after an upgrade such as to WebSocket
         self._status = 0  # until the response begins
         self._sent_bytes = 0  # of the response's body
-        self._step_fields: Fields = ()  # what steps add to the response, such as the fields of a rate limit
+        self.added: Fields = ()  # what steps add to the response, such as the fields of a rate limit
         self.block = b""  # stays empty here; fast/exchange.py keeps `fields` in it as encoded lines
         self._identify(request_id)
 
@@ -384,15 +384,6 @@ class Exchange:
     def resume_request(self) -> None:
         self._downstream.resume_request()
 
-    @property
-    def added(self) -> Fields:
-        """The header fields that the balancer adds to the response: the id of the request, and then those of the steps."""
-        return ((b"X-Request-Id", self._request_id), *self._step_fields)
-
-    @added.setter
-    def added(self, fields: Fields) -> None:
-        self._step_fields = without(fields, {b"x-request-id"})
-
     def _without_edited(self, fields: Fields) -> Fields:
         """Return `fields` without those that the settings remove from a response, or replace in it."""
         return without_edited(fields, self.frontend.settings.response_headers, self.handling.response_headers)
@@ -402,9 +393,9 @@ class Exchange:
         listener = self.frontend.settings
         forward = self._forward
         if b"x-request-id" in head.values:  # the backend's id stays in place of ours
-            fields = head.fields + self._step_fields
-        else:
             fields = head.fields + self.added
+        else:
+            fields = (*head.fields, (b"X-Request-Id", self._request_id), *self.added)
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_responses.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:

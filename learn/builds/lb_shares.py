@@ -63,7 +63,7 @@ class WrongBackend(Failure):
 class Held:
     """Requests whose responses the backends hold back.  So the checker knows how busy each backend is."""
 
-    def __init__(self, pool: Pool, settle_s: float, rounds: int = 2) -> None:
+    def __init__(self, pool: Pool, settle_s: float, rounds: int) -> None:
         self.pool = pool
         self.rounds = rounds
         self.settle_s = settle_s  # the time that the balancer gets to notice that a connection has ended

@@ -153,8 +153,6 @@ class Cluster(ABC, Generic[Node]):
         for side in sides:
             self._links("cut", side)
 
-    cut = partition  # the released name
-
     def slow(self, *nodes: Node | str, delay_ms: float) -> None:
         """Delay all that these nodes send to other nodes, and all that they receive from them.  Raises ValueError."""
         self._links("slow", self._linked(nodes), checked_delay(delay_ms))

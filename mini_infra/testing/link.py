@@ -30,8 +30,6 @@ class Link:
         """Let no byte pass.  Connections stay open, so clients notice it only by their timeouts."""
         self._ask("relay", self._node, "hold")
 
-    cut = partition  # the released name
-
     def reset(self) -> None:
         """End all open connections with a TCP reset.  The bytes on their way are lost, and new connections work."""
         self._ask("relay", self._node, "cut", "heal")

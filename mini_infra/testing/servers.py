@@ -179,7 +179,6 @@ class Rabbit(ServerWithClock):
             "management-port": self._port("management"),
             "prometheus.tcp.port": self._port("metrics"),
             "dir": self.folder,
-            **({} if self.real else {"ready-file-strict": True}),
         }
 
 
@@ -206,7 +205,6 @@ class KeyValueStore(Server):
             "resp": self._port("resp"),
             "peer": self._port("peer"),
             "dir": self.folder,
-            "ready-file-strict": True,
             **FAST_SETTINGS["kv"],
         }
 
@@ -249,4 +247,4 @@ class LoadBalancer(Server):
         return {"listen": f"{self.host}:{port}"}
 
     def _defaults(self) -> Settings:
-        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0, "ready-file-strict": True}
+        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0}

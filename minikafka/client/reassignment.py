@@ -1,6 +1,6 @@
 """The requests with which a client reassigns partitions.  Every function raises KafkaError.
 
-    set_throttle ── reassign ── under_way and bytes_to_copy, until all is copied ── elect_preferred ── remove_throttle
+    set_throttle ── reassign ── under_way and backlog, until all is copied ── elect_preferred ── remove_throttle
 
 The controller runs a reassignment by itself, also after the client has ended.  But nobody else removes a throttle.
 
@@ -58,12 +58,6 @@ async def reassign(cluster: Cluster, targets: Mapping[TopicPartition, list[int] 
         for each in topic.partitions:
             if each.error_code != ErrorCode.NO_REASSIGNMENT_IN_PROGRESS:
                 raise_for(each.error_code, f"{topic.name}-{each.partition_index}: {each.error_message}")
-
-
-async def bytes_to_copy(cluster: Cluster, targets: Assignment) -> int:
-    """Return how many bytes the `targets` lack, compared with the largest replica.  A silent broker counts as complete."""
-    missing_bytes, _ = await backlog(cluster, targets)
-    return missing_bytes
 
 
 async def backlog(cluster: Cluster, targets: Assignment) -> tuple[int, set[int]]:

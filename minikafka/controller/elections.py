@@ -156,7 +156,7 @@ def change(
     # Stage 3: elect the leader.
     elected = elect(with_elr, may_lead, election)
     with_leader = _led_by(elected, with_elr, min_isr)
-    last_leader = last_known_after(with_replicas, with_leader.isr, elected.leader)
+    last_leader = last_known_after(with_replicas, elected.leader)
 
     # Stage 4: the election may have changed the ISR again, and so may complete a reassignment that stage 1 did not.
     final = completed(with_leader._replace(last_known_elr=last_leader))
@@ -205,10 +205,10 @@ def difference(
     )
 
 
-def last_known_after(partition: PartitionRegistration, isr: tuple[int, ...], leader: int) -> tuple[int, ...]:
+def last_known_after(partition: PartitionRegistration, leader: int) -> tuple[int, ...]:
     """Return the new `last_known_elr`, which holds the last leader while there is no leader.
 
-    That holds whatever `isr` is: its members cannot lead now, and may all return from an unclean stop.
+    That holds whatever the ISR is: its members cannot lead now, and may all return from an unclean stop.
     """
     if leader != NO_LEADER:
         return ()

@@ -45,7 +45,6 @@ METADATA_TOPIC = "__cluster_metadata"
 PARTITIONS_IN_A_REQUEST_MAX = 10_000
 _ADDED_PARTITIONS_MAX = 100_000
 """Once CreatePartitions has added this many partitions, it refuses its remaining topics."""
-REPLICATION_FACTOR_MAX = 32_767
 
 TopicRequest = CreateTopicsRequest.Topic
 TopicResponse = CreateTopicsResponse.Topic

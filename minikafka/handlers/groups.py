@@ -54,7 +54,6 @@ SEVERAL_KEYS_SINCE = 4  # of FindCoordinator
 NULL_PROTOCOL_SINCE = 7  # of JoinGroup
 PROTOCOL_TOLD_SINCE = 5  # of SyncGroup
 SEVERAL_MEMBERS_SINCE = 3  # of LeaveGroup
-NOT_ASKED = -(2**31)
 GROUP_OPERATIONS = 0b1101_0100_1000
 """READ DELETE DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS: all are allowed, because there are no ACLs."""
 

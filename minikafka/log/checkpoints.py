@@ -27,7 +27,6 @@ from posixpath import join
 
 from durable.disk import Disk
 from durable.replace_file import replace_file
-from minikafka.log.folder_names import DELETED, renamed
 
 RECOVERY_POINT = "recovery-point-offset-checkpoint"
 HIGH_WATERMARK = "replication-offset-checkpoint"
@@ -45,11 +44,6 @@ Offsets = dict[tuple[str, int], int]
 
 class BadCheckpoint(ValueError):
     """A checkpoint is corrupt or has another version."""
-
-
-def write_offsets(disk: Disk, path: str, offsets: Mapping[tuple[str, int], int]) -> None:
-    """Replace a checkpoint of offsets by (topic, partition).  Raises OSError."""
-    replace_file(disk, path, offsets_text(offsets))
 
 
 def offsets_text(offsets: Mapping[tuple[str, int], int]) -> bytes:
@@ -164,8 +158,3 @@ def made_by_kafka(disk: Disk, path: str) -> bool:
         return False
     content = disk.read(path)
     return PARTITION_METADATA.fullmatch(content) is not None and not content.endswith(b"\n")
-
-
-def deleted_folder(folder: str, uuid: bytes) -> str:
-    """Return the path that the directory of a deleted partition has until it is removed."""
-    return renamed(folder, uuid, DELETED)

@@ -112,13 +112,8 @@ class Remover:
                 self.folder_set.take_offline(self.logs.log_dir_of[log], error)
                 raise KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, str(error)) from error
 
-    def sweep(self) -> None:
-        """Remove the deleted logs and segments whose delay has passed.  This call blocks."""
-        for _ in self._sweep(self.logs.monotonic_ms()):
-            pass
-
     async def sweep_in_slices(self, needs_room: bool = False) -> None:
-        """Do what `sweep` does, a few milliseconds at a time.  With `needs_room`, do not wait for the delay."""
+        """Remove the deleted logs and segments whose delay has passed, in slices.  With `needs_room`, remove all."""
         turns = Turns()
         for _ in self._sweep(FOREVER if needs_room else self.logs.monotonic_ms()):
             await turns.give()

@@ -160,11 +160,6 @@ def read_records(data: Buffer, position: int = 0) -> Iterator[Record]:
         raise BadBatch(f"in the batch at offset {batch.base_offset}: {error}") from error
 
 
-def newest_of_records(data: Buffer) -> int:
-    """Decode the batch in `data`, and return the largest timestamp of its records.  Raises BadBatch."""
-    return max((record.timestamp_ms for record in read_records(data)), default=-1)
-
-
 def build_batch(
     records: Iterable[Record],
     *,

@@ -22,7 +22,7 @@ from minikafka.network.peer_link import PeerLink, connect
 from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.partition import Partition
 from minikafka.replication.throttle import Throttle
-from minikafka.security.sockets import UNPROTECTED, Dialler
+from minikafka.security.sockets import Dialler
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.fetch import FetchResponse
 from serving.background import Background
@@ -223,7 +223,7 @@ class Fetchers:
         failed: Callable[[Partition, KafkaError], None],
         truncated: Callable[[Partition], None],
         flush: Callable[[list[Partition], Callable[[], None]], None],
-        dialler: Dialler = UNPROTECTED,
+        dialler: Dialler,
     ) -> None:
         self.me = me
         self.settings = settings

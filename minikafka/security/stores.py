@@ -74,7 +74,7 @@ def read_pem(text: str) -> Store:
     return Store(key, certificates)
 
 
-def read_pkcs12(data: bytes, password: str, only_trusted: bool = False) -> Store:
+def read_pkcs12(data: bytes, password: str, only_trusted: bool) -> Store:
     """Return the decrypted content of a PKCS12 store.  Raises ValueError."""
     try:
         from cryptography.exceptions import UnsupportedAlgorithm

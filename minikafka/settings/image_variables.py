@@ -226,7 +226,7 @@ def _refuse_if_a_listener_lacks(protection: str, ignored: Given, listeners: Bloc
         raise refusal_at(ignored.where, f"{reason}, or leave it out")
 
 
-def own_controller(given: Mapping[str, Given], refusals: Collector = AT_ONCE) -> Iterator[Given]:
+def own_controller(given: Mapping[str, Given], refusals: Collector) -> Iterator[Given]:
     """Yield the settings that replace ZooKeeper by a controller in this process.  Raises SettingError."""
     where = given["zookeeper.connect"].where
     with refusals:

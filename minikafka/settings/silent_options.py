@@ -16,7 +16,6 @@ from minikafka.settings.topic_options import as_of_topics
 from serving.config import Option
 from serving.kinds import Kind, Text
 
-INT_MAX = 2**31 - 1
 LONG_MAX = 2**63 - 1
 DOUBLE_MAX = 1.7976931348623157e308
 

@@ -22,7 +22,6 @@ from typing import Any
 from minikafka.settings.java_values import Type, real_number, real_text, trimmed, whole_number
 from minikafka.wire.errors import ErrorCode, KafkaError
 
-INT_MAX = 2**31 - 1
 LONG_MAX = 2**63 - 1
 
 

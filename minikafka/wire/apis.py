@@ -63,10 +63,6 @@ class Api:
         assert self.served.last is not None
         return BETWEEN_NODES.get(self.name, self.served.last)
 
-    def header_version(self, version: int) -> int:
-        """Return the version of the request header: 2 ends in tagged fields, 1 does not."""
-        return 2 if version >= self.first_flexible else 1
-
     def response_header_version(self, version: int) -> int:
         """Return the version of the response header: 1 ends in tagged fields, 0 does not.
 

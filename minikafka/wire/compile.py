@@ -13,7 +13,7 @@ What makes the functions fast:
   is too large makes the next read fail, or the one check at the end.
 - A count of items is checked only if it is large.  Each item takes at least a byte, so a small wrong count fails soon.
 - An object is created without its constructor, and each field is assigned once.
-- Record batches are neither copied nor parsed.  They are decoded as a view, and `encode_parts` keeps them separate.
+- Record batches are neither copied nor parsed.  They are decoded as a view, and `part_encoder` keeps them separate.
 
 Layouts (KIP-482 brought the second; all integers big-endian):
 
@@ -46,12 +46,6 @@ def encode(value: Struct, version: int) -> bytes:
     return result
 
 
-def encode_parts(value: Struct, version: int) -> list[Part]:
-    """Return the body like `encode`, but as a list of parts, so that large Records are not copied."""
-    result: list[Part] = _part_encoders[type(value), version](value)
-    return result
-
-
 def decode(cls: type[StructType], version: int, data: bytes | bytearray, position: int = 0) -> tuple[StructType, int]:
     """Return the message that begins at `position`, and where it ends.  Raises WireError for malformed bytes."""
     value: StructType
@@ -72,7 +66,7 @@ def decoder(cls: type[StructType], version: int) -> Decoder[StructType]:
 
 
 def part_encoder(cls: type[StructType], version: int) -> Callable[[StructType], list[Part]]:
-    """Return the function behind `encode_parts`."""
+    """Return a function that encodes a body as a list of parts, so that large Records are not copied."""
     function: Callable[[StructType], list[Part]] = _part_encoders[cls, version]
     return function
 

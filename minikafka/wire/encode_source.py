@@ -16,7 +16,7 @@ from minikafka.wire.types import NEVER, STRING_BYTES_MAX, Field, StringTooLong, 
 from minikafka.wire.varint import unsigned_varint
 
 JOIN_BELOW = 2048
-"""Records smaller than this are copied by `encode_parts`: cheaper than one more buffer for the kernel to gather."""
+"""Records smaller than this are copied by `part_encoder`: cheaper than one more buffer for the kernel to gather."""
 ERROR_TEXT = "error_message"
 """How the names of the fields end that explain an error.  Such a text may quote a long name, so it is cut to fit."""
 

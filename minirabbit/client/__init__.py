@@ -29,8 +29,8 @@ from minirabbit.client.channel import Channel, Conversation, error_of
 from minirabbit.errors import AmqpError, CommandInvalid, ConnectionError_
 from minirabbit.wire import methods as m
 from minirabbit.wire.content import HEARTBEAT
-from minirabbit.wire.declaring import METHODS
 from minirabbit.wire.fast import FastReader
+from minirabbit.wire.methods import METHODS
 from minirabbit.wire.reader import PROTOCOL_HEADER, Item
 from minirabbit.wire.types import Table
 

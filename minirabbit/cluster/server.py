@@ -38,7 +38,7 @@ from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.passwords import refuse_unprotected_passwords
 from minirabbit.cluster.port import Port
-from minirabbit.cluster.waiting import needed_peers, waits_for
+from minirabbit.cluster.waiting import waits_for
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.management.reports import Reporter
@@ -49,7 +49,6 @@ from minirabbit.store.errors import DamagedLog
 from minirabbit.versions import DEFAULT_VERSION
 from raft.frames import UnknownEntry
 from raft.storage import Unreadable
-from serving.absent_peers import NeededPeers
 from serving.listener import Endpoint, ListenError
 from serving.program import StartError
 
@@ -176,10 +175,6 @@ class ClusterServer(Server):
             await self._wait_until(lambda: False)
             await self.stop()
             raise StartError(f"{self.settings.load_definitions}: {refusal}")
-
-    def needed_peers(self) -> NeededPeers:
-        """Return the members for which `until_serving` waits."""
-        return needed_peers(self.broker.cluster)
 
     def addresses(self) -> Sequence[tuple[str, int] | str]:
         """Return where clients connect, or where they will connect once this node serves."""

@@ -1,10 +1,8 @@
-"""Why a member serves no clients, in words for the log and the management API, and as addresses."""
+"""Why a member serves no clients, in words for the log and the management API."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-
-from serving.absent_peers import NeededPeers
 
 if TYPE_CHECKING:
     from minirabbit.cluster.member import Member
@@ -42,12 +40,3 @@ def waits_for(member: Member) -> str:
     if member.leader is None:
         return f"{name} waits for the election of a leader"
     return f"{name} waits until it has caught up with the leader {member.names[member.leader]}"
-
-
-def needed_peers(member: Member) -> NeededPeers:
-    """Return the members that this one needs: enough voters for a majority, or all others if its folder is new."""
-    addresses = {node: member.settings.cluster[member.names[node]] for node in member.peers}
-    if not member.log.may_vote:
-        return NeededPeers(list(addresses.values()), len(addresses))
-    voters = [addresses[node] for node, peer in member.peers.items() if peer.may_vote]
-    return NeededPeers(voters, len(member.names) // 2)

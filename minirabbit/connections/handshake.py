@@ -26,8 +26,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minirabbit import PRODUCT, RABBIT_VERSION
 from minirabbit.errors import AmqpError, ChannelFault, LoginRefused, NotAllowed, SyntaxFault
-from minirabbit.wire.declaring import METHODS, Method
+from minirabbit.wire.declaring import Method
 from minirabbit.wire.methods import (
+    METHODS,
     ConnectionOpen,
     ConnectionOpenOk,
     ConnectionStart,
@@ -74,8 +75,6 @@ CAPABILITIES = (
 )
 """RabbitMQ's extensions of the protocol.  Clients look here before they use one of them."""
 
-FRAME_MAX_LEAST = 4096
-"""Every peer must take frames of this size, says the specification.  RabbitMQ 4 asks for more (versions.py)."""
 SILENCE_MS = 3000
 """How long the server stays silent before it closes the socket, after an error that it does not report."""
 

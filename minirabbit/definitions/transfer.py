@@ -22,7 +22,7 @@ from minirabbit.errors import TEXT_MAX, AmqpError, PreconditionFailed
 from minirabbit.queues.arguments import check_declaration, default_type_of
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.routes import KINDS
-from minirabbit.versions import DEFAULT_VERSION, Version
+from minirabbit.versions import Version
 from minirabbit.wire.types import Timestamp
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ def checked(broker: Catalog, items: list[Item], hint: str = "") -> list[Item]:
     return others + first_limits
 
 
-def check_item(item: Item, version: Version = DEFAULT_VERSION) -> None:
+def check_item(item: Item, version: Version) -> None:
     """Raise BadDefinitions if an entry is invalid in any broker of this version."""
     section, where, value = item
     try:

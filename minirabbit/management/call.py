@@ -17,10 +17,9 @@ from __future__ import annotations
 import json
 from base64 import b64decode
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from email import message_from_bytes
 from enum import IntEnum
-from functools import wraps
 from typing import TYPE_CHECKING, Any
 
 from aiohttp import web
@@ -286,24 +285,7 @@ class Call:
         return value
 
 
-def waits_in_a_cluster(steps: Callable[[Call], Coroutine[Any, Any, Any]]) -> Callable[[Call], Any]:
-    """Make a route's function of a coroutine function.  On a single node nothing waits, so it returns the result itself."""
-
-    @wraps(steps)
-    def answer(call: Call) -> Any:
-        coroutine = steps(call)
-        if call.broker.cluster is not None:
-            return coroutine
-        try:
-            coroutine.send(None)  # runs it without the event loop; its `return` raises StopIteration
-        except StopIteration as end:
-            return end.value
-        raise AssertionError("a route has waited on a single node")
-
-    return answer
-
-
-async def body_of(request: web.Request, may_be_form: bool = False) -> dict[str, Any]:
+async def body_of(request: web.Request, may_be_form: bool) -> dict[str, Any]:
     """The JSON object in the body of a request, whatever its Content-Type says.  Raises Refused.
 
     may_be_form   whether the object may also come as the field `file` of a form, as `curl -F file=@NAME` sends it

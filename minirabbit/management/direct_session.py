@@ -16,8 +16,8 @@ from minirabbit.connections.handshake import RUNNING
 from minirabbit.connections.session import FRAME_MAX_MOST, Session
 from minirabbit.errors import AmqpError, ConnectionForced, PreconditionFailed
 from minirabbit.wire.content import with_content
-from minirabbit.wire.declaring import METHODS, Method
-from minirabbit.wire.methods import BasicGet
+from minirabbit.wire.declaring import Method
+from minirabbit.wire.methods import METHODS, BasicGet
 from minirabbit.wire.reader import Reader
 from serving.garbage import without_traceback
 

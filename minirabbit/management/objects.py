@@ -16,7 +16,7 @@ from minirabbit.definitions.policies import check_matchable
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
 from minirabbit.management._slow_patterns import check_policy
-from minirabbit.management.call import Call, Refused, not_found, waits_in_a_cluster
+from minirabbit.management.call import Call, Refused, not_found
 from minirabbit.management.reports import key_of
 from minirabbit.management.views import (
     View,
@@ -248,7 +248,6 @@ def bindings_between(call: Call) -> list[View]:
     return views_of(call, between(call))
 
 
-@waits_in_a_cluster
 async def bind(call: Call) -> web.Response:
     """POST a binding; the response says where the new one is found."""
     destination = call["destination"]

@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from minirabbit.errors import PreconditionFailed
-from minirabbit.versions import DEFAULT_VERSION, Version
+from minirabbit.versions import Version
 from minirabbit.wire.erlang_terms import type_name
 
 logger = logging.getLogger("minirabbit")
@@ -170,7 +170,7 @@ def check_declaration(
     durable: bool = False,
     exclusive: bool = False,
     auto_delete: bool = False,
-    version: Version = DEFAULT_VERSION,
+    version: Version,
 ) -> None:
     """Refuse what a new queue cannot have.  Raises PreconditionFailed with RabbitMQ's text."""
     queue = f"queue '{name}' in vhost '{virtual_host}'"

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
+    from minirabbit.queues._large_headers import LargeHeaders
     from minirabbit.queues.held_letters import HeldLetters
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
@@ -23,6 +24,7 @@ class QueueHost(Protocol):
     now_ms           the time at which this turn of the event loop began
     store            the message log (store/message_log.py)
     timers           one `Timers` for all queues
+    large_headers    one sum for all queues, for the memory alarm
     memory_is_short  whether new messages should wait in the log rather than in memory
     version          the version of RabbitMQ whose rules hold now
     default_delivery_limit  the limit of a quorum queue that names none, or None
@@ -38,6 +40,8 @@ class QueueHost(Protocol):
     def store(self) -> Any: ...
     @property
     def timers(self) -> Timers: ...
+    @property
+    def large_headers(self) -> LargeHeaders: ...
     @property
     def memory_is_short(self) -> bool: ...
     @property

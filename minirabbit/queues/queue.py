@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES, LargeHeaders
+from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues._sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
@@ -93,8 +93,7 @@ class Queue(DeclaredQueue):
         self.host = host
         self.store = host.store
         self.timers = host.timers
-        # A broker's queues share one sum for its memory alarm.  A host without an alarm need not have one.
-        self.large_headers: LargeHeaders = getattr(host, "large_headers", None) or LargeHeaders()
+        self.large_headers = host.large_headers
 
         # The ready messages.  Bytes are always those of the bodies.
         self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)

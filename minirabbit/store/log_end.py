@@ -64,7 +64,7 @@ class LogEnd:
         durable_batch: int,
         on_durable: Callable[[int], None],
         on_broken: Callable[[OSError], None],
-        promise: int | None = None,
+        promise: int | None,
     ) -> None:
         """Continue an existing segment, which must be completely durable.  `promise` is `durable_batch` unless given."""
         self._disk = disk

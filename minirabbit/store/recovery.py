@@ -78,11 +78,11 @@ class Recovery:
         folder: str,
         queues: Collection[int],
         progress: Callable[[str], None],
-        owners: Mapping[int, int] | None = None,
-        durable_up_to: int = 0,
+        owners: Mapping[int, int] | None,
+        durable_up_to: int,
         *,
         only_check: bool = False,
-        identity: int = 0,
+        identity: int,
     ) -> None:
         """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
 

@@ -91,9 +91,6 @@ class Method:
         return f"{type(self).__name__}({arguments})"
 
 
-METHODS: dict[bytes, type[Method]] = {}
-"""All methods by the first four bytes of their payload."""
-
 M = TypeVar("M", bound=Method)
 
 
@@ -109,7 +106,6 @@ def method(class_id: int, method_id: int, *, content: bool = False) -> Callable[
         cls.FIELDS = inspect.get_annotations(cls)
         cls.DEFAULTS = {name: getattr(cls, name) for name in cls.FIELDS}
         assert all(kind in KINDS for kind in cls.FIELDS.values()), cls
-        METHODS[cls.ID] = cls
         return cls
 
     return declared

@@ -542,3 +542,7 @@ class TxRollback(Method):
 @method(90, 31)
 class TxRollbackOk(Method):
     pass
+
+
+METHODS: dict[bytes, type[Method]] = {each.ID: each for each in Method.__subclasses__()}
+"""All methods by the first four bytes of their payload."""

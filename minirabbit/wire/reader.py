@@ -23,8 +23,7 @@ import struct
 from typing import TypeAlias
 
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
-from minirabbit.wire.declaring import METHODS
-from minirabbit.wire.methods import ChannelClose, ChannelCloseOk, ChannelOpen
+from minirabbit.wire.methods import METHODS, ChannelClose, ChannelCloseOk, ChannelOpen
 
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 """What a client sends before its first frame: the protocol's name and the version 0-9-1."""

@@ -80,10 +80,9 @@ class Blocked:
     database: Database
     wait: Wait
     timer: Timer | None
-    since_us: int
 
 
-def timeout_ms(text: bytes, now_ms: int = 0) -> int:
+def timeout_ms(text: bytes, now_ms: int) -> int:
     """Convert a timeout argument from seconds, which may have a fraction, to milliseconds.
 
     Raises RedisError if it is not a number, is negative, or does not fit into 64 bits when added to `now_ms`.
@@ -127,7 +126,7 @@ class Waiting:
         database = session.database
         if wait.arguments is not None:
             request = (request[0], *wait.arguments)
-        self.sessions[session] = Blocked(command, request, database, wait, timer, self.engine.clock.monotonic_us())
+        self.sessions[session] = Blocked(command, request, database, wait, timer)
 
         for key in wait.keys:
             # A plain dict gets slow at finding its first key when many keys have left at its front.

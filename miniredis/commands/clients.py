@@ -194,9 +194,7 @@ def client_kill(session: Session, *words: bytes) -> Any:
     return len(victims)
 
 
-def kill_filters(
-    words: Sequence[bytes], users: Container[bytes] = (b"default",)
-) -> tuple[list[Callable[[Session], bool]], bool]:
+def kill_filters(words: Sequence[bytes], users: Container[bytes]) -> tuple[list[Callable[[Session], bool]], bool]:
     """Return the filters of CLIENT KILL, and whether the caller's own connection is spared.
 
     If a filter is given twice, the last one counts.

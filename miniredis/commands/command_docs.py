@@ -181,7 +181,7 @@ def command_getkeysandflags(session: Session, *request: bytes) -> list[Any]:
     return [[key, SetReply(map(Status, flags))] for key, flags in found_keys(request, session.engine.commands)]
 
 
-def found_keys(request: tuple[bytes, ...], commands: CommandTable = COMMANDS) -> list[tuple[bytes, tuple[str, ...]]]:
+def found_keys(request: tuple[bytes, ...], commands: CommandTable) -> list[tuple[bytes, tuple[str, ...]]]:
     """Return the keys in `request`, each with its flags.
 
     Raises RedisError if the command is unknown, takes no keys, or has wrong arguments.

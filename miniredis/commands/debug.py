@@ -245,9 +245,8 @@ def reload(session: Session, *options: bytes) -> Status:
         raise RedisError("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
     save = b"NOSAVE" not in given
     flush = b"NOFLUSH" not in given
-    # Some implementations of Persistence lack `merge`, so it is passed only if its default (True) would be wrong.
-    merging = {} if flush or b"MERGE" in given else {"merge": False}
-    if not session.engine.persistence.reload(save=save, flush=flush, **merging):
+    merge = flush or b"MERGE" in given
+    if not session.engine.persistence.reload(save=save, flush=flush, merge=merge):
         raise RedisError("ERR Error trying to load the RDB dump, check server logs.")
     return OK
 

@@ -53,7 +53,7 @@ IDMP_DEFAULTS = (100, 100)  # for how many seconds Redis 8 remembers the ids of 
 # -- writing ----------------------------------------------------------------------------------------------------------
 
 
-def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool = True) -> Iterator[bytes]:
+def write_stream(stream: Stream, kind: int, compress: bool, fast_paths: bool) -> Iterator[bytes]:
     """Yield the bytes of `stream` as a value of the type `kind`, which is STREAM_2 or STREAM_3."""
     text = partial(string, compress=compress, fast_paths=fast_paths)
     blocks = [block for block in stream.blocks if block.length]
@@ -125,7 +125,7 @@ def _time(ms: int) -> bytes:
 # -- reading ----------------------------------------------------------------------------------------------------------
 
 
-def read_stream(kind: int, source: Source, repairs: list[str] | None = None) -> Generator[None, None, Stream]:
+def read_stream(kind: int, source: Source, repairs: list[str] | None) -> Generator[None, None, Stream]:
     """Read a stream of the type `kind`, with a pause after each block.  Raises Damaged or RdbError.
 
     Redis has written files that state a wrong length.  If `repairs` is given, the entries count, and a note is added to it.

@@ -80,7 +80,7 @@ class WhoIsCounted:
         *,
         user_header: str = "",
         api_key_header: str = "x-api-key",
-        address_header: str = "",
+        address_header: str,
     ) -> None:
         """Prepare a reader for each name.  Raises ValueError for an unknown name."""
         self.names = tuple(names)

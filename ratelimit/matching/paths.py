@@ -66,10 +66,8 @@ class Where:
         if "GET" in self.methods:
             self.methods |= {"HEAD"}
 
-    def matches(self, method: str, *spellings: str, path: str | None = None) -> bool:
+    def matches(self, method: str, *spellings: str) -> bool:
         """Return whether `method` and one of the `spellings` of a path match.  They must be normalised."""
-        if path is not None:  # the former name of a single spelling
-            spellings = (path,)
         if self.methods and method not in self.methods:
             return False
         if not self.paths:

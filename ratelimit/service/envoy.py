@@ -117,11 +117,11 @@ class RateLimitService:
     """The gRPC service that Envoy calls.
 
     decide    asks the store and updates the metrics, as for a check over HTTP
-    store     for descriptors that only peek or give back hits; without it they are refused
+    store     for descriptors that only peek or give back hits
     """
 
     def __init__(
-        self, rules: Callable[[], RuleSet], decide: Decide, now_ms: Callable[[], int], store: Refunding | None = None
+        self, rules: Callable[[], RuleSet], decide: Decide, now_ms: Callable[[], int], store: Refunding
     ) -> None:
         self._rules = rules
         self._decide = decide
@@ -159,7 +159,7 @@ class RateLimitService:
             hits = cost if own_hits is None else own_hits["value"]
             asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)  # a peek asks about one hit
             if descriptor["is_negative_hits"]:
-                await self._require_store().give_back(within_capacity(asked.asks) if hits else [])
+                await self._store.give_back(within_capacity(asked.asks) if hits else [])
                 asked = NOTHING
             by_descriptor.append(asked)
             if hits:
@@ -198,7 +198,7 @@ class RateLimitService:
         """Count those of the `denied` costs that may be reports.  Return whether there were any."""
         pairs = zip(denied.policies, denied.asks, strict=True)
         reports = [ask for policy, ask in pairs if policy.rule.name in self._checked_rules]
-        if not reports or self._store is None:
+        if not reports:
             return False
         await self._store.overdraw(reports)
         return True
@@ -206,24 +206,18 @@ class RateLimitService:
     async def _with_longer_waits(self, asked: Asked, before: Decided) -> tuple[Verdict, Decided]:
         """Return the verdict and the decisions of a denial, with the waits that hold now that its costs are counted."""
         decided = dict(before)
-        for ask, decision in zip(asked.asks, await self._require_store().peek(asked.asks), strict=True):
+        for ask, decision in zip(asked.asks, await self._store.peek(asked.asks), strict=True):
             if not decision.allowed:
                 decided[ask.limit, ask.key] = decision
         decisions = [decided[ask.limit, ask.key] for ask in asked.asks]
         return RuleSet.verdict(asked.policies, decisions), decided
 
-    def _require_store(self) -> Refunding:
-        """Return the store.  Raises BadQuestion if there is none."""
-        if self._store is None:
-            raise BadQuestion("hits can neither be looked at nor given back: the service has no store")
-        return self._store
-
     async def _decided(self, rules: RuleSet, counted: Asked, peeking: Asked) -> tuple[Verdict, Decided]:
         """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
-        peeked = await self._require_store().peek(peeking.asks) if peeking.asks else []
+        peeked = await self._store.peek(peeking.asks) if peeking.asks else []
         verdict = RuleSet.verdict(peeking.policies, peeked)
         if not verdict.allowed:
-            decisions = await self._require_store().peek(counted.asks) if counted.asks else []
+            decisions = await self._store.peek(counted.asks) if counted.asks else []
         elif counted.asks or counted.shadows:
             verdict = await self._decide(rules, counted)
             decisions = [decision for _, decision in verdict.parts]

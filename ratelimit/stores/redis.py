@@ -350,9 +350,7 @@ class Evaluation:
 
     __slots__ = ("_by_digest", "_callers", "_command", "_link", "_over", "_redirections", "_store")
 
-    def __init__(
-        self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None = None
-    ) -> None:
+    def __init__(self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None) -> None:
         self._store = store
         self._command = command
         self._callers = callers

@@ -121,13 +121,11 @@ class Ready:
     ask     gets the subject, and returns the items that the first host gives to one new connection, without a second try.
             It raises Refused for the protocol's own "not yet", and lets the errors of the socket through
     waits   a pattern for the line in which the host says what it waits for if it starts alone; "" if it serves alone
-    may_be_early    whether a node writes its ready file early while its peers are absent
     """
 
     subject: type
     ask: object
     waits: str = ""
-    may_be_early: bool = False
 
 
 @dataclass(frozen=True)

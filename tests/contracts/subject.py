@@ -46,7 +46,6 @@ class Subject:
         self.log = []  # the records of the servers' logs
         self.owed, self.allowed = set(), set()  # the items that a read must return, and those that it may
         self.on_acknowledged = lambda: None
-        self.ready_early = None  # a set for the nodes whose ready file comes early; None is `ready-file-strict`
         self._ready, self._refusals = set(), {}
 
     # What a subclass says
@@ -107,8 +106,7 @@ class Subject:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, request_stop)
         try:
             server = self.servers[host.name] = self.build(host, request_stop)
-            on_absent_peers = None if self.ready_early is None else lambda: self.ready_early.add(host.name)
-            starting = asyncio.create_task(start_serving(server, on_absent_peers))
+            starting = asyncio.create_task(start_serving(server))
             await asyncio.wait([starting, stopping], return_when=asyncio.FIRST_COMPLETED)
             if starting.done():
                 starting.result()

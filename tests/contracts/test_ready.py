@@ -4,8 +4,6 @@ Clients come all through a node's start.  Before the node is ready, they find it
 "not yet", or get all items.  They are never reset, because a plain TCP check would send more of them, and never get a wrong
 answer.  From the moment of the ready file, they are served.  A node that cannot serve alone says what it waits for, and can
 be stopped meanwhile.
-
-That is the meaning of `ready-file-strict`.  Without it, a script may also start one node at a time and wait for each.
 """
 
 import asyncio
@@ -15,9 +13,8 @@ import pytest
 
 from lab.faults.frame import LOST
 from tests.contracts.each_server import each_case
-from tests.contracts.scenarios import RECOVERY_S, Traffic, failed_scenarios, started_with_items, within
+from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items, within
 from tests.contracts.subject import Refused
-from tests.waiting import eventually
 
 ALONE_S = 15.0
 LISTEN_S = 0.1
@@ -85,29 +82,12 @@ async def alone(case, subject):
     await visited_until_ready(case, subject)
 
 
-async def one_at_a_time(subject):
-    """A script waits for each ready file: on new folders, at a restart, and at a restart in the reverse order."""
-    traffic = Traffic(subject)
-    for names in subject.hosts[::-1], subject.hosts, subject.hosts[::-1]:
-        subject.ready_early = set()
-        for name in names:
-            subject.launch(name)
-            await eventually(lambda name=name: name in subject.ready_early or subject.is_ready(name), ALONE_S, 0.1)
-        await eventually(lambda: all(map(subject.is_ready, subject.hosts)), RECOVERY_S, 0.1)
-        assert names[-1] not in subject.ready_early, "a ready file is early although all peers run"
-        await traffic.until_taken()
-        await asyncio.sleep(ALONE_S)  # new nodes join meanwhile
-        await subject.stop()
-
-
 def scenarios_of(case):
     hosts = case.subject.hosts
     yield "one node starts", partial(restarted, case, hosts[:1])
     if len(hosts) > 1:
         yield "all nodes start", partial(restarted, case, hosts)
         yield "one node starts alone", partial(alone, case)
-    if case.may_be_early:
-        yield "one node at a time", one_at_a_time
 
 
 violations = partial(failed_scenarios, scenarios_of=scenarios_of)

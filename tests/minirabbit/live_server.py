@@ -6,8 +6,14 @@ from random import Random
 
 from durable.real_disk import RealDisk
 from minirabbit.server import Server
-from minirabbit.wire.declaring import METHODS
-from minirabbit.wire.methods import BasicPublish, ChannelOpen, ConnectionOpen, ConnectionStartOk, ConnectionTuneOk
+from minirabbit.wire.methods import (
+    METHODS,
+    BasicPublish,
+    ChannelOpen,
+    ConnectionOpen,
+    ConnectionStartOk,
+    ConnectionTuneOk,
+)
 from minirabbit.wire.properties import make_header
 from minirabbit.wire.reader import PROTOCOL_HEADER, Reader
 from serving.clock import SystemClock

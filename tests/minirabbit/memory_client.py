@@ -7,8 +7,9 @@ from minirabbit.broker import Broker
 from minirabbit.connections.session import Session
 from minirabbit.settings.options import OPTIONS
 from minirabbit.store.no_log import NoLog
-from minirabbit.wire.declaring import METHODS, Method
+from minirabbit.wire.declaring import Method
 from minirabbit.wire.methods import (
+    METHODS,
     BasicPublish,
     ChannelOpen,
     ConnectionOpen,

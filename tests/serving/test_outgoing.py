@@ -7,7 +7,7 @@ import ssl
 import pytest
 import uvloop
 
-from serving.absent_peers import HangUp
+from serving.listener import HangUp
 from serving.resolver import create_connection
 from tests.systems import only_linux
 

@@ -101,7 +101,7 @@ def fill_a_sorted_set(client: Redis, members: int) -> None:
         client.zadd("large", {f"member:{number}": score() for number in range(first, min(first + 1000, members))})
 
 
-def copy_and_start(start: Start, keys: int, as_members: bool = False) -> dict[str, float]:
+def copy_and_start(start: Start, keys: int, as_members: bool) -> dict[str, float]:
     """Time a full resync between two servers of one kind, and then the loading of the same data at a start.
 
     With `as_members`, the data is one sorted set of `keys` members.

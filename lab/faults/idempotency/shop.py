@@ -31,7 +31,6 @@ class Ledger:
     now: Callable[[], float]
     deeds: list[LedgerEntry] = field(default_factory=list)
     _orders: dict[str, str] = field(default_factory=dict)
-    _fences: dict[str, int] = field(default_factory=dict)  # unused, but a part of the released constructor
     delayed: set[str] = field(default_factory=set)  # the records about which the store has answered late
     note: Note = quiet
 

@@ -225,7 +225,7 @@ class SimulatedCluster(Nodes):
                 patch.object(network, "options", replace(network.options, latency_mean_s=0.001, loss=0.0))
             )
             for node in self.nodes():
-                quick = DiskOptions((0.0005, 0.002), stall=0.0, zeros=self.world.zeros)
+                quick = DiskOptions((0.0005, 0.002), stall=0.0)
                 good.enter_context(patch.object(self.host(node).disk, "options", quick))
             yield
 

@@ -77,10 +77,6 @@ BATCH_HEAD = 12  # the base offset and the length, which the length does not cou
 CRC_END = 21  # the checksum covers everything from here on
 
 
-class Closed(EOFError):
-    """The connection ended before the response."""
-
-
 class Reader:
     """Takes fields off a response, from left to right."""
 

@@ -65,7 +65,7 @@ class Workload:
         hot_keys: int,
         quorums: Sequence[str],
         patience_s: float,
-        usual: tuple[Asked, Asked] = (ASKED[SLOPPY], ASKED[SLOPPY]),
+        usual: tuple[Asked, Asked],
     ) -> None:
         self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
         self._address_of = address_of

@@ -180,9 +180,7 @@ ROUTES = {
 }
 
 
-def reachable(
-    routes: tuple[str, ...], all_routes: Mapping[str, Route] = ROUTES, all_queues: Mapping[str, Queue] = QUEUES
-) -> list[Queue]:
+def reachable(routes: tuple[str, ...], all_routes: Mapping[str, Route], all_queues: Mapping[str, Queue]) -> list[Queue]:
     """Return the queues that messages of these routes can reach.  Dead-letter queues come last."""
     names = dict.fromkeys(queue for route in routes for queue in all_routes[route].queues)
     names |= dict.fromkeys(target for name in names for target in all_queues[name].dead_letter_queues)

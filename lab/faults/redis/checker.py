@@ -406,9 +406,7 @@ class History:
             last[writer] = serial_numbers
 
 
-def matching_cuts(
-    units: list[Unit], prefix: bytes, read: list[Reply], floor: int, field_expiry: bool = False
-) -> list[int]:
+def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], floor: int, field_expiry: bool) -> list[int]:
     """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
     model = Model()
     cuts = []

@@ -173,7 +173,7 @@ class Model:
 KINDS = (b"string", b"counter", b"list", b"set", b"hash", b"zset")
 
 
-def reads(prefix: bytes, field_expiry: bool = False) -> list[Command]:
+def reads(prefix: bytes, field_expiry: bool) -> list[Command]:
     """Return the commands that read everything under `prefix`: the six values, then the deadlines."""
     return [
         (b"GET", prefix + b"string"),

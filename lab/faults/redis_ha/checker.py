@@ -50,7 +50,7 @@ def lost_of(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> list[Wri
     return [write for write in writes if write.acknowledged_s is not None and write.number not in kept[write.writer]]
 
 
-def told_as_lost(text: str, write: Write, read_s: float, promotion: Moment | None = None) -> str:
+def told_as_lost(text: str, write: Write, read_s: float, promotion: Moment | None) -> str:
     """Return the violation `text` with the story of a write that is missing at the time `read_s`, after a `promotion`."""
     _, key = list_of(write.writer)
     acknowledged = f"{write.server} acknowledges RPUSH {key.decode()} {write.number}"

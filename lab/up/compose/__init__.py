@@ -38,9 +38,9 @@ class Translation(NamedTuple):
     document: dict[str, Any]  # what tomllib would return; it has all servers that can start
     notes: list[str]  # what the user must know, a line each
     toml: str
-    names: Sequence[str] = ()  # the servers to start, if not all
-    application: Application | None = None
-    clients: Sequence[str] = ()  # the services that have the address of one of our servers in a variable
+    names: Sequence[str]  # the servers to start, if not all
+    application: Application | None
+    clients: Sequence[str]  # the services that have the address of one of our servers in a variable
 
 
 def read_compose(

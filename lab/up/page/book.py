@@ -13,7 +13,7 @@ import socket
 
 from aiohttp import web
 
-from lab.up.page.contents import FIRST_PAGE, MOVED
+from lab.up.page.contents import FIRST_PAGE
 from lab.up.page.reading import PICTURES, entries_of, page_of, readable_files
 from lab.up.page.responses import HEADERS, STATIC, plain, send_file, serve_forever
 from lab.up.page.search import search
@@ -44,12 +44,6 @@ class Book:
             case "GET", "search":
                 found = await asyncio.to_thread(search, request.query.get("q", ""), self._files)
                 return web.json_response(found, headers=HEADERS)
-            case "GET", "read", name if name in MOVED:
-                # If the new address has no `#`, the browser keeps the anchor of the old one.
-                page, mark, anchor = MOVED[name].partition("#")
-                top = "../" * name.count("/")
-                query = "?raw" if "raw" in request.query else ""
-                return web.Response(status=302, headers=HEADERS | {"Location": f"{top}{page}{query}{mark}{anchor}"})
             case "GET", "read", name if name in self._files and (name.endswith(PICTURES) or "raw" in request.query):
                 return await send_file(self._files[name], STYLED)
             case "GET", "read", name if name in self._files or entries_of(name, self._files):

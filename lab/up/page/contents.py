@@ -33,17 +33,6 @@ PARTS = {
 }
 INDEXES = {"docs/guides/*.md": "README.md", "docs/*.md": "README.md"}
 """For the pages that match a pattern, the page whose list of links gives their order."""
-MOVED = {
-    "docs/outgrowing.md": "docs/guides/real-servers.md#when-to-move",
-    "docs/guides/README.md": "README.md#documentation",
-    "docs/benchmarks/raft.md": "docs/benchmarks/README.md#raft",
-    "docs/chaos.md": "docs/worker-chaos.md",
-    "docs/page.md": "docs/dashboard.md",
-}
-"""The pages of earlier releases that are gone, and where their content is now.
-
-A row has an anchor if the page became a section.  A page that was only renamed keeps its own anchors.
-"""
 
 
 def pages_of(part: str, files: Mapping[str, Path]) -> list[str]:

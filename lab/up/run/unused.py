@@ -30,8 +30,8 @@ class ClientWatch:
         self._members = [member for member in lab.members.values() if member.server.name not in behind_others]
         log.write_text("")
 
-    def notices(self, clients: Sequence[str] = ()) -> Iterator[str]:
-        """Yield a text for each server or cluster without a client.  `clients` is deprecated, and has no effect."""
+    def notices(self) -> Iterator[str]:
+        """Yield a text for each server or cluster without a client."""
         accepted = [tuple(map(int, line.split())) for line in self._log.read_text().splitlines()]
         seen = set()
         for member in self._members:

@@ -201,5 +201,3 @@ EXERCISE = Exercise(
     real=REAL,
     plain_path=without_the_tree,
 )
-
-EachBinding = topic_tree.PlainTopicMatcher  # a deprecated alias

@@ -2,8 +2,7 @@
 
 import re
 
-import minirabbit.wire.methods  # noqa: F401  its declarations fill METHODS
-from minirabbit.wire.declaring import METHODS
+from minirabbit.wire.methods import METHODS
 from minirabbit.wire.properties import PROPERTIES, properties_of
 
 from ..values import describe

@@ -131,7 +131,7 @@ class Tracer:
 class LineTracer:
     """Fills in the lines and the outcome of one call.  `path` is the call's path, if it has one."""
 
-    def __init__(self, tracer: Tracer, call: Call, frame: FrameType, path: list[LineRun] | None = None) -> None:
+    def __init__(self, tracer: Tracer, call: Call, frame: FrameType, path: list[LineRun] | None) -> None:
         self._tracer = tracer
         self._call = call
         self._path = path

@@ -46,7 +46,7 @@ class ShownCall(NamedTuple):
     deciding_line: int | None
     is_minor: bool
     children: list[ShownCall | str]  # a text is the id of the row that it caused
-    rounds: dict[int, list[tuple[str, dict[str, str]]]] | None = None  # for each line in a loop, its values by round
+    rounds: dict[int, list[tuple[str, dict[str, str]]]] | None  # for each line in a loop, its values by round
 
 
 class Turn(TypedDict):

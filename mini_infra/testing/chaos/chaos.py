@@ -256,7 +256,6 @@ class Chaos:
             raise RuntimeError("faults() needs a worker from start(), and cannot be nested")
         victims = self._hosts.selected(_names("hosts", hosts))
         kinds = _names("kinds", kinds) or KINDS
-        kinds = ["partition" if kind == "cut" else kind for kind in kinds]  # "cut" is the released name
         if unknown := [kind for kind in kinds if kind not in KINDS]:
             raise ValueError(f"{unknown[0]!r} is no kind of fault; the kinds are {list(KINDS)}")
         seed = secrets.randbelow(10_000) if seed is None else seed
@@ -302,8 +301,6 @@ class Chaos:
     def partition(self, *names: str) -> None:
         """Cut each host off silently: a node from the rest of its cluster, and any other host from everybody else."""
         self._each(Verb.CUT, names)
-
-    cut = partition  # the released name
 
     def slow(self, *names: str, delay_ms: float) -> None:
         """Delay all that passes the links which `partition` would cut."""

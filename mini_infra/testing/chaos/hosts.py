@@ -134,12 +134,12 @@ class Hosts:
             case Verb.START:
                 node.restart()
             case Verb.CUT:
-                cluster.cut(node) if cluster else node.link.cut()
+                cluster.partition(node) if cluster else node.link.partition()
             case Verb.SLOW:
                 cluster.slow(node, delay_ms=delay_ms[0]) if cluster else node.link.slow(*delay_ms)
             case Verb.ISOLATE:
-                node.link.cut()
-                self.clusters[name].cut(node)
+                node.link.partition()
+                self.clusters[name].partition(node)
             case Verb.HEAL:
                 node.link.heal()
                 if cluster:

@@ -231,8 +231,6 @@ class Sim:
         self._faults.kinds.append("partition")
         self._story.tell(f"The network cuts off {', '.join(self._selected(names))}.")
 
-    cut = partition  # the released name
-
     def slow(self, *names: str, delay_ms: float) -> None:
         """Delay all that passes the links which `partition` would cut."""
         seconds = checked_delay(delay_ms) / 1000

@@ -125,9 +125,7 @@ SETUPS = {
 }
 
 CYCLE = Change(client_module.Client.lost, "session.connection = _ENDED", "pass")
-UNGUARDED = Change(
-    main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(*GARBAGE_THRESHOLDS)"
-)
+UNGUARDED = Change(main.main, "collect_seldom(shorter=_MORE_OFTEN)", "__import__('gc').set_threshold(4000, 1, 10_000)")
 KEPT_TRACEBACK = Change(garbage.without_traceback, "error.with_traceback(None)", "error")
 PLANTED_BUGS = [
     ("redis", "clients, refused", "buffers wait", KEPT_TRACEBACK),

@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 from pamqp import commands
 
 from minirabbit.errors import FrameError, SyntaxFault
-from minirabbit.wire.declaring import KINDS, METHODS, Method
+from minirabbit.wire.declaring import KINDS, Method
 from minirabbit.wire.methods import (
+    METHODS,
     AccessRequest,
     AccessRequestOk,
     BasicAck,

@@ -32,7 +32,7 @@ class FolderShape(Shape):
     left_out   by broker: the folder that its log.dirs does not name now
     """
 
-    def __init__(self, random: Random, layout: Layout | None = None) -> None:
+    def __init__(self, random: Random, layout: Layout | None) -> None:
         super().__init__(random, flushed=False)
         if layout is not None:
             layout.apply_to(self)
@@ -154,7 +154,7 @@ async def folders_run(
     return await watched(cluster, operator.run(count))
 
 
-async def judge_folders(world: World, layout: Layout | None = None) -> object:
+async def judge_folders(world: World, layout: Layout | None) -> object:
     """Run the incidents that the seed of `world` draws."""
     left_out = set()
     if layout is not None and layout.replicas == 1:  # no other replica could repair or refill a log

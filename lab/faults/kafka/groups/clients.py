@@ -277,7 +277,7 @@ class Crew:
         ways: MemberSettings,
         history: History,
         group: GroupHistory,
-        kind: type[Member] = Member,
+        kind: type[Member],
     ) -> None:
         self.place = place
         self.pace = pace

@@ -13,7 +13,7 @@ from mini_infra.testing.chaos.protocols.frames import Event, Parser, Protocol, S
 from mini_infra.testing.chaos.steps import Outcome, Passage, Request, Role
 from minirabbit.errors import AmqpError
 from minirabbit.wire import methods
-from minirabbit.wire.declaring import METHODS
+from minirabbit.wire.methods import METHODS
 
 METHOD = 1
 HEADER = 2

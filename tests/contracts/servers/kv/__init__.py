@@ -41,6 +41,5 @@ PLANTED_BUGS = {
     "STOPS": ("one node", Change(Bitcask.sync_for_stop, "self._appender.sync_now()", "pass")),
     "CLOCKS": ("a late copy", Change(Answering.frame_received, "uptime_s()", "self.loop.time()")),
     "NAMES": ("three nodes", Change(Resolver._ended, "name not in self._failing", "False")),
-    "READY, absent peers": ("three nodes", Change(Server._why_not_ready, "(addresses, lacking)", "()")),
     "READY": ("three nodes", Change(Server._why_not_ready, "lacking > 0", "False")),
 }

@@ -63,5 +63,5 @@ CLOCKS = {
 NAMES = {"three nodes": Names(ThreeNodes, ("n1", "n3"), ThreeNodes.is_settled)}
 READY = {
     "one node": Ready(OneNode, get_all),
-    "three nodes": Ready(ThreeLazy, get_all, "1 more of the members n2, n3", may_be_early=True),
+    "three nodes": Ready(ThreeLazy, get_all, "1 more of the members n2, n3"),
 }

@@ -44,6 +44,5 @@ PLANTED_BUGS = {
     ),
     "NAMES, registry": ("the registry", RESOLVES_ONCE),
     "NAMES, store": ("the store", RESOLVES_ONCE),
-    "READY, absent peers": ("with a registry", Change(Server.needed_peers, "// 2 + 1", "// 2")),
     "READY": ("with a registry", Change(Server.until_serving, "while must_wait():", "while False:")),
 }

@@ -19,7 +19,6 @@ from minirabbit.cluster.links import Links
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.server import ClusterServer
 from minirabbit.cluster.transit import Transit
-from minirabbit.cluster.waiting import needed_peers
 from minirabbit.resources.machine import SteadyClock
 from minirabbit.server import Server
 from serving.clock import RunningTime
@@ -292,7 +291,7 @@ async def paused_twice(subject):
 NAMES = {"three nodes": Names(Three, ("n1", "n3"), Three.is_whole)}  # a single node dials nobody
 READY = {
     "one node": Ready(One, items_of_n1),
-    "three nodes": Ready(Three, items_of_n1, waits="waits for a majority", may_be_early=True),
+    "three nodes": Ready(Three, items_of_n1, waits="waits for a majority"),
     "three nodes: a pause": Scenario(Three, paused_twice),
 }
 
@@ -316,7 +315,6 @@ PLANTED_BUGS = {
     "CLOCKS, one node": ("one node: its own pauses", Change(Server._after_pause, "self._set_timer(self._timer_ms)", "pass")),
     "CLOCKS, heartbeats": ("one node: its own pauses", Change(Server._after_pause, " + pause_ms / 1000", "")),
     "NAMES": ("three nodes", Change(Links._check_name, "self.ids[name] not in self.linked", "False")),
-    "READY, new folders": ("three nodes", Change(needed_peers, "len(addresses)", "1")),
     "READY": ("three nodes", Change(ClusterServer.until_serving, "await self._start_ended.wait()", "pass")),
     "READY, a pause": ("three nodes: a pause",
                        Change(ClusterServer._end_broker_turn, "is_open != member", "is_open < member")),
