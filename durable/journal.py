@@ -369,13 +369,11 @@ def whole_records(
         offset += HEADER.size + length
 
 
-def ends_in_empty_sectors(content: bytes, start: int, size: int | None) -> bool:
+def ends_in_empty_sectors(content: bytes, start: int, size: int) -> bool:
     """Return whether the file ends in zeros that begin at `start`, or at a sector boundary in the next `size` bytes.
 
     A file grows before its data arrives; the sectors in between read as zeros, up to the end of the file.
     """
     filled = len(content.rstrip(b"\0"))
     first_empty = (filled + SECTOR - 1) // SECTOR * SECTOR  # rounded up to a sector boundary
-    if size is None:  # the record reaches to the end of the file, and its first sector has arrived
-        return start < first_empty < len(content)
     return filled <= start or first_empty < start + size

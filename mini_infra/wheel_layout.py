@@ -16,7 +16,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 PATH_LINE = "zz_mini_infra.pth"
 """Python reads the `.pth` files of site-packages in the order of their names, and this one should be late."""
 LIBRARIES = ("durable", "hashring", "raft", "ratelimit", "serving", "simulation")
-"""The packages of which docs/surface.md offers names."""
+"""The packages that other programs use as libraries (docs/surface.md)."""
 
 
 class WheelLayout(BuildHookInterface[Any]):

@@ -27,7 +27,6 @@ PACKAGES = (
     "lab",
     "lb",
     "learn",
-    "mini_former",
     "mini_infra",
     "minikafka",
     "minirabbit",
@@ -48,13 +47,11 @@ LAYER_BY_PREFIX = {package: package for package in PACKAGES} | {
     "mini_infra.testing.simulating.decorator": "fixtures",
     "mini_infra.testing.plugin": "test runners",
     "mini_infra.testing.simulating": "test runners",
-    "mini_infra.former": "deprecated adapters",
 }
 """The layer of each module; the longest prefix counts.  Only mini_infra and the lab hold several layers."""
 
 BELOW_THE_LAB = set(PACKAGES) - {"cli", "examples", "lab", "learn", "mini_infra"}
 MAY_IMPORT = {
-    "mini_former": set(),
     "durable": set(),
     "serving": set(),
     "simulation": {"durable", "serving"},
@@ -74,9 +71,8 @@ MAY_IMPORT = {
     "test runners": {"durable", "fixtures", "lab", "packaging", "process control", "serving", "simulation"},
     "learn": BELOW_THE_LAB | {"examples", "lab", "process control"},
     "cli": BELOW_THE_LAB | {"examples", "fixtures", "lab", "learn", "packaging", "process control"},
-    "deprecated adapters": BELOW_THE_LAB | {"cli", "lab", "learn", "process control"},
 }
-"""For each layer, the other layers that it may import.  All may import mini_former."""
+"""For each layer, the other layers that it may import."""
 
 ENTRY_POINT = "mini_infra/__init__.py"
 """The installed script `mini` calls `main` in this file, which hands over to cli.  Each `__main__.py` calls it too."""
@@ -237,8 +233,7 @@ def layer_of(name: str) -> str:
 
 
 def test_the_layers_have_no_cycle():
-    graph = {layer: (lower | {"mini_former"}) - {layer} for layer, lower in MAY_IMPORT.items()}
-    assert set(TopologicalSorter(graph).static_order()) == MAY_IMPORT.keys()  # a cycle raises CycleError
+    assert set(TopologicalSorter(MAY_IMPORT).static_order()) == MAY_IMPORT.keys()  # a cycle raises CycleError
 
 
 @pytest.mark.parametrize("package", PACKAGES)
@@ -249,13 +244,11 @@ def test_a_layer_imports_only_lower_layers(package):
         if file == f"{package}/__main__.py":  # it is another name of a command, and nothing imports it
             layer = "packaging"
         imported = {layer_of(name) for name in read(path).targets if name.partition(".")[0] in PACKAGES}
-        assert imported - MAY_IMPORT[layer] - {layer, "mini_former"} == ({"cli"} if file == ENTRY_POINT else set()), (
-            file
-        )
+        assert imported - MAY_IMPORT[layer] - {layer} == ({"cli"} if file == ENTRY_POINT else set()), file
 
 
-MAY_IMPORT_PRIVATE_NAMES = ("lab/faults/*/planted_bugs.py", "learn/exercises/*", "mini_infra/former/*", "mini_former/*")
-"""Planted bugs and exercises replace private functions, and the adapters for former names call them."""
+MAY_IMPORT_PRIVATE_NAMES = ("lab/faults/*/planted_bugs.py", "learn/exercises/*")
+"""Planted bugs and exercises replace private functions."""
 
 
 def private_imports(path: Path) -> list[str]:
@@ -309,7 +302,7 @@ def test_importing_the_fixtures_loads_no_package_whose_name_a_project_may_have()
     loaded = set(subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split())
     loaded.remove("mini_infra.testing.simulating")  # the decorator's package, which has only a docstring
     layers = {layer_of(name) for name in loaded if name.partition(".")[0] in PACKAGES}
-    assert layers == {"fixtures", "mini_former", "packaging"}
+    assert layers == {"fixtures", "packaging"}
 
 
 LAYERS_OF_THE_LAB = {
@@ -353,7 +346,7 @@ def test_clients_and_checkers_share_no_code_with_a_server():
 def test_a_codec_knows_no_socket_no_loop_and_no_engine(path):
     modules = {module for module, _ in imports(path)}
     assert not modules & {"asyncio", "socket", "selectors", "threading", "time", "random"}
-    ours = {module for module in modules if module.partition(".")[0] in PACKAGES} - {"mini_former"}
+    ours = {module for module in modules if module.partition(".")[0] in PACKAGES}
     assert ours <= {"miniredis.errors", "miniredis.numbers", "miniredis.wire.requests", "miniredis.wire.replies"}
 
 
@@ -361,7 +354,7 @@ def test_a_codec_knows_no_socket_no_loop_and_no_engine(path):
 def test_kafkas_codec_knows_nothing_but_the_spec(path):
     modules = {module for module, _ in imports(path)}
     assert not modules & {"asyncio", "socket", "selectors", "threading", "time", "random"}
-    ours = {module for module in modules if module.partition(".")[0] in PACKAGES} - {"mini_former"}
+    ours = {module for module in modules if module.partition(".")[0] in PACKAGES}
     assert all(module.startswith("minikafka.wire") for module in ours)
 
 
@@ -369,7 +362,7 @@ def test_kafkas_codec_knows_nothing_but_the_spec(path):
 def test_rabbits_codec_knows_nothing_but_the_spec(path):
     modules = {module for module, _ in imports(path)}
     assert not modules & {"asyncio", "socket", "selectors", "threading", "time", "random"}
-    ours = {module for module in modules if module.partition(".")[0] in PACKAGES} - {"mini_former"}
+    ours = {module for module in modules if module.partition(".")[0] in PACKAGES}
     assert all(module.startswith("minirabbit.wire") or module == "minirabbit.errors" for module in ours)
 
 

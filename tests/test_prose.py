@@ -68,7 +68,7 @@ def test_a_long_function_has_comments():
 
 
 def test_the_manual_uses_the_standard_terms():
-    """GLOSSARY.md has those terms.  Code and link targets may keep a released name."""
+    """GLOSSARY.md has those terms.  Code and link targets may have another name."""
     dialect = re.compile(r"\b(drills?|orderly|(full|partial) cop(y|ies)|knobs?|patience|mend(s|ed)?)\b", re.IGNORECASE)
     pages = [page for page in PAGES if page.parent.name != "learn"]
     found = {name_of(page): dialect.findall(re.sub(r"`.*?`|\]\(.*?\)", "", prose(page))) for page in pages}

@@ -1,4 +1,7 @@
-"""Each Python name that docs/surface.md offers exists.  test_readmes.py checks the page's links."""
+"""docs/surface.md lists what the manual imports, and those imports work.  So do the last release's.
+
+As a program, this prints the imports for released/imports.txt.
+"""
 
 import re
 from importlib import import_module
@@ -6,10 +9,14 @@ from pathlib import Path
 
 import pytest
 
+from mini_infra.our_packages import NAMES
+from tests.test_readmes import PAGES
+
 ROOT = Path(__file__).parent.parent
 TABLE = (ROOT / "docs/surface.md").read_text().partition("\n## Python names\n")[2]
 ROWS = [line.split("|") for line in TABLE.splitlines() if line.startswith("|")][2:]
 OFFERED = {module.strip(" `"): re.findall(r"`(\w+)`", names) for _, module, names, *_ in ROWS}
+RELEASED = (ROOT / "tests/released/imports.txt").read_text().splitlines()
 
 
 @pytest.mark.parametrize("module", OFFERED)
@@ -23,9 +30,22 @@ def test_all_that_a_package_exports_is_listed(package):
     assert sorted(OFFERED[package]) == sorted(import_module(package).__all__)
 
 
-def test_the_page_and_the_changelog_state_the_guarantee_in_the_same_words():
-    def sentence_in(page):
-        without_links = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", (ROOT / page).read_text())
-        return re.search(r"A program that follows[^.]*", without_links)[0].split()
+def test_all_that_the_manual_imports_is_listed():
+    pages = [page for page in PAGES if page.name not in ("CONTRIBUTING.md", "CHANGELOG.md")]
+    text = "\n".join(page.read_text() for page in (*pages, *ROOT.glob("docs/examples/**/*.py")))
+    imports = re.findall(rf"from ((?:mini_infra|{'|'.join(NAMES)})\b[\w.]*) import (\w+(?:, \w+)*)", text)
+    shown = {(module, name) for module, names in imports for name in names.split(", ")}
+    listed = {
+        (prefix + module, name) for prefix in ("", "mini_infra.") for module in OFFERED for name in OFFERED[module]
+    }
+    assert shown and shown - listed == set()
 
-    assert sentence_in("docs/surface.md") == sentence_in("CHANGELOG.md")
+
+@pytest.mark.parametrize("statement", RELEASED, ids=lambda statement: statement.split()[1])
+def test_the_imports_of_the_last_releases_manual_work(statement):
+    exec(statement, {})
+
+
+if __name__ == "__main__":
+    for module, names in sorted(OFFERED.items()):
+        print(f"from {module} import {', '.join(sorted(names))}")

@@ -97,7 +97,7 @@ class Change:
 
     def _function(self) -> Any:
         function: Any = getattr(self.where, "fget", self.where)
-        return inspect.unwrap(function)  # mini_former wraps some functions
+        return inspect.unwrap(function)  # a decorator, such as `cache`, may wrap it
 
 
 @cache

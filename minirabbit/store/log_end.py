@@ -64,9 +64,9 @@ class LogEnd:
         durable_batch: int,
         on_durable: Callable[[int], None],
         on_broken: Callable[[OSError], None],
-        promise: int | None,
+        promise: int,
     ) -> None:
-        """Continue an existing segment, which must be completely durable.  `promise` is `durable_batch` unless given."""
+        """Continue an existing segment, which must be completely durable."""
         self._disk = disk
         self._folder = folder
         self._definitions = definitions
@@ -77,7 +77,7 @@ class LogEnd:
         self._last_marked = durable_batch
         self._marks: deque[_Mark] = deque()  # of the batches that are not durable yet, the oldest first
         self.durable_batch = durable_batch
-        self.promise = durable_batch if promise is None else promise
+        self.promise = promise
         self._last_written = self.promise  # becomes the `promise` when it is durable
 
         # The files.

@@ -78,7 +78,7 @@ class Recovery:
         folder: str,
         queues: Collection[int],
         progress: Callable[[str], None],
-        owners: Mapping[int, int] | None,
+        owners: Mapping[int, int],
         durable_up_to: int,
         *,
         only_check: bool = False,
@@ -90,7 +90,7 @@ class Recovery:
         durable_up_to  the log is corrupt if it ends before this batch
         only_check     change no segment
         """
-        self._owners = owners or {}
+        self._owners = owners
         self.identity = identity
         self._disk = disk
         self._folder = folder

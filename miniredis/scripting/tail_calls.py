@@ -30,7 +30,7 @@ TAILCALL = 29
 CONSTANT_SIZES = {0: 0, 1: 1, 3: 8}  # nil, boolean, number; a string (4) begins with its size
 
 
-def without_tail_calls(chunk: bytes, everywhere: bool) -> bytes:
+def without_tail_calls(chunk: bytes, everywhere: bool = False) -> bytes:
     """Return `chunk`, a result of string.dump, with ordinary calls in place of tail calls.
 
     Only calls in the main function and calls to library functions are changed, unless `everywhere` is true.

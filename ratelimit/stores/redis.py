@@ -350,11 +350,11 @@ class Evaluation:
 
     __slots__ = ("_by_digest", "_callers", "_command", "_link", "_over", "_redirections", "_store")
 
-    def __init__(self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink | None) -> None:
+    def __init__(self, store: RedisStore, command: Command, callers: Sequence[Caller], link: RedisLink) -> None:
         self._store = store
         self._command = command
         self._callers = callers
-        self._link = link or store.link
+        self._link = link
         self._by_digest = True  # so far Redis got only the script's SHA-1, and not its whole text
         self._over = False
         self._redirections = 0

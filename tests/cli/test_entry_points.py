@@ -2,6 +2,7 @@
 
 import runpy
 import sys
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -19,6 +20,11 @@ SERVERS = {
 }
 
 
+def run(package, name):
+    """Run the `__main__.py` of a package under this name.  `run_module` fails on modules whose asserts pytest rewrites."""
+    runpy.run_path(str(Path(__file__).parents[2] / package / "__main__.py"), run_name=name)
+
+
 @pytest.fixture
 def command(monkeypatch):
     monkeypatch.setattr("cli.main.main", command := Mock())
@@ -29,13 +35,13 @@ def command(monkeypatch):
 
 @pytest.mark.parametrize("package", SERVERS)
 def test_running_a_servers_package_is_its_start_command(package, command):
-    runpy.run_module(package, run_name="__main__")
+    run(package, "__main__")
     assert command.call_args.args == ([SERVERS[package], "start", "--port", "0"],)
 
 
 @pytest.mark.parametrize("package", [*SERVERS, "mini_infra"])
 def test_a_tool_that_imports_every_module_starts_nothing(package, command):
-    runpy.run_module(package)
+    run(package, f"{package}.__main__")
     assert command.mock_calls == []
 
 
@@ -43,7 +49,7 @@ def test_hints_name_the_script_beside_that_python(command, tmp_path, monkeypatch
     (tmp_path / "mini").touch()
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
-    runpy.run_module("mini_infra", run_name="__main__")
+    run("mini_infra", "__main__")
     assert (command.call_count, mini()) == (1, "./mini")
 
 

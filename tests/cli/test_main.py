@@ -10,7 +10,6 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import WORDS, main
-from cli.words import FORMER_COMMANDS
 from lab.up.project import read_project
 from lb.config.reading import read_configuration
 from ratelimit.config.rules_file import read_rules
@@ -59,17 +58,6 @@ def test_help_imports_nothing_that_does_the_work():
         " & {'asyncio', 'lab', 'miniredis', 'serving', 'simulation', 'uvloop', 'aiohttp', 'lupa'}))"
     )
     assert subprocess.check_output([sys.executable, "-c", program], text=True).endswith("\n[]\n")
-
-
-@pytest.mark.parametrize(
-    "typed", ["open", "cut", "learn book", "traffic loop", "traffic knobs", "chaos run", "chaos test"]
-)
-def test_a_released_name_is_the_same_command_and_no_help_lists_it(typed):
-    *above, former = typed.split()
-    today = FORMER_COMMANDS["".join(above) or "main", former].doc.split()[1:]
-    ran = said(*above, former, "--help")
-    assert (ran.exit_code, ran.output.partition("\n\n")[2]) == (0, said(*today, "--help").output.partition("\n\n")[2])
-    assert f"\n  {former} " not in said(*above, "--help").output
 
 
 def test_the_help_of_chaos_has_each_command_in_a_section():

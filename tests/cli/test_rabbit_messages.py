@@ -83,9 +83,11 @@ def test_consume_can_give_everything_back(run):
 
 
 @pytest.mark.slow
-def test_a_key_without_an_exchange_gets_a_remark_before_the_first_message(run):
+def test_a_key_without_an_exchange_is_refused_and_takes_no_message(run):
     run(publish, "--key", "jobs", "one")
-    assert run(consume, "jobs", "--key", "a", "--count", "1") == (0, "--key has no effect without --exchange.\none\n")
+    code, said = run(consume, "jobs", "--key", "a", "--count", "1")
+    assert (code, said.splitlines()[-1]) == (2, "Error: --key needs --exchange")
+    assert run(consume, "jobs", "--count", "1") == (0, "one\n")
     assert run(consume, "--exchange", "amq.topic", "--key", "a", "--timeout", "0") == (0, "")
 
 

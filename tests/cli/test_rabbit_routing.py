@@ -106,10 +106,10 @@ def test_a_delivery_limit_for_a_classic_queue_is_refused_with_the_argument_that_
     assert advice not in run("declare-queue other --argument x-max-length=few", exit_code=1)
 
 
-def test_a_declaration_that_stored_its_limit_as_a_text_can_be_repeated(run):
+def test_a_queue_that_has_its_limit_as_a_text_is_refused_with_advice(run):
     declare = "declare-queue work --argument x-queue-type=quorum --argument x-delivery-limit"
     run("import -", given=json.dumps({"queues": [STORED_AS_TEXT]}))
-    assert "delete-queue" in run(f"{declare}=3", stream="stderr")
+    assert "delete-queue" in run(f"{declare}=3", exit_code=1)
     assert "delete-queue" in run(f"{declare}:=3", exit_code=1)
     assert "received '4' but current is '3'" in run(f"{declare}=4", exit_code=1)
 

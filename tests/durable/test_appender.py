@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from durable.appender import Appender, whole_length
+from durable.appender import Appender
 from durable.real_disk import RealDisk
 from tests.durable.broken_disk import BrokenFile
 
@@ -124,55 +124,3 @@ def test_a_failed_blocking_sync_breaks_it_too():
     with pytest.raises(OSError):
         appender.sync_now()
     assert appender.broken
-
-
-# -- the tail scan -----------------------------------------------------------------------------------
-
-
-def lines(data):
-    """A format for tests: records end in a newline."""
-    return data.rfind(b"\n") + 1
-
-
-@pytest.mark.parametrize(
-    ("content", "whole"),
-    [
-        (b"", 0),
-        (b"torn", 0),
-        (b"a\nb\n", 4),
-        (b"a\nb\nto", 4),
-        (b"x" * 600_000 + b"\n" + b"y" * 300_000, 600_001),
-    ],
-)
-def test_the_whole_records_are_measured(tmp_path, content, whole):
-    path = tmp_path / "f"
-    path.write_bytes(content)
-    assert whole_length(RealDisk(), str(path), lines, record_max=1 << 20) == whole
-
-
-def test_what_is_longer_than_any_record_is_not_read_to_its_end(tmp_path):
-    path = tmp_path / "f"
-    path.write_bytes(b"a\n" + b"x" * 5_000_000 + b"\n")
-    most = 0
-
-    def scan(data):
-        nonlocal most
-        most = max(most, len(data))
-        return lines(data)
-
-    assert whole_length(RealDisk(), str(path), scan, record_max=1 << 20) == 2
-    assert most < 2 << 20
-
-
-def test_a_long_record_is_not_scanned_once_for_each_chunk(tmp_path):
-    path = tmp_path / "f"
-    path.write_bytes(b"x" * 20_000_000 + b"\nrest")
-    scanned = 0
-
-    def scan(data):
-        nonlocal scanned
-        scanned += len(data)
-        return lines(data)
-
-    assert whole_length(RealDisk(), str(path), scan, record_max=1 << 30) == 20_000_001
-    assert scanned < 3 * 20_000_000

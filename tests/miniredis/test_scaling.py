@@ -71,7 +71,7 @@ def redis(monkeypatch):
 
 def assert_indexed(redis, key):
     value = redis.client.database.values[key]
-    assert sorted(one for bucket in value.index.lists for one in bucket) == sorted(getattr(value, "scores", value))
+    assert sorted(one for bucket in value.index._buckets for one in bucket) == sorted(getattr(value, "scores", value))
 
 
 @pytest.mark.parametrize(

@@ -8,14 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from simulation.history import (
-    NOT_AN_INTEGER,
     Call,
     History,
     NotLinearizable,
     Verdict,
     check,
     linearizable,
-    redis_string,
     register,
     verify,
 )
@@ -24,6 +22,12 @@ from simulation.history import (
 def calls(*rows):
     """Build calls from rows of (client, begin, end or None, operation, result)."""
     return [Call(client, b"k", operation, begin, end, result) for client, begin, end, operation, result in rows]
+
+
+def counter(state, operation):
+    """Model a counter that begins at 0.  ("add", n) and ("read",) both return its new value."""
+    value = (state or 0) + sum(operation[1:])
+    return value, value
 
 
 def verdict(*rows, apply=register):
@@ -71,10 +75,10 @@ def test_a_call_cannot_happen_before_it_begins():
 
 
 def test_a_lost_increment_is_found():
-    one = ("a", 1, 4, ("INCR",), 1), ("b", 2, 3, ("INCR",), 1)
-    assert verdict(*one, apply=redis_string) is Verdict.VIOLATION
-    both = ("a", 1, 4, ("INCR",), 2), ("b", 2, 3, ("INCR",), 1)
-    assert verdict(*both, apply=redis_string) is Verdict.OK
+    one = ("a", 1, 4, ("add", 1), 1), ("b", 2, 3, ("add", 1), 1)
+    assert verdict(*one, apply=counter) is Verdict.VIOLATION
+    both = ("a", 1, 4, ("add", 1), 2), ("b", 2, 3, ("add", 1), 1)
+    assert verdict(*both, apply=counter) is Verdict.OK
 
 
 def test_the_step_limit_gives_the_verdict_unknown():
@@ -86,18 +90,18 @@ def test_the_step_limit_gives_the_verdict_unknown():
 def test_a_history_is_checked_key_by_key():
     history = History()
     for key in ("x", "y"):
-        history.complete(history.invoke("a", key, ("SET", b"1")), b"OK")
-    history.invoke("b", "x", ("APPEND", b"2"))
-    refused = history.invoke("c", "y", ("SET", b"3"))
+        history.complete(history.invoke("a", key, ("add", 1)), 1)
+    history.invoke("b", "x", ("add", 2))
+    refused = history.invoke("c", "y", ("add", 3))
     history.refuse(refused)
-    history.complete(history.invoke("a", "x", ("GET",)), b"12")
-    history.complete(history.invoke("a", "y", ("GET",)), b"1")
-    assert check(history, redis_string) is Verdict.OK
-    assert verify(history, redis_string) == []
-    history.complete(history.invoke("a", "y", ("GET",)), b"3")
-    assert check(history, redis_string) is Verdict.VIOLATION
-    with pytest.raises(NotLinearizable, match=r"key 'y':\na \[3, 4\] 'y': 'SET' b'1' → b'OK'"):
-        verify(history, redis_string)
+    history.complete(history.invoke("a", "x", ("read",)), 3)
+    history.complete(history.invoke("a", "y", ("read",)), 1)
+    assert check(history, counter) is Verdict.OK
+    assert verify(history, counter) == []
+    history.complete(history.invoke("a", "y", ("read",)), 4)
+    assert check(history, counter) is Verdict.VIOLATION
+    with pytest.raises(NotLinearizable, match=r"key 'y':\na \[3, 4\] 'y': 'add' 1 → 1"):
+        verify(history, counter)
 
 
 def test_undecided_keys_are_named():
@@ -108,34 +112,6 @@ def test_undecided_keys_are_named():
     history.complete(history.invoke("r", "x", ("read",)), 99)
     assert verify(history, register, step_limit=100) == ["x"]
     assert check(history, register, step_limit=100) is Verdict.UNKNOWN
-
-
-@pytest.mark.parametrize(
-    ("state", "operation", "after", "result"),
-    [
-        (None, ("GET",), None, None),
-        (None, ("SET", b"1"), b"1", b"OK"),
-        (b"1", ("SETNX", b"2"), b"1", 0),
-        (None, ("SETNX", b"2"), b"2", 1),
-        (b"1", ("GETSET", b"2"), b"2", b"1"),
-        (b"1", ("GETDEL",), None, b"1"),
-        (b"1", ("DEL",), None, 1),
-        (None, ("DEL",), None, 0),
-        (b"", ("EXISTS",), b"", 1),
-        (None, ("APPEND", b""), b"", 0),
-        (b"a", ("APPEND", b"b"), b"ab", 2),
-        (b"abc", ("STRLEN",), b"abc", 3),
-        (None, ("INCR",), b"1", 1),
-        (b"41", ("INCR",), b"42", 42),
-        (b"-1", ("INCRBY", -9), b"-10", -10),
-        (b"007", ("INCR",), b"007", NOT_AN_INTEGER),
-        (b"", ("INCR",), b"", NOT_AN_INTEGER),
-        (b"x", ("INCR",), b"x", NOT_AN_INTEGER),
-        (b"9223372036854775807", ("INCR",), b"9223372036854775807", NOT_AN_INTEGER),
-    ],
-)
-def test_the_string_model_answers_as_redis_does(state, operation, after, result):
-    assert redis_string(state, operation) == (after, result)
 
 
 def explained_by_force(history, apply):

@@ -33,7 +33,7 @@ async def test_kafka_replaces_an_isolated_leader_or_paused(mini_kafka_cluster):
     assert [node.name for node in kafka.nodes] == ["kafka-1", "kafka-2", "kafka-3"]
     assert add_to_kafka(kafka.url) == 1
 
-    kafka.cut(first := kafka.leader_of("topic"))
+    kafka.partition(first := kafka.leader_of("topic"))
     second = kafka.leader_of("topic")
     assert second is not first
     kafka.heal()
@@ -56,7 +56,7 @@ def test_redis_promotes_a_replica_when_the_master_is_isolated_and_remembers_that
     ha = mini_redis_ha
     assert [node.name for node in ha.nodes] == ["ha-1", "ha-2", "ha-3", "sentinel-1", "sentinel-2", "sentinel-3"]
 
-    ha.cut(old := ha.leader_of())
+    ha.partition(old := ha.leader_of())
     assert redis.from_url(old.url).set("lost", 1)
     new = ha.leader_of()
     assert new is not old and redis.from_url(new.url).get("lost") is None
@@ -75,7 +75,7 @@ def test_rabbit_replaces_an_isolated_leader_and_keeps_its_messages_when_all_node
         channel.queue_declare("orders", durable=True, arguments={"x-queue-type": "quorum"})
         channel.basic_publish("", "orders", b"kept")
 
-    rabbit.cut(first := rabbit.leader_of())
+    rabbit.partition(first := rabbit.leader_of())
     assert rabbit.leader_of() is not first
     rabbit.kill(*rabbit.nodes)
     rabbit.heal()
@@ -95,7 +95,7 @@ def test_kv_takes_writes_on_both_sides_of_a_network_partition_and_keeps_both(min
     one, other, _ = kv.owners_of("carts", "ann")
     assert len(kv.nodes) == 5 and kv.leader_of("carts", "ann") is one
 
-    kv.cut(one)
+    kv.partition(one)
     assert http(one.url, "PUT", f"{KEY}?w=1&dw=1", b"milk")[0] == 204
     assert http(other.url, "PUT", KEY, b"eggs")[0] == 204
     kv.heal()
@@ -154,7 +154,7 @@ def test_a_fault_without_a_node_is_for_all_nodes(mini_kv_cluster):
     until(lambda: all(stats_at(node.port, 30)["up"] == [node.name] for node in kv.nodes))
     for everybody in (False, True):
         kv.reset()
-        kv.cut(*kv.nodes if everybody else ())
+        kv.partition(*kv.nodes if everybody else ())
         until(lambda: all(stats_at(node.port, 30)["up"] == [node.name] for node in kv.nodes))
     kv.pause()
     assert [stats_at(node.port, 0.1) for node in kv.nodes] == [None, None]

@@ -32,13 +32,13 @@ def test_a_link_is_delayed_and_refuses_while_its_server_is_dead(request, name):
     since = time.monotonic()
     assert USES[name](server.url) == 1
     assert time.monotonic() - since >= 0.038  # each of the two timers may be a millisecond early
-    server.link.cut()  # the next test must not notice
+    server.link.partition()  # the next test must not notice
 
 
 @pytest.mark.mini_link
 def test_a_cut_is_silent_and_a_reset_is_not(mini_redis):
     with socket.create_connection((mini_redis.host, mini_redis.port), timeout=0.1) as client:
-        mini_redis.link.cut()
+        mini_redis.link.partition()
         client.sendall(b"PING\r\n")
         with pytest.raises(TimeoutError):
             client.recv(64)
@@ -56,7 +56,7 @@ def test_a_cut_is_silent_and_a_reset_is_not(mini_redis):
 def test_a_test_without_the_mark_has_no_relay(mini_redis, redis_client):
     assert redis_client.info()["tcp_port"] == mini_redis.port
     with pytest.raises(ServerError, match=r"pytest\.mark\.mini_link"):
-        mini_redis.link.cut()
+        mini_redis.link.partition()
 
 
 @pytest.mark.mini_link
@@ -67,7 +67,7 @@ def test_a_kafka_client_stays_on_the_link_after_it_has_read_the_metadata(request
     producer.produce("topic", b"x")
     assert producer.flush(60) == 0
     link = kafka.link if name == "mini_kafka" else kafka.leader_of("topic").link
-    link.cut()
+    link.partition()
     producer.produce("topic", b"y")
     assert producer.flush(0.3) == 1
     link.heal()

@@ -57,7 +57,7 @@ def test_three_masters_have_a_replica_each_and_a_killed_one_is_replaced(real):
 def test_a_cut_stops_the_bus_and_the_replication_and_redirections_lead_to_the_relays(mini_redis_cluster):
     cluster = mini_redis_cluster
     write_to_master_and_replica(cluster, "milk")
-    cluster.cut(old := cluster.leader_of(KEY))
+    cluster.partition(old := cluster.leader_of(KEY))
     with suppress(OSError):  # on a busy machine, it may have noticed the cut already
         ask(old.address, ["SET", KEY, "lost"], 60, PASSWORD)
     new = cluster.leader_of(KEY)

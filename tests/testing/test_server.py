@@ -133,7 +133,7 @@ def test_session_settings_that_an_override_changes_in_place_are_refused(tmp_path
 @pytest.mark.mini_link
 def test_a_session_server_says_that_the_mark_gives_it_no_link(mini_redis_session):
     with pytest.raises(ServerError, match="a mark cannot change a session server"):
-        mini_redis_session.link.cut()
+        mini_redis_session.link.partition()
 
 
 @pytest.mark.parametrize(("clusters", "count"), [(True, 4), (False, 15)], ids=["clusters", "single servers"])

@@ -241,7 +241,7 @@ def consume(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures
 
 
 def through_a_client(
-    kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures, overrides: Mapping[str, str] | None
+    kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures, overrides: Mapping[str, str] | None = None
 ) -> None:
     """Let librdkafka produce some records, and then consume them.  The time counts once both clients are connected.
 

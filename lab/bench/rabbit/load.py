@@ -55,7 +55,7 @@ def drive(port: int, *arguments: str, what: str = "flow") -> Measured:
     return Measured(**json.loads(output_of([binary(), what, f"--port={port}", *arguments], DEADLINE_S)))
 
 
-def through_pika(port: int, queue: str, seconds: float, tls: ssl.SSLContext | None) -> Measured:
+def through_pika(port: int, queue: str, seconds: float, tls: ssl.SSLContext | None = None) -> Measured:
     """Use `queue` as a work queue: publish for `seconds`, and consume it all.  Raises PeerMissing and ChildError."""
     try:
         pika = import_module("pika")

@@ -10,7 +10,7 @@ from minikafka.records.record import Record
 from minikafka.wire.errors import KafkaError
 from tests.contracts.twins.twin import STOP, Twin
 from tests.minikafka.compaction.logs import clean
-from tests.minikafka.log.fixtures import NOW, open_log
+from tests.minikafka.log.fixtures import NOW, delete_old_segments, open_log
 
 IDEMPOTENT, TRANSACTIONAL = (1, 2), (3, 4)
 
@@ -171,7 +171,7 @@ class Retention(Removing):
         log = self.log
         if self.random.random() < 0.3:  # DeleteRecords
             log.advance_log_start(self.random.randint(log.log_start_offset, log.log_end_offset))
-        return log.delete_old_segments(self.now_ms)
+        return delete_old_segments(log, self.now_ms)
 
 
 class Compaction(Removing):

@@ -27,7 +27,7 @@ def test_an_added_node_has_relays_is_remembered_and_a_copy_of_the_lab_stays_apar
     mini("up -d")
     rows = mini.rows("start kv-3")
     wait_until_sees(rows["kv-1"], three)
-    mini("cut kv-3")
+    mini("partition kv-3")
     wait_until_sees(rows["kv-1"], ["kv-1", "kv-2"])
     wait_until_sees(rows["kv-3"], ["kv-3"])
     mini("down")
@@ -39,12 +39,12 @@ def test_an_added_node_has_relays_is_remembered_and_a_copy_of_the_lab_stays_apar
             wait_until_sees(row, three)
     mini(f"kv put carts ann milk --w 3 --node {rows['kv-1']['port']}")
     assert [stats_at(row["port"])["keys"] for row in mini.rows().values()] == [0, 0, 0]
-    assert "--no-relays" in mini.refusal("cut kv-1")
+    assert "--no-relays" in mini.refusal("partition kv-1")
 
 
 def test_an_isolated_broker_is_fenced_and_a_start_does_not_wait_for_it(mini):
     port = mini.rows("up -d kafka --port kafka=0")["kafka-1"]["port"]
-    mini("cut kafka-2")
+    mini("partition kafka-2")
     until(lambda: brokers_alive(port) == 2, TIMEOUT_S)
     mini("kill kafka-2")
     assert mini("start kafka-2") == "kafka-2: started, and waits to be healed\n"
@@ -55,7 +55,7 @@ def test_an_isolated_broker_is_fenced_and_a_start_does_not_wait_for_it(mini):
 
 def test_demo_backends_play_cut_and_slow_themselves(mini):
     ports = [row["port"] for row in mini.rows("up -d demo --port demo=0").values()]
-    mini("cut demo-1")
+    mini("partition demo-1")
     assert mini.rows("slow demo-2 0.1s")["demo-2"]["slow_ms"] == 100
     assert http_status(ports[0], "/health", patience_s=0.2) is None
     since = time.monotonic()
@@ -71,7 +71,7 @@ def test_down_stops_the_sentinels_first_and_brings_the_last_writes_to_frozen_and
         master.set("first", 1)
         until(lambda: master.wait(2, 100) == 2, TIMEOUT_S)
         mini("pause ha-2")
-        mini("cut ha-3")
+        mini("partition ha-3")
         master.set("last", b"." * 8_000_000 + b"its end")  # more than the kernel's buffers hold
     mini("down")
     said = (tmp_path / "data/logs/up.log").read_text()

@@ -251,7 +251,7 @@ def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monk
         port = taken.getsockname()[1]
         started = mini(f"up -d redis --port redis=0 --port page={port}")
     try:
-        address = mini("open").stdout.strip()
+        address = mini("dashboard").stdout.strip()
         assert address in started.stdout and URL(address).port != port
         (argument,) = opened
         assert URL(address).path not in argument
@@ -264,4 +264,4 @@ def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monk
     finally:
         mini("down")
     assert not (tmp_path / ADDRESS_FILE).exists()
-    assert "no lab runs" in mini("open").stderr
+    assert "no lab runs" in mini("dashboard").stderr

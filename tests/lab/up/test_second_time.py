@@ -89,7 +89,7 @@ def test_port_lists_the_nodes_if_it_is_given_a_cluster(mini):
 def test_an_action_that_changes_nothing_says_so_and_is_no_event(mini):
     mini("up -d demo --port demo=0 --port page=0")
     assert mini("resume demo-1") == "demo-1: not paused, so there is nothing to resume\n"
-    for action in ("pause demo-1", "cut demo-2", "slow demo-3 5ms"):
+    for action in ("pause demo-1", "partition demo-2", "slow demo-3 5ms"):
         assert not mini(action).endswith(" already\n")
         assert mini(action).endswith(" already\n")
     assert mini("resume demo") == "demo-1: resumed\n"
@@ -116,7 +116,7 @@ def test_a_lone_broker_says_that_it_waits_and_serves_once_a_second_one_runs(mini
 def test_a_lab_in_the_background_shows_commands_as_the_user_has_typed_them(mini, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "argv", [str(tmp_path / "bin" / "mini")])
     mini(f"{UP} -d")
-    assert "`bin/mini pause redis`" in mini.refusal("cut redis")
+    assert "`bin/mini pause redis`" in mini.refusal("partition redis")
 
 
 def test_a_mistyped_cluster_gets_a_suggestion_of_the_same_server(mini):

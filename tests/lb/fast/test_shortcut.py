@@ -7,9 +7,7 @@ from random import Random
 import pytest
 
 from lb.fast.shortcut import Shortcut
-from lb.fast.usual_heads import usual_request
 from lb.l7.backend_connection import BackendConnection
-from lb.l7.forwarding_fields import Caller
 from tests.lb.rig import ok, request, simulated
 
 DATE = b"Date: today\r\n"
@@ -155,13 +153,3 @@ async def test_the_limit_of_a_target_is_not_one_of_the_body_and_the_reverse(rig,
     assert (await rig.ask("POST", body=b"x" * 1201)).status == 413
     assert (await rig.ask("POST", "/" + "x" * 1000)).status == 414
     assert taken == ["POST"]
-
-
-@simulated
-async def test_a_shortcut_by_its_former_name_still_shows_its_asker(rig):
-    from lb.l7.shortcut import Shortcut as Former
-
-    await rig.start(backends=[1])
-    frontend, caller = rig.server.listeners[0].port.frontend, Caller((("127.0.0.1", 1), ("127.0.0.1", 2)), False)
-    shortcut = Former(None, frontend, caller, usual_request(request()), 0)
-    assert shortcut.asker is shortcut.exchange()

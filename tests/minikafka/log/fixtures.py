@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from minikafka.log.partition_log import PartitionLog
+from minikafka.log.partition_log import FOREVER, PartitionLog
 from minikafka.log.settings import LogSettings
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
@@ -33,3 +33,16 @@ def batch(*values: str, timestamp_ms: int = NOW, **arguments: Any) -> bytes:
 def append(log: PartitionLog, *values: str, epoch: int = 0, now_ms: int = NOW, **arguments: Any) -> int:
     """Append one batch as the leader, and return its base offset."""
     return log.append_as_leader(batch(*values, timestamp_ms=now_ms, **arguments), epoch, now_ms).base_offset
+
+
+def delete_old_segments(log, now_ms, count_max=FOREVER, needs_room=False):
+    """Apply the retention at once, as the broker does in slices.  Return how many segments are deleted."""
+    while log.check_expired_step(now_ms, count_max):
+        pass
+    return log.delete_due_segments(now_ms, count_max, needs_room)
+
+
+def sweep(folders):
+    """Remove at once the deleted logs and segments whose delay has passed."""
+    for _ in folders.remover._sweep(folders.logs.monotonic_ms()):
+        pass

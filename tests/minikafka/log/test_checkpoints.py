@@ -1,5 +1,6 @@
 import pytest
 
+from durable.replace_file import replace_file
 from minikafka.log import checkpoints
 from minikafka.log.checkpoints import BadCheckpoint
 from tests.minikafka.log.fixtures import TOPIC_ID, disk
@@ -13,7 +14,7 @@ def written(content: bytes, path: str = "file"):
 
 def test_offsets_are_kept_as_kafka_keeps_them():
     on = disk()
-    checkpoints.write_offsets(on, "file", {("topic", 0): 5, ("with-dash", 12): 1 << 40})
+    replace_file(on, "file", checkpoints.offsets_text({("topic", 0): 5, ("with-dash", 12): 1 << 40}))
     assert on.read("file") == b"0\n2\ntopic 0 5\nwith-dash 12 1099511627776\n"
     assert checkpoints.read_offsets(on, "file") == {("topic", 0): 5, ("with-dash", 12): 1 << 40}
 

@@ -5,6 +5,7 @@ import pytest
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import DeleteTopicsRequest
 from simulation.disk import SimulatedDisk
+from tests.minikafka.log.fixtures import sweep
 from tests.minikafka.simulated_nodes import Nodes, in_world
 from tests.minikafka.test_missing_folders import restart
 from tests.waiting import eventually
@@ -33,7 +34,7 @@ def test_a_start_leaves_the_folders_of_others_alone():
             put_files(disk, folder)
         disk.mkdir("data/empty-1")
         await restart(nodes, 1)
-        nodes.node[1].folders.remover.sweep()
+        sweep(nodes.node[1].folders)
         assert [sorted(disk.listdir(folder)) for folder in folders] == [LOOK_ALIKES, LOOK_ALIKES]
         assert disk.listdir("data/empty-1") == []
 

@@ -23,7 +23,17 @@ from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from simulation.disk import Image, SimulatedDisk
 from simulation.loop import SimulatedLoop
-from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, TOPIC_ID, append, batch, disk, open_log
+from tests.minikafka.log.fixtures import (
+    FOLDER,
+    NOW,
+    SMALL,
+    TOPIC_ID,
+    append,
+    batch,
+    delete_old_segments,
+    disk,
+    open_log,
+)
 
 LARGE = replace(SMALL, segment_bytes=1 << 20, max_message_bytes=1 << 20)
 
@@ -396,7 +406,7 @@ def test_old_segments_are_renamed_and_removed_later():
         append(log, f"value-{number}", now_ms=NOW + number)
     log.high_watermark = 9
     first_of_second = bases(log)[1]
-    assert log.delete_old_segments(NOW + 104) == 1
+    assert delete_old_segments(log, NOW + 104) == 1
     assert (log.log_start_offset, bases(log)[0]) == (first_of_second, first_of_second)
     assert sum(name.endswith(".deleted") for name in on.listdir(FOLDER)) >= 3
     assert [log.remove_doomed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
@@ -407,7 +417,7 @@ def test_retention_by_time_deletes_even_the_active_segment():
     log = open_log(disk(), replace(LARGE, retention_ms=100))
     append(log, "old")
     log.high_watermark = 1
-    assert log.delete_old_segments(NOW + 101) == 1
+    assert delete_old_segments(log, NOW + 101) == 1
     assert (log.log_start_offset, log.log_end_offset, bases(log)) == (1, 1, [1])
 
 
@@ -417,7 +427,7 @@ def test_retention_by_size_counts_the_whole_log_although_a_call_may_delete_only_
         append(log, "x")
         log.roll(NOW)
     log.high_watermark = 3
-    assert [log.delete_old_segments(NOW, count_max=1) for _ in range(3)] == [1, 1, 0]
+    assert [delete_old_segments(log, NOW, count_max=1) for _ in range(3)] == [1, 1, 0]
 
 
 def test_a_segment_whose_records_are_all_deleted_takes_no_new_one():
@@ -434,7 +444,7 @@ def test_an_active_segment_whose_records_are_all_deleted_goes_only_if_the_disk_i
     append(log, "deleted")
     log.high_watermark = 1
     log.advance_log_start(1)
-    assert [log.delete_old_segments(NOW, needs_room=is_full) for is_full in (False, True)] == [0, 1]
+    assert [delete_old_segments(log, NOW, needs_room=is_full) for is_full in (False, True)] == [0, 1]
 
 
 def test_records_above_the_high_watermark_cannot_be_deleted():
@@ -728,7 +738,7 @@ def test_records_without_a_timestamp_are_kept_from_their_last_append_on():
     for at_ms in (NOW, NOW + 900):
         log.append_as_leader(batch("x", timestamp_ms=-1), 0, at_ms)
     log.high_watermark = log.log_end_offset
-    assert [log.delete_old_segments(at_ms) for at_ms in (NOW + 1001, NOW + 1900, NOW + 1901)] == [0, 0, 1]
+    assert [delete_old_segments(log, at_ms) for at_ms in (NOW + 1001, NOW + 1900, NOW + 1901)] == [0, 0, 1]
 
 
 def test_settings_that_are_known_after_the_start_hold_for_the_segment_that_is_written():

@@ -14,7 +14,7 @@ from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
 from simulation.disk import SimulatedDisk
 from simulation.loop import SimulatedLoop
-from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, append, batch, disk, open_log
+from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, append, batch, delete_old_segments, disk, open_log
 
 
 def contents(log: PartitionLog) -> list[tuple[int, bytes]]:
@@ -344,4 +344,4 @@ def test_a_segment_whose_records_are_all_deleted_takes_no_new_one_after_a_restar
     log.close(NOW)
     log = open_log(on, log_start_offset=1)
     append(log, "new")
-    assert (log.delete_old_segments(NOW), [segment.base_offset for segment in log.segments]) == (1, [1])
+    assert (delete_old_segments(log, NOW), [segment.base_offset for segment in log.segments]) == (1, [1])

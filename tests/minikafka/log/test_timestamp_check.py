@@ -12,7 +12,7 @@ from minikafka.records.compression import Codec
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import ListOffsetsRequest
-from tests.minikafka.log.fixtures import NOW, append, disk, open_log
+from tests.minikafka.log.fixtures import NOW, append, delete_old_segments, disk, open_log
 from tests.minikafka.simulated_nodes import in_world
 from tests.waiting import eventually
 
@@ -71,9 +71,9 @@ def test_a_stored_batch_expires_with_its_newest_record_and_is_not_rewritten(code
     if restarts:
         log = open_log(on, SETTINGS)
         log.high_watermark = log.log_end_offset
-    assert log.delete_old_segments(NEWEST + 1000) == 0
+    assert delete_old_segments(log, NEWEST + 1000) == 0
     assert on.read(path) == stored
-    assert log.delete_old_segments(NEWEST + 1001) == 1
+    assert delete_old_segments(log, NEWEST + 1001) == 1
 
 
 @pytest.mark.parametrize("codec", Codec)
@@ -88,7 +88,7 @@ def test_a_batch_with_the_time_of_its_last_record_expires_with_its_newest_record
     if way == "loaded":
         log = open_log(on, SETTINGS)
     log.high_watermark = log.log_end_offset
-    assert [log.delete_old_segments(NEWEST + age_ms) for age_ms in (1000, 1001)] == [0, 1]
+    assert [delete_old_segments(log, NEWEST + age_ms) for age_ms in (1000, 1001)] == [0, 1]
 
 
 def test_a_lookup_finds_the_newest_record_of_such_a_batch_only_if_the_topic_limits_the_age():
@@ -103,13 +103,13 @@ def test_a_lookup_finds_the_newest_record_of_such_a_batch_only_if_the_topic_limi
 def test_a_plausible_header_with_a_producer_id_is_trusted():
     log = stored_log(disk())
     replicate(log, batch_with(NOW, newest_ms=NOW + 5000, base_offset=6, producer_id=7, base_sequence=0))
-    assert log.delete_old_segments(NEWEST + 1001) == 1
+    assert delete_old_segments(log, NEWEST + 1001) == 1
 
 
 def test_an_implausible_header_with_a_producer_id_is_not_trusted():
     log = open_log(disk(), SETTINGS)
     replicate(log, batch_with(NOW - 1, producer_id=7, producer_epoch=0, base_sequence=0))
-    assert [log.delete_old_segments(NEWEST + age_ms) for age_ms in (1000, 1001)] == [0, 1]
+    assert [delete_old_segments(log, NEWEST + age_ms) for age_ms in (1000, 1001)] == [0, 1]
 
 
 def test_an_unchecked_segment_is_deleted_by_size_but_not_by_age():
@@ -123,16 +123,16 @@ def test_an_unchecked_segment_is_deleted_by_size_but_not_by_age():
 
 def test_a_batch_that_arrives_after_a_check_is_checked_too():
     log = stored_log(disk())
-    assert log.delete_old_segments(NEWEST + 1000) == 0
+    assert delete_old_segments(log, NEWEST + 1000) == 0
     replicate(log, batch_with(-1, newest_ms=NEWEST + 500, base_offset=6))
-    assert [log.delete_old_segments(NEWEST + age_ms) for age_ms in (1500, 1501)] == [0, 1]
+    assert [delete_old_segments(log, NEWEST + age_ms) for age_ms in (1500, 1501)] == [0, 1]
 
 
 def test_a_truncated_batch_keeps_no_segment():
     log = stored_log(disk())
-    assert log.delete_old_segments(NOW + 1001) == 0
+    assert delete_old_segments(log, NOW + 1001) == 0
     log.truncate_to(1)
-    assert log.delete_old_segments(NOW + 1001) == 1
+    assert delete_old_segments(log, NOW + 1001) == 1
 
 
 def test_corrupt_records_expire_with_the_first_timestamp_of_their_batch():
@@ -141,7 +141,7 @@ def test_corrupt_records_expire_with_the_first_timestamp_of_their_batch():
     data[HEADER_SIZE:] = b"\xff" * (len(data) - HEADER_SIZE)
     seal(data)
     replicate(log, data)
-    assert [log.delete_old_segments(NOW + age_ms) for age_ms in (3000, 3001)] == [0, 1]
+    assert [delete_old_segments(log, NOW + age_ms) for age_ms in (3000, 3001)] == [0, 1]
 
 
 def test_neither_a_young_segment_nor_one_with_trusted_headers_is_read():
@@ -168,7 +168,7 @@ def test_the_producer_of_a_stored_batch_is_not_forgotten_at_once():
 def test_the_size_limit_still_deletes_a_fresh_stored_batch():
     log = stored_log(disk())
     log.settings = replace(SETTINGS, retention_bytes=0)
-    assert log.delete_old_segments(NOW + 1001) == 1
+    assert delete_old_segments(log, NOW + 1001) == 1
 
 
 @pytest.mark.heavy

@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from minikafka.records.batch import walk
 from tests.minikafka.log import fixtures
-from tests.minikafka.log.fixtures import NOW, batch
+from tests.minikafka.log.fixtures import NOW, batch, delete_old_segments
 
 PRODUCERS = st.sampled_from([-1, -1, 7, 8])
 
@@ -109,7 +109,7 @@ class Twin(RuleBasedStateMachine):
         self.log.high_watermark = self.end
         self.log.advance_log_start(offset)
         self.start = max(self.start, offset)
-        self.log.delete_old_segments(self.time)
+        delete_old_segments(self.log, self.time)
 
     @rule(clean=st.booleans())
     def reopen(self, clean: bool) -> None:

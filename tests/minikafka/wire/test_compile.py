@@ -5,7 +5,7 @@ import struct
 
 import pytest
 
-from minikafka.wire.compile import decode, decoder, encode, encode_parts
+from minikafka.wire.compile import decode, decoder, encode, part_encoder
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from minikafka.wire.messages.groups import JoinGroupResponse
 from minikafka.wire.messages.metadata import DescribeTopicPartitionsRequest, MetadataRequest, MetadataResponse
@@ -177,7 +177,7 @@ def test_large_records_are_handed_out_as_the_buffers_they_are():
         FetchResponse.Topic.Partition(partition_index=i, records=r) for i, r in enumerate((large, small, large))
     ]
     response = FetchResponse(responses=[FetchResponse.Topic(topic="t", partitions=partitions)])
-    parts = encode_parts(response, 12)
+    parts = part_encoder(type(response), 12)(response)
     assert [part is large for part in parts] == [False, True, False, True, False]
     assert b"".join(parts) == encode(response, 12)
 

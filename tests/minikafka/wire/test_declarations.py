@@ -41,9 +41,12 @@ NUMBERED = {cls.__name__ for cls in RECORDS if cls.__api_key__ != -1}
 
 @pytest.mark.parametrize("api", KAFKAS_APIS.values(), ids=lambda api: api.name)
 def test_headers_are_of_kafkas_version(api):
+    def request_header_version(version):
+        return 2 if version >= api.first_flexible else 1
+
     ours = {
         f"{cls.__name__} {version}": f"header v{number(version)}"
-        for cls, number in ((api.request, api.header_version), (api.response, api.response_header_version))
+        for cls, number in ((api.request, request_header_version), (api.response, api.response_header_version))
         for version in cls.__versions__
     }
     assert ours == {

@@ -9,7 +9,7 @@ from kio.serial import entity_reader, entity_writer
 from kio.static.constants import EntityType
 
 from minikafka.wire.apis import APIS
-from minikafka.wire.compile import decode, encode, encode_parts
+from minikafka.wire.compile import decode, encode, part_encoder
 from tests.minikafka.wire.declared import name_of
 from tests.minikafka.wire.random_messages import full, structs
 
@@ -69,7 +69,7 @@ def compare(value, load, version):
     encoded = encode(value, version)
     theirs = through_kio(load(value.__api_key__, version), encoded)
     assert decode(type(value), version, theirs) == (value, len(theirs))
-    assert b"".join(encode_parts(value, version)) == encoded
+    assert b"".join(part_encoder(type(value), version)(value)) == encoded
 
 
 def test_kio_knows_every_kind_of_message_we_declare():

@@ -3,6 +3,7 @@
 import resource
 
 from minirabbit.resources import machine
+from serving.open_files import allow_many_files
 from tests.systems import only_linux
 
 
@@ -36,7 +37,7 @@ def test_as_many_clients_as_the_system_allows():
     before = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))
-        machine.allow_many_files()
+        allow_many_files()
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (before[1], before[1])
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, before)

@@ -261,14 +261,3 @@ def test_idle_time_and_frequency_can_be_asked_for():
     assert 8 < often < 40
     redis.advance(3 * 60_000)
     assert int(redis("OBJECT", "FREQ", "k")[1:]) == often - 3
-
-
-def test_the_former_methods_still_count_memory():
-    redis = Redis(maxmemory=10**6)
-    eviction, database = redis.engine.eviction, redis.engine.databases[0]
-    redis("SET", "k", "v")
-    for weigh in (eviction.weigh_all, lambda: eviction.weigh(database, b"k")):
-        eviction.booked = 0
-        database.weights.clear()
-        weigh()
-        assert eviction.booked == eviction.memory.booked == weight_of(b"k", b"v")

@@ -91,7 +91,7 @@ def test_counted_keys_fill_the_shards_about_evenly_but_not_in_step():
 def test_an_asynchronous_flush_frees_the_keys_over_many_turns(split_early):
     redis = Redis()
     redis("MSET", *range(4000))
-    shards, buckets = redis.client.database.shards, redis.client.database.keys.lists
+    shards, buckets = redis.client.database.shards, redis.client.database.keys._buckets
     assert (redis.ask("FLUSHALL ASYNC"), redis.ask("DBSIZE"), redis.ask("SET 0 new")) == ("OK", 0, "OK")
     assert sum(len(shard.values) for shard in shards) == 2000
     redis.timers.timers.pop()[2]()

@@ -57,7 +57,9 @@ def test_the_server_gets_a_publish_and_nothing_after_it(mini_rabbit, mini_chaos,
         assert channel.queue_declare("jobs").method.message_count == 1
 
 
-@pytest.mark.parametrize(("verb", "undo"), [("cut", "heal"), ("pause", "resume"), ("kill", "start"), ("stop", "start")])
+@pytest.mark.parametrize(
+    ("verb", "undo"), [("partition", "heal"), ("pause", "resume"), ("kill", "start"), ("stop", "start")]
+)
 def test_a_verb_halts_one_worker_until_it_is_undone(verb, undo, port, redis_client, mini_chaos):
     def counts_on(name, steps):
         redis_client.delete(name)

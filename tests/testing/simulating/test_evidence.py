@@ -39,7 +39,7 @@ async def by_hand(sim):
     sim.start("worker", worker)
     await asyncio.sleep(5)
     sim.pause("worker")
-    sim.cut("worker")
+    sim.partition("worker")
 
 async def burst(sim):
     async def worker():
@@ -49,7 +49,7 @@ async def burst(sim):
     database = sqlite3.connect(":memory:", isolation_level=None)
     database.execute("CREATE TABLE t (a)")
     sim.start("worker", worker)
-    async with sim.faults(kinds="cut"):
+    async with sim.faults(kinds="partition"):
         await asyncio.sleep(0.0001)
     sim.kill("worker")
     database.close()

@@ -82,14 +82,14 @@ async def test_a_long_outage_outlasts_the_work_in_its_block(sim):
 async def test_with_long_outages_tcp_waits_as_on_linux_and_so_do_the_deadlines(sim):
     sim.start("echo", echo)
     reader, writer = await connect()
-    sim.cut("echo")
+    sim.partition("echo")
     writer.write(b"late\n")
     with pytest.raises(TimeoutError):
         await connect()
     assert round(time.monotonic()) == 127
     sim.heal()
     assert await reader.readline() == b"late\n"
-    sim.cut("echo")
+    sim.partition("echo")
     writer.write(b"lost\n")
     await sim.eventually(writer.is_closing)
     assert 924 < time.monotonic() - 127 < 926

@@ -28,7 +28,7 @@ async def round_trip_s(host="redis"):
             return monotonic() - began
 
 
-@pytest.mark.parametrize(("fault", "end"), [("kill", "start"), ("pause", "resume"), ("cut", "heal")])
+@pytest.mark.parametrize(("fault", "end"), [("kill", "start"), ("pause", "resume"), ("partition", "heal")])
 @pytest.mark.parametrize("names", [("redis",), ()], ids=["named", "all"])
 @once
 async def test_a_fault_by_hand_lasts_until_its_end(sim, fault, end, names):
@@ -53,7 +53,7 @@ async def test_a_slow_link_delays_both_directions_until_it_heals(sim):
 @once
 async def test_an_isolated_node_is_replaced_and_still_serves_clients(sim):
     await sim.redis_ha()
-    sim.cut("ha-1")
+    sim.partition("ha-1")
     assert await sim.leader_of("redis_ha") != "ha-1"
     assert await round_trip_s("ha-1") < 0.1
 

@@ -73,7 +73,7 @@ async def through_a_queue(url, body):
 @simulated(seeds=1)
 async def test_aio_pika_goes_on_with_the_majority(sim):
     urls = await sim.rabbit_cluster()
-    sim.cut(first := await sim.leader_of("rabbit_cluster"))
+    sim.partition(first := await sim.leader_of("rabbit_cluster"))
     second = await sim.leader_of("rabbit_cluster")
     assert second != first
     assert await through_a_queue(next(url for url in urls if second in url), b"x") == b"x"

@@ -157,7 +157,7 @@ function keyOf(event) {
   return `${event.time} ${event.node} ${event.text}`;
 }
 
-/** Return the word for the kind of an event.  In JSON, a network partition has the released name "cut". */
+/** Return the word for the kind of an event.  In JSON, a network partition is called "cut". */
 function wordFor(event) {
   return event.kind === "cut" ? "partitioned" : event.kind;
 }

@@ -4,6 +4,7 @@ import asyncio
 
 from minikafka.client import admin
 from minikafka.groups.service import Coordinating
+from minikafka.log.flushing import flush_full_segments
 from minikafka.records.record import Record
 from tests.contracts.cases import Job
 from tests.contracts.servers.kafka.subject import PLACE, TOPIC, OneNode, fetch_request, produce_request
@@ -77,7 +78,7 @@ async def some_segments(subject):
 
 
 async def flush_full_segments(subject):
-    await subject.world.spawn("n1", subject.servers["n1"].folders.flush_full_segments())
+    await subject.world.spawn("n1", flush_full_segments(subject.servers["n1"].folders.logs))
 
 
 async def tick(subject):
@@ -105,7 +106,7 @@ async def encode_metadata(subject):
 
 async def apply_retention(subject):
     await subject.configure("retention.bytes", "0")
-    subject.world.spawn("n1", subject.servers["n1"].folders.retention([subject.replica()]))
+    subject.world.spawn("n1", subject.servers["n1"].folders.remover.retention([subject.replica()]))
     await subject.until(lambda: len(subject.disk.listdir(subject.replica().log.folder)) < 10)
 
 

@@ -303,7 +303,6 @@ POWER = {
 IN_NO_PROCEDURE = {
     "minikafka/groups/joining.py: restore_old_id": "It renames a member of a group, and no file.",
     "minikafka/groups/joining.py: take_over": "It renames a member of a group, and no file.",
-    "minikafka/log/checkpoints.py: write_offsets": "The broker does not call it: it replaces checkpoints in other ways.",
     "minikafka/log/closed_metadata.py: check_end": "It removes one file, and only where no cluster and no item exists yet.",
     "minikafka/log/removing.py: delete_stray": "It renames a folder that no start opens, under either of its names.",
 }

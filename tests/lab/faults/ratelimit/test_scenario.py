@@ -4,11 +4,17 @@ from random import Random
 
 import pytest
 
+import ratelimit
 from lab.faults.ratelimit.scenario import BUCKETS, Hit, Limit, Plan, Run
-from mini_infra.former.lab_names import limit_of
 from ratelimit.algorithms import ALGORITHMS, algorithm
 
 RATE, PER_MS = 5, 1000
+
+
+def limit_of(limit):
+    """Convert a limit of the scenario to the limiter's own type."""
+    burst = limit.burst if limit.algorithm in BUCKETS else None
+    return ratelimit.Limit(limit.rate, round(limit.per_s * 1000), burst, limit.algorithm)
 
 
 def admitted(limit, moments):

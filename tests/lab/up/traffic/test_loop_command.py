@@ -1,4 +1,4 @@
-"""`mini experiment` and `--set`, also by their former names, against a real balancer.
+"""`mini experiment` and `--set` against a real balancer.
 
 The tests of the dashboard run every experiment.
 """
@@ -6,7 +6,9 @@ The tests of the dashboard run every experiment.
 import json
 
 import pytest
+from click.testing import CliRunner
 
+from cli.main import main
 from lab.up import control
 from tests.lab.up.traffic.test_lab import Lab
 from tests.waiting import until
@@ -26,17 +28,21 @@ def lab(tmp_path):
             lab.mini("down")
 
 
+def experiment(lab, *words):
+    return CliRunner().invoke(main, ["experiment", *words, "--data", str(lab.data)])
+
+
 def test_an_experiment_differs_as_promised_beside_the_steady_traffic_and_the_lab_can_end_in_a_round(lab):
     config = (lab.data / "lb/lb.toml").read_bytes()
-    assert "lb-retries" in lab.traffic("loop").stdout and "retries" in lab.traffic("knobs").stdout
-    assert "kafka is not in this lab" in lab.traffic("loop", "kafka-acks").stderr
-    assert "there is kafka-acks" in lab.traffic("loop", "acks").stderr
+    assert "lb-retries" in experiment(lab).stdout and "retries" in lab.traffic("settings").stdout
+    assert "kafka is not in this lab" in experiment(lab, "kafka-acks").stderr
+    assert "there is kafka-acks" in experiment(lab, "acks").stderr
     assert "is not NAME=VALUE" in lab.traffic("start", "--set", "retries").stderr
-    assert "The setting retries is off." in lab.traffic("start", "--knob", "retries=off").stdout
+    assert "The setting retries is off." in lab.traffic("start", "--set", "retries=off").stdout
 
-    result = lab.traffic("loop", "lb-retries")
+    result = experiment(lab, "lb-retries")
     assert (result.exit_code, "\n  0 users see an error, and" in result.stdout) == (0, True), result.output
-    results = next(each["results"] for each in json.loads(lab.traffic("loop", "--json").stdout) if each["results"])
+    results = next(each["results"] for each in json.loads(experiment(lab, "--json").stdout) if each["results"])
     assert results["off"]["value"] > results["on"]["value"] == 0
     assert {row["state"] for row in lab.ask("ps")["servers"]} == {"running"}
     assert (lab.data / "lb/lb.toml").read_bytes() == config
