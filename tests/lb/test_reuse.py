@@ -118,7 +118,7 @@ async def test_a_connection_that_is_closing_is_not_taken(rig):
     await rig.ask()
     (connection,) = rig.backend(origin).idle
     connection.transport.close()
-    assert take_idle(rig.backend(origin), -inf) is None
+    assert take_idle(rig.backend(origin), -inf, caller=None) is None
 
 
 @simulated

@@ -123,12 +123,6 @@ def test_assigning_a_user_switches_to_its_permissions():
     assert redis.ask("SET k v") == "OK"
 
 
-def test_wake_is_an_alias_of_connection():
-    session = Redis().client
-    session.wake = connection = object()
-    assert session.wake is session.connection is connection
-
-
 @pytest.mark.parametrize("fast_paths", [True, False])
 def test_the_first_five_commands_of_each_pipeline_run_together_on_a_busy_machine(fast_paths):
     redis = Redis(fast_paths=fast_paths)

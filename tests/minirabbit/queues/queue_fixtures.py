@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from minirabbit.message import Message, address_of
+from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.queue import Queue
@@ -79,6 +80,7 @@ class Host:
         self.now_ms = self.wall_ms = 1_000_000
         self.store = MemoryLog()
         self.timers = Timers()
+        self.large_headers = LargeHeaders()
         self.memory_is_short = False
         self.version = DEFAULT_VERSION
         self.default_delivery_limit: int | None = None

@@ -5,6 +5,7 @@ import pytest
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.arguments import check_consumer, check_declaration, check_equivalence
 from minirabbit.queues.expiration import parse_expiration
+from minirabbit.versions import DEFAULT_VERSION
 
 REFUSED = {
     "x-queue-type='stream'": "{arg}: \"unsupported queue type 'stream'\"",
@@ -43,7 +44,7 @@ REFUSED_BY_QUORUM_QUEUES = {
 
 def refusal(arguments: dict, **settings) -> str:
     with pytest.raises(PreconditionFailed) as caught:
-        check_declaration("jobs", "/", arguments, **settings)
+        check_declaration("jobs", "/", arguments, version=DEFAULT_VERSION, **settings)
     return caught.value.text
 
 
@@ -96,7 +97,7 @@ def test_a_dead_letter_exchange_that_is_no_text_has_a_refusal_of_its_own():
     ],
 )
 def test_what_rabbitmq_takes_is_taken(arguments):
-    check_declaration("jobs", "/", arguments)
+    check_declaration("jobs", "/", arguments, version=DEFAULT_VERSION)
 
 
 CURRENT = {"x-message-ttl": 5000, "x-max-length": 3, "x-dead-letter-exchange": "d", "x-single-active-consumer": False}

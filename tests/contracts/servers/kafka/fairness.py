@@ -4,7 +4,7 @@ import asyncio
 
 from minikafka.client import admin
 from minikafka.groups.service import Coordinating
-from minikafka.log.flushing import flush_full_segments
+from minikafka.log import flushing
 from minikafka.records.record import Record
 from tests.contracts.cases import Job
 from tests.contracts.servers.kafka.subject import PLACE, TOPIC, OneNode, fetch_request, produce_request
@@ -78,7 +78,7 @@ async def some_segments(subject):
 
 
 async def flush_full_segments(subject):
-    await subject.world.spawn("n1", flush_full_segments(subject.servers["n1"].folders.logs))
+    await subject.world.spawn("n1", flushing.flush_full_segments(subject.servers["n1"].folders.logs))
 
 
 async def tick(subject):

@@ -19,6 +19,6 @@ async def test_model_and_redis_give_the_same_replies(seed):
         client = Client(await asyncio.open_connection("127.0.0.1", peer.port))
         replies = await client.pipeline(commands)
         assert replies == [model.apply(command) for command in commands]
-        read = redis_model.in_order(await client.pipeline(redis_model.reads(b"p:")))
+        read = redis_model.in_order(await client.pipeline(redis_model.reads(b"p:", field_expiry=False)))
         assert read == model.reading(b"p:")
         await client.close()
