@@ -280,6 +280,7 @@ class Faults:
         """Begin a block.  Raises ValueError for bad arguments of `sim.faults`."""
         if self._nemeses:
             raise RuntimeError("sim.faults() is under way already")
+        kinds = tuple(kinds)
         if not kinds or not set(kinds) <= set(KINDS):
             raise ValueError(f"kinds must be some of {KINDS}, but they are {kinds!r}")
         if longest_s is None:

@@ -23,9 +23,9 @@ def test_the_account_is_what_weighing_everything_anew_gives():
     redis("RENAME", "k6", "k7")
     redis("SET", "k8", "")
     database = redis.engine.databases[0]
-    assert redis.engine.eviction.booked == sum(weight_of(key, value) for key, value in database.values.items())
+    assert redis.engine.eviction.memory.booked == sum(weight_of(key, value) for key, value in database.values.items())
     redis.engine.databases[0].clear()
-    assert redis.engine.eviction.booked == 0
+    assert redis.engine.eviction.memory.booked == 0
 
 
 def test_without_a_policy_writes_are_refused_and_reads_and_deletions_are_not():
@@ -135,7 +135,7 @@ def test_the_headroom_takes_no_further_large_value():
 def test_equal_scores_do_not_let_some_buckets_grow_long():
     redis = at_its_limit("allkeys-lfu", 1450)
     write(redis, [f"written:{number:05}" for number in range(6000)])
-    assert max(map(len, redis.engine.databases[0].keys.lists)) < 50
+    assert max(map(len, redis.engine.databases[0].keys._buckets)) < 50
 
 
 @pytest.mark.heavy
