@@ -1,6 +1,5 @@
 """`python -m PACKAGE` runs a command of `mini`, and a server that starts beside the lab says so."""
 
-import runpy
 import sys
 from pathlib import Path
 from unittest.mock import Mock
@@ -21,8 +20,8 @@ SERVERS = {
 
 
 def run(package, name):
-    """Run the `__main__.py` of a package under this name.  `run_module` fails on modules whose asserts pytest rewrites."""
-    runpy.run_path(str(Path(__file__).parents[2] / package / "__main__.py"), run_name=name)
+    """Run the `__main__.py` of a package under this name.  `runpy` fails on modules whose asserts pytest rewrites."""
+    exec((Path(__file__).parents[2] / package / "__main__.py").read_text(), {"__name__": name})
 
 
 @pytest.fixture

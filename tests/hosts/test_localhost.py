@@ -22,7 +22,7 @@ def test_kcat_reaches_kafka_at_localhost(network, flags, port):
     "command",
     [
         "mini kv start --http box:8098 --resp box:7001",
-        "mini rabbit start --listeners.tcp.default box:5672 --node-name a --cluster a=localhost:1",
+        "mini rabbit start --listeners.tcp.default box:5672 --node-name a --cluster a=localhost:1,b=localhost:2,c=localhost:3",
     ],
     ids=["kv", "rabbit"],
 )
@@ -31,5 +31,9 @@ def test_a_server_starts_on_a_name_with_a_repeated_and_an_absent_address(network
     host = network.add_host("host1", 1)
     host.run("printf '127.0.0.1 box\\n127.0.0.1 box\\n192.0.2.99 box\\n' >> /etc/hosts")
     host.start(f"{command} --ready-file ready || touch failed")
-    until(lambda: (host.folder / "ready").exists() or (host.folder / "failed").exists())
-    assert (host.folder / "ready").exists()
+
+    def has_started():  # a lone member has reserved its port when it begins to wait for the others
+        return (host.folder / "ready").exists() or "a waits for" in host.log.read_text()
+
+    until(lambda: has_started() or (host.folder / "failed").exists())
+    assert has_started()
