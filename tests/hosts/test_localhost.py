@@ -22,7 +22,8 @@ def test_kcat_reaches_kafka_at_localhost(network, flags, port):
     "command",
     [
         "mini kv start --http box:8098 --resp box:7001",
-        "mini rabbit start --listeners.tcp.default box:5672 --node-name a --cluster a=localhost:1,b=localhost:2,c=localhost:3",
+        "mini rabbit start --listeners.tcp.default box:5672"
+        " --node-name a --cluster a=localhost:1,b=localhost:2,c=localhost:3",
     ],
     ids=["kv", "rabbit"],
 )
