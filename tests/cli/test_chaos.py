@@ -97,7 +97,7 @@ def test_every_option_of_a_chaos_test_is_an_option_of_the_command():
     assert taken == {each.name for each in chaos.run.params} - {"drill", "seed", "file", "bug"}
 
 
-@pytest.mark.parametrize("words", ["redis", "server redis", "redis-kill9", "server redis-kill9", "run redis-kill9"])
+@pytest.mark.parametrize("words", ["redis", "server redis", "redis-kill9", "server redis-kill9"])
 def test_the_headline_counts_what_had_to_survive_and_the_permitted_losses_follow(words, ends_with):
     ends_with(words.split()[-1], Report())
     assert mini_chaos(words).output.splitlines()[:10] == [

@@ -24,7 +24,6 @@ from lab.up.traffic.knobs import Knob
 from lab.up.traffic.ledger import Ledger
 
 RATE_SECONDS = 300
-NUMBERS_SHOWN = verdict.NUMBERS_SHOWN
 TICK_S = 0.5
 KNOBS_LANE = -1  # its outage is the time in which a setting cannot be changed
 TIMER_ERROR_S = 0.001  # a timer may end this much too early

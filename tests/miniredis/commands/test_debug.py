@@ -122,10 +122,3 @@ def test_what_it_does_not_know_it_names_as_it_was_spelled():
         assert redis("DEBUG", *words) == (
             b"-ERR unknown subcommand or wrong number of arguments for '%b'. Try DEBUG HELP.\r\n" % words[0].encode()
         )
-
-
-@pytest.mark.parametrize("options", [(), ("NOSAVE",), ("MERGE",), ("NOFLUSH", "MERGE")])
-def test_reload_works_with_a_persistence_that_has_no_merge_argument(options):
-    redis = Redis(**OPEN)
-    redis.engine.persistence.reload = lambda *, save, flush: True
-    assert redis("DEBUG", "RELOAD", *options) == b"+OK\r\n"

@@ -229,7 +229,7 @@ def test_the_command_exits_with_the_verdict(options, code, text):
     client = "redis-cli -u $REDIS_URL"
     words = ["--worker", f"{client} -r -1 BLPOP jobs 0", "--load", f"{client} RPUSH jobs $(seq 9)"]
     words += ["--check", f"{client} LLEN jobs | grep -x 0", "--moment", "after redis pop"]
-    result = CliRunner().invoke(command, ["test", "redis", *words, *options])
+    result = CliRunner().invoke(command, ["worker", "redis", *words, *options])
     assert result.exit_code == code and text in result.output, result.output
 
 
