@@ -31,7 +31,7 @@ def test_in_an_older_lab_the_newer_acl_file_counts(tmp_path, saved_after_s, kept
 
 def test_an_example_gets_the_projects_login_and_not_as_an_argument(tmp_path):
     project = project_of({"redis": {"settings": {"requirepass": "a/b"}}}, tmp_path / "mini.toml")
-    chat = next(server for server in example_servers(project.servers, among=()) if server.beside == ("redis",))
+    chat = next(server for server in example_servers(project.servers) if server.beside == ("redis",))
     command, variables = hide_options(chat.command(1, tmp_path / "chat-1", redis=[2]))
     assert variables["REDIS_URL"] == "redis://default:a%2Fb@127.0.0.1:2"
     assert "redis:" not in " ".join(command)
