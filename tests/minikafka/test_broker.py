@@ -46,7 +46,7 @@ def test_the_first_clients_are_told_of_the_broker_even_if_its_metadata_is_late(m
 
     async def story(nodes: Nodes) -> list[int]:
         nodes.start()
-        await eventually(lambda: 1 in nodes.node and ("127.0.0.1", 9092) in nodes.node[1].addresses())
+        await eventually(lambda: 1 in nodes.node and ("0.0.0.0", 9092) in nodes.node[1].addresses())
         answer = await (await nodes.connect()).ask(MetadataRequest(topics=[]), 9)
         return [each.node_id for each in answer.brokers]
 
