@@ -15,12 +15,10 @@ from minirabbit.definitions.deprecated import INSTEAD, not_enforced
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.definitions.stored import WouldDrop
-from minirabbit.queues.weighted_lines import WeightedLines
 from minirabbit.settings.environment import REFERENCE
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.store.data_folder import DamagedFolder, DataFolder
 from minirabbit.store.errors import DamagedLog
-from minirabbit.store.guard import set_guard
 from minirabbit.store.message_log import Timer
 
 logger = logging.getLogger("minirabbit")
@@ -66,10 +64,6 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
     policies_are_new = folder is not None and not folder.had_identity and not broker.settings.accept_data_loss
     try:
         left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
-        if folder is not None:
-            # Old releases would misread the priorities of quorum queues, so a guard file keeps them away (store/guard.py).
-            has_high_messages = any(isinstance(queue.waiting, WeightedLines) for queue in broker.all_queues())
-            set_guard(disk, path, broker.version.has_quorum_priorities or has_high_messages)
     except (OSError, DamagedLog, WouldDrop) as error:
         raise unusable(path, error) from error
     except BadDefinitions as error:

@@ -14,7 +14,7 @@ together.  So a copy of all folders is a cluster of its own, even while it tries
 ports alone change nothing.  A single folder that was moved returns to the generation of its cluster if the operator shows
 that this is wanted: `--join` or `--dial` leads there, or no address has changed.  Next: network/copies.py.
 
-A lineage travels as a row of the catalog, so nodes of an older version keep it and pass it on.
+A lineage travels as a row of the catalog.
 """
 
 import json
@@ -67,7 +67,7 @@ def outranks(lineage: Lineage, other: Lineage) -> bool:
 
 
 def generation_in(news: Sequence[Any]) -> int:
-    """Return the generation in `news`, the cluster state in a greeting.  A node of an older version sends none."""
+    """Return the generation in `news`, the cluster state in a greeting.  An anonymous greeting has none."""
     return int(news[GENERATION_AT]) if len(news) > GENERATION_AT else 0
 
 

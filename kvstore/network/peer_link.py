@@ -187,7 +187,7 @@ class Answering(Channel):
             raise ValueError("the first request must be a greeting")
         sender = Greeting(*arguments)
         self.peers.greeted_by(sender)
-        self._reply(number, self.peers.greeting(to=sender))
+        self._reply(number, self.peers.greeting())
         if not self.peers.rejection_reason(sender):
             self._sender = sender
             self.reader.size_max = FRAME_BYTES_MAX  # only an accepted node may send such large frames

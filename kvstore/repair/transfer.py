@@ -14,7 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import NamedTuple, TypeVar
 
-from ..errors import BadRequest, NoAnswer, StaleRing, Unreadable
+from ..errors import NoAnswer, StaleRing, Unreadable
 from ..network.peers import Peers, Reply
 from ..replica import Replica
 from ..summaries import key_text
@@ -161,11 +161,8 @@ class Transfer:
     async def _ask_for_large(self, name: str, keys: Sequence[bytes]) -> dict[bytes, int]:
         """Return the size of each large copy that the node `name` has of `keys`.  Raises KvError."""
         large: dict[bytes, int] = {}
-        try:
-            for batch in batches(keys):
-                large |= await self._peers.ask(name, LARGE, batch)
-        except BadRequest:  # a node of an older release does not know the message, so all its copies count as small
-            return {}
+        for batch in batches(keys):
+            large |= await self._peers.ask(name, LARGE, batch)
         return large
 
     async def _move_small_first(

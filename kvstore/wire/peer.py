@@ -14,10 +14,9 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-PROTOCOL = 1
-PROTOCOL_WITH_FOLDERS = 2
-"""The same messages.  A node names it to keep away the nodes of older versions, which cannot tell folders apart."""
-PROTOCOLS = (PROTOCOL, PROTOCOL_WITH_FOLDERS)
+PROTOCOL = 2
+PROTOCOLS = (1, PROTOCOL)
+"""The numbers that a greeting may name.  Both mean the same messages, and a node of 0.16.0 usually says 1."""
 HEADER = Struct(">Id")  # size, time
 HEADER_AND_ARRAY = Struct(">IdBI")  # size, time, ARRAY_32, the number of items
 HEADER_BYTES = HEADER.size
@@ -29,7 +28,7 @@ FRAME_BYTES_MAX = 1024 * 1024 * 1024
 ANY_RING = 0
 """The ring version in a request that does not depend on the ring, and so is never refused as stale."""
 GOAWAY = 0
-"""No request has this number.  A reply with it says that its sender shuts down.  Older versions ignore it."""
+"""No request has this number.  A reply with it says that its sender shuts down."""
 
 GOSSIP = "gossip"
 REQUESTS = "requests"
@@ -63,12 +62,11 @@ PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that i
                                           "hides the write, the context and the headers with which it would not")
 FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  It is never repeated.")
 PUT_IF    = Message("put-if",    REQUESTS, "ring version, key, change, condition, quorum, whether the copy is wanted -> "
-                                          "copy.  Older versions answer with BadRequest.")
+                                          "copy.  A node of 0.16.0 answers with BadRequest.")
 HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
 DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
 REFILLING = Message("refilling", BULK,     "-> whether the receiver is refilling after a loss of data")
-LARGE     = Message("large",     BULK,     "keys -> the sizes of those copies that do not fit into a batch.  "
-                                           "Older versions answer with BadRequest.")
+LARGE     = Message("large",     BULK,     "keys -> the sizes of those copies that do not fit into a batch")
 PULL      = Message("pull",      BULK,     "keys -> the copies of the first keys, as many as fit into a batch")
 PUSH      = Message("push",      BULK,     "copies by key -> nothing.  The reply waits until the copies are durable.")
 OFFER     = Message("offer",     BULK,     "digests of hints by key -> the keys whose copies differ at the receiver.  "

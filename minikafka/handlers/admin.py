@@ -11,9 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from minikafka.controller.features import SAFE_DOWNGRADE, TRANSACTION_VERSION
+from minikafka.controller.features import SAFE_DOWNGRADE
 from minikafka.network.controller_channel import ControllerUnavailable
-from minikafka.wire.apis import APIS
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
 from minikafka.wire.messages.topics import DeleteTopicsRequest, DeleteTopicsResponse
@@ -27,24 +26,10 @@ DELETION_DISABLED_SINCE = 3
 """The version of DeleteTopics that knows the error TOPIC_DELETION_DISABLED."""
 RESULTS_UNTIL = 2
 """The version of UpdateFeatures that no longer has a result for each feature."""
-UNKNOWN_TO_OLDER_NODES = {
-    "DescribeQuorum": ErrorCode.UNSUPPORTED_VERSION,
-    "UnregisterBroker": ErrorCode.UNSUPPORTED_VERSION,
-    "UpdateFeatures": ErrorCode.INVALID_UPDATE_VERSION,
-}
-"""APIs that a controller from before transaction.version cannot answer, and the error while such a node is running."""
 
 
 def forward(broker: Broker, request: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
     """Send `request` to the active controller, and pass its response to the client."""
-    api = APIS[request.__api_key__]
-    older = older_brokers(broker) if api.name in UNKNOWN_TO_OLDER_NODES else []
-    if older:
-        refusal: Any = api.response()
-        refusal.error_code = UNKNOWN_TO_OLDER_NODES[api.name]
-        refusal.error_message = f"Broker {older[0]} does not support {api.name}: upgrade it first."
-        reply(refusal)
-        return
     newest_form(request)
 
     async def ask() -> None:
@@ -59,12 +44,6 @@ def forward(broker: Broker, request: Any, context: RequestContext, reply: Callab
         reply(response)
 
     broker.background.start(ask(), "forwarded request")
-
-
-def older_brokers(broker: Broker) -> list[int]:
-    """Return the running brokers that do not know transaction.version.  One of them may be the active controller."""
-    running = [each for each in broker.image.brokers.values() if not each.fenced]
-    return [each.id for each in running if all(feature.name != TRANSACTION_VERSION for feature in each.features)]
 
 
 def newest_form(request: Any) -> None:

@@ -1,7 +1,6 @@
 """Requests to start and list partition reassignments.  The controller decides them: see controller/reassignments.py.
 
-Until minikafka.version is finalized, the broker answers by itself, because the active controller may be an older node that
-does not know these requests.
+A cluster that 0.2.0 or older has created lacks minikafka.version until it is finalized.  The broker then answers by itself.
 """
 
 from __future__ import annotations

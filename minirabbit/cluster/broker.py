@@ -13,7 +13,7 @@ from minirabbit.definitions.access import Users
 from minirabbit.definitions.policies import Policies
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.store.definitions import check_storable
-from minirabbit.versions import DEFAULT_VERSION
+from minirabbit.versions import IMPLIED_VERSION
 from minirabbit.wire.types import encode_table
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class ClusterBroker(Broker):
     def __init__(self, settings: RabbitSettings, **services: Any) -> None:
         super().__init__(settings, **services)
         self.definitions = None  # the Raft log stores them
-        self.version = DEFAULT_VERSION  # until the log says otherwise
+        self.version = IMPLIED_VERSION  # until the log says otherwise
         self.records: dict[tuple[str, ...], bytes] = {}
         self.new_name = ""
 

@@ -149,7 +149,7 @@ CHANGES: dict[str, Callable[..., Any]] = {
     "delete_global_parameter": Catalog.delete_global_parameter,
     "set_vhost_limit": _set_vhost_limit,
     "set_user_limit": _set_user_limit,
-    "import": _import,  # its policies take effect one by one
+    "import": _import,  # in the logs of releases up to 0.16.0.  Its policies take effect one by one
     "import_batch": _import_batch,  # they take effect together, at its end
 }
 """Each change by its name in the log.  The function takes the catalog, and then the arguments of the change."""
@@ -290,8 +290,8 @@ JOINS: dict[str, Callable[..., Any]] = {
     "join_batch": _join_batch,
     "join_again": _join_atomically,
 }
-"""The changes that a join may hold.  The first two differ as "import" and "import_batch" do.  The third marks the join of a
-process that has only paused, and so still has its transient queues (replica.py)."""
+"""The changes that a join may hold.  The first two differ as "import" and "import_batch" do, and only releases up to 0.16.0
+write the first.  The third marks the join of a process that has only paused, and so still has its transient queues."""
 
 
 class Trial(Catalog):

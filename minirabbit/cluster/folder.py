@@ -20,17 +20,10 @@ from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.starting import MEMBER_FILE, in_use, unusable
 from raft.storage import was_founded
 
-FORMAT = 2
-GUARDED_FORMAT = 3
-"""The same fields as FORMAT, under a number that minirabbit 0.4.0 and 0.5.0 refuse.  It guards a log that may have been
-written with `rabbitmq_version = 4.2`, which they would replay under the wrong rules (log_format.py).
-"""
-UPGRADED_FORMAT = 4
-"""The same fields again, under a number that all releases up to 0.8.0 refuse.  It guards a log that may have an UPGRADE."""
-SIZES_FOLDER_FORMAT = 5
-"""The same fields, under a number that 0.9.0 refuses too.  It guards a log that may have an UPGRADE to SIZES_FORMAT."""
-BCC_FOLDER_FORMAT = 6
-"""The same fields, under a number that all releases up to 0.16.0 refuse.  The log may have an UPGRADE to BCC_FORMAT."""
+FORMAT = 5
+"""The formats from 2 on have the same fields.  The number only keeps away the releases that would misread the log."""
+GUARDED_FORMAT = 6
+"""The format of a guarded member, which 0.16.0 refuses (log_format.py)."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
@@ -40,7 +33,7 @@ class MemberFile:
 
     cluster_id   the id that the cluster got at its bootstrap; "" while this member does not know it
     may_vote     whether the log in this folder holds all votes and acknowledged entries of this member
-    format       from FORMAT to BCC_FOLDER_FORMAT.  It never goes down
+    format       FORMAT or GUARDED_FORMAT.  It never goes down
     stopped_at   after a clean stop, the index of the last entry that was applied; otherwise 0
     """
 
@@ -91,12 +84,12 @@ class MemberFile:
             self.save(may_vote=False)
 
     def _read(self) -> None:
-        """Take over what the file says.  Raises OSError, or ValueError if it is corrupt or not this member's."""
+        """Take over the file, and raise an old format.  Raises OSError, or ValueError if it is corrupt or another's."""
         try:
             saved = dict(json.loads(self._disk.read(self._path)))
         except (ValueError, TypeError, RecursionError):
             saved = {}
-        if isinstance(saved.get("format"), int) and saved["format"] > BCC_FOLDER_FORMAT:
+        if isinstance(saved.get("format"), int) and saved["format"] > GUARDED_FORMAT:
             raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")
         if saved.get("format") == 1:
             saved["stopped_at"] = 0
@@ -114,6 +107,8 @@ class MemberFile:
         self.may_vote = saved["may_vote"]
         self.stopped_at = saved["stopped_at"]
         self.format = max(saved["format"], FORMAT)
+        if saved["format"] < FORMAT:  # the release that wrote it could misread the entries that follow
+            self.save(stopped_at=self.stopped_at)
 
     def save(self, *, cluster_id: str | None = None, may_vote: bool | None = None, stopped_at: int = 0) -> None:
         """Set `stopped_at`, and the other values that are given.  They are durable on return.  Raises OSError."""
@@ -132,13 +127,8 @@ class MemberFile:
         self.may_vote = may_vote
         self.stopped_at = stopped_at
 
-    @property
-    def is_guarded(self) -> bool:
-        """Whether the file has a format that some earlier releases refuse."""
-        return self.format > FORMAT
-
-    def guard(self, format: int = GUARDED_FORMAT) -> None:
-        """Give the file this format durably, unless it has that or a later one.  Raises OSError."""
-        if self.format < format:
-            self.format = format
+    def guard(self) -> None:
+        """Give the file GUARDED_FORMAT durably, unless it has that already.  Raises OSError."""
+        if self.format < GUARDED_FORMAT:
+            self.format = GUARDED_FORMAT
             self.save(stopped_at=self.stopped_at)

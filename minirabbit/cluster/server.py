@@ -6,9 +6,8 @@ One turn of the event loop has three steps:
 2  this node's classic queues carry out its own commands            the message log is written
 3  events reach the sessions; commands and events leave             then each client gets its output
 
-A member whose log is upgraded, or may follow RabbitMQ 4.2, is *guarded*: its links and its folder have a version that old
-releases refuse, because they would apply the log under other rules (log_format.py).  The *reserve* is space kept for a full
-disk (disk_space.py).
+A member whose log is upgraded is *guarded*: its links and its folder have a version that the previous release refuses
+(log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
 """
 
 from __future__ import annotations
@@ -23,17 +22,10 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import (
-    BCC_FOLDER_FORMAT,
-    FORMAT,
-    GUARDED_FORMAT,
-    SIZES_FOLDER_FORMAT,
-    UPGRADED_FORMAT,
-    MemberFile,
-)
+from minirabbit.cluster.folder import GUARDED_FORMAT, MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import BCC_VERSION, GUARDED_VERSION, SIZES_VERSION, UPGRADED_VERSION, VERSION, Links
-from minirabbit.cluster.log_format import BCC_FORMAT, SIZES_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.links import GUARDED_VERSION, Links
+from minirabbit.cluster.log_format import BCC_FORMAT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.passwords import refuse_unprotected_passwords
@@ -46,7 +38,6 @@ from minirabbit.server import Server
 from minirabbit.starting import CannotStart, open_folder, start_warnings, unusable
 from minirabbit.store.data_folder import DataFolder
 from minirabbit.store.errors import DamagedLog
-from minirabbit.versions import DEFAULT_VERSION
 from raft.frames import UnknownEntry
 from raft.storage import Unreadable
 from serving.absent_peers import NeededPeers
@@ -62,21 +53,6 @@ STOP_CHECK_SECONDS = 0.01
 """A clean stop waits this long for a new leader and for open answers, and as long again for its departure to be committed."""
 WAITING_CHECKS = 6
 """A node that does not serve says why at every sixth regular check, unless the reason is the same as before."""
-FOLDER_FORMATS = {
-    VERSION: FORMAT,
-    GUARDED_VERSION: GUARDED_FORMAT,
-    UPGRADED_VERSION: UPGRADED_FORMAT,
-    SIZES_VERSION: SIZES_FOLDER_FORMAT,
-    BCC_VERSION: BCC_FOLDER_FORMAT,
-}
-"""For each version of the links, the format of the folder that keeps the same releases away."""
-LINK_VERSIONS = {format: version for version, format in FOLDER_FORMATS.items()}
-_UPGRADES = {
-    SPARING_FORMAT: (UPGRADED_VERSION, "0.8.0"),
-    SIZES_FORMAT: (SIZES_VERSION, "0.9.0"),
-    BCC_FORMAT: (BCC_VERSION, "0.16.0"),
-}
-"""For each format that an UPGRADE may name: the version of the later links, and the last release that refuses it."""
 
 
 class MemberClient(Client):
@@ -123,9 +99,8 @@ class ClusterServer(Server):
         self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
         self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
-        self._links.version = LINK_VERSIONS[self._file.format]
-        if self.settings.rabbitmq_version != DEFAULT_VERSION.name:
-            self._links.version = max(self._links.version, GUARDED_VERSION)
+        if self._file.format == GUARDED_FORMAT:
+            self._links.version = GUARDED_VERSION
         await self._port.reserve()
         await self._links.listen()  # before the logs are read, so that others can tell a slow start from an absent node
 
@@ -269,17 +244,16 @@ class ClusterServer(Server):
             super()._fail(error)
 
     def _on_upgraded(self) -> None:
-        """Keep earlier releases away, before a snapshot can take the place of the UPGRADE at which they would stop."""
-        version, release = _UPGRADES[self.broker.cluster.replica.log_format]
-        if self._file.format < FOLDER_FORMATS[version]:
-            logger.info("All members have been upgraded.  From now on, none can go back to %s or earlier", release)
-        self._guard(version)
+        """Keep 0.16.0 away, before a snapshot can take the place of the UPGRADE at which it would stop."""
+        if self.broker.cluster.replica.log_format >= BCC_FORMAT and self._file.format < GUARDED_FORMAT:
+            logger.info("All members have been upgraded.  From now on, none can go back to 0.16.0 or earlier")
+            self._guard()
 
-    def _guard(self, version: int) -> bool:
-        """Raise the later links to this version, and the folder to its format.  If that fails, stop and return False."""
-        self._links.version = max(self._links.version, version)
+    def _guard(self) -> bool:
+        """Guard the later links and the folder.  If that fails, stop and return False."""
+        self._links.version = GUARDED_VERSION
         try:
-            self._file.guard(FOLDER_FORMATS[version])
+            self._file.guard()
         except OSError as error:
             self._fail(error)
             return False
@@ -290,9 +264,10 @@ class ClusterServer(Server):
     def linked(self, member: int) -> None:
         """Take note of a new link.  If it is guarded, so is this member from now on, before any entry crosses it."""
         self.begin_turn()
-        if self._guard(self._links.linked[member].version):
-            self._consensus.on_linked(member)
-            self.broker.cluster.on_linked(member)
+        if self._links.linked[member].version == GUARDED_VERSION and not self._guard():
+            return
+        self._consensus.on_linked(member)
+        self.broker.cluster.on_linked(member)
 
     def unlinked(self, member: int) -> None:
         """Take note of a lost link."""

@@ -36,7 +36,7 @@ from minirabbit.queues.weighted_lines import WeightedLines
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.store.definitions import DEPTH_MAX
-from minirabbit.versions import DEFAULT_VERSION
+from minirabbit.versions import IMPLIED_VERSION
 from minirabbit.wire.types import decode_table, encode_table
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ def capture(replica: Replica) -> Iterator[bytes]:
         head["ahead_ms"] = replica.ahead_ms
     if replica.log_format != OLDEST_FORMAT:
         head["log_format"] = replica.log_format
-    if replica.services.version is not DEFAULT_VERSION:
+    if replica.services.version is not IMPLIED_VERSION:
         head["version"] = replica.services.version.name
 
     # An entry may change before its row is encoded, so its attributes are copied now.
@@ -209,7 +209,7 @@ def restore(replica: Replica, data: bytes) -> None:
     replica.services.now_ms = head["now_ms"]
     replica.ahead_ms = head.get("ahead_ms", 0)
     replica.use_log_format(head.get("log_format", OLDEST_FORMAT))
-    replica.use_version(head.get("version", DEFAULT_VERSION.name))
+    replica.use_version(head.get("version", IMPLIED_VERSION.name))
     replica.forget_everything(head["owners"])
 
     # The definitions come first.  They create the queues, which are empty.

@@ -30,7 +30,7 @@ A note is about messages that were written before, or about the segment itself:
 The last batch of a finished segment is its table of contents: only notes, which repeat what all rows and notes before it
 say, in long arrays.  A start reads these and looks at no message.  After it, the last 8 bytes of the file are its length.
 
-A later version of the format gets a new first line, and reads this one.  guard.py has taken the number 2.
+A later version of the format gets a new first line, and reads this one.  The file GUARD (segment.py) has taken the number 2.
 """
 
 from __future__ import annotations

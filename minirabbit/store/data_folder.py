@@ -21,7 +21,6 @@ from durable.journal import CorruptJournal
 from minirabbit.store import segment
 from minirabbit.store.definitions import Definitions
 from minirabbit.store.errors import REMEDY, DamagedLog, LaterVersion
-from minirabbit.store.guard import GUARD
 from minirabbit.store.message_log import MessageLog, Timer
 from minirabbit.store.recovery import Recovery
 from minirabbit.store.salvage import salvage
@@ -143,7 +142,7 @@ class DataFolder:
         disk = self._disk
         if not disk.exists(folder):
             return False
-        names = [name for name in disk.listdir(folder) if name.endswith(suffix) and name != GUARD]
+        names = [name for name in disk.listdir(folder) if name.endswith(suffix) and name != segment.GUARD]
         return any(disk.size(f"{folder}/{name}") >= size_min for name in names)
 
     def _salvage_if_corrupt(self) -> bool:

@@ -40,8 +40,7 @@ from durable.replace_file import rewrite_or_sync
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
 from minirabbit.store.errors import REMEDY, DamagedLog, damaged, missing
-from minirabbit.store.guard import GUARD
-from minirabbit.store.segment import SUFFIX, Segment, Segments, segment_path
+from minirabbit.store.segment import GUARD, SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
 

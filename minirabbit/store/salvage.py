@@ -34,8 +34,7 @@ from durable.replace_file import replace_file
 from minirabbit.store.batch import FILE_HEADER, HEADER, SHARED, SPAN, batch_at, header_at, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.definitions import IDENTITY, Definitions, owner_of
-from minirabbit.store.guard import GUARD
-from minirabbit.store.segment import SUFFIX
+from minirabbit.store.segment import GUARD, SUFFIX
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
 from minirabbit.store.stamps import Stamps

@@ -21,6 +21,8 @@ from collections.abc import Iterator
 from posixpath import join
 
 SUFFIX = ".messages"
+GUARD = "0000000000.messages"
+"""A file without data, which is skipped.  The releases 0.6.0 to 0.16.0 wrote it to keep still older ones from the folder."""
 
 
 def segment_path(folder: str, serial: int) -> str:

@@ -1,6 +1,6 @@
-"""Nodes of an earlier release and of this tree run side by side, as they do during a rolling upgrade.
+"""Nodes of the last release and of this tree run side by side, as they do during a rolling upgrade.
 
-The quick tests compare the kinds of log entry and peer message with those that were recorded for each release.  The slow
+The quick tests compare the kinds of log entry and peer message with those that were recorded for the release.  The slow
 tests run mixed clusters.  releases/NAME.py has the cases of a server, with the classes of releases/cases.py.
 """
 
@@ -19,12 +19,11 @@ from ratelimit.limit import VARIANTS
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
 from tests.contracts.releases.cases import Guard
-from tests.effort import THOROUGH
 from tests.released import kinds
-from tests.released.sources import RELEASES, Source, released, with_bug
+from tests.released.sources import COMMITS, LAST_RELEASE, Source, released, with_bug
 from tests.waiting import until
 
-each_release = pytest.mark.parametrize("release", RELEASES)
+COMMIT = COMMITS[LAST_RELEASE]
 
 
 def of_part(part, name):
@@ -55,26 +54,25 @@ def test_a_server_has_histories_kinds_and_a_planted_bug_or_a_reason_why_not(row)
 # The kinds
 
 
-def check_kinds(part, release, guards):
-    today, then = kinds.of_today(part), kinds.recorded(part, RELEASES[release])
-    patterns = [pattern for guard in guards if release in guard.releases for pattern in guard.kinds]
+def check_kinds(part, guards):
+    today, then = kinds.of_today(part), kinds.recorded(part, COMMIT)
+    patterns = [pattern for guard in guards for pattern in guard.kinds]
     new, gone = kinds.lacking(today, then), kinds.lacking(then, today)
-    faults = [f"{release} does not know `{kind}`" for kind in new if not matches(kind, patterns)]
-    faults += [f"{release} may send `{kind}`, which is gone" for kind in gone if not matches(kind, patterns)]
+    faults = [f"{LAST_RELEASE} does not know `{kind}`" for kind in new if not matches(kind, patterns)]
+    faults += [f"{LAST_RELEASE} may send `{kind}`, which is gone" for kind in gone if not matches(kind, patterns)]
     assert not faults, (
         f"{'; '.join(faults)}.  Write a new kind only when all nodes know it, and keep reading the old ones.  "
         f"Then name that version check in GUARDS of tests/contracts/releases/{part}.py."
     )
     needless = [pattern for pattern in patterns if not any(fnmatchcase(kind, pattern) for kind in new + gone)]
-    assert not needless, f"{release} needs no guard for {needless}"
+    assert not needless, f"{LAST_RELEASE} needs no guard for {needless}"
 
 
-@each_release
 @pytest.mark.parametrize("part", kinds.PARTS)
-def test_each_kind_that_differs_from_a_release_has_a_version_check(part, release):
+def test_each_kind_that_differs_from_the_release_has_a_version_check(part):
     guards = of_part(part, "GUARDS")
     assert all(callable(guard.check) or isinstance(guard.check, property) for guard in guards)
-    check_kinds(part, release, guards)
+    check_kinds(part, guards)
 
 
 NEW_KINDS = {
@@ -88,19 +86,19 @@ NEW_KINDS = {
 
 
 @pytest.mark.parametrize("part", NEW_KINDS)
-def test_a_new_kind_fails_until_a_guard_for_that_release_names_it(part, monkeypatch):
+def test_a_new_kind_fails_until_a_guard_names_it(part, monkeypatch):
     table, key, value, pattern = NEW_KINDS[part]
     monkeypatch.setitem(table, key, value)
     guards = list(of_part(part, "GUARDS"))
-    with pytest.raises(AssertionError, match=rf"0\.5\.0 does not know `{pattern.partition('*')[0]}.*GUARDS"):
-        check_kinds(part, "0.5.0", [*guards, Guard((pattern,), ("0.4.0",), print)])
-    check_kinds(part, "0.5.0", [*guards, Guard((pattern,), ("0.5.0",), print)])
+    with pytest.raises(AssertionError, match=f"does not know `{pattern.partition('*')[0]}.*GUARDS"):
+        check_kinds(part, guards)
+    check_kinds(part, [*guards, Guard((pattern,), print)])
 
 
 def test_a_kind_with_another_number_fails(monkeypatch):
     monkeypatch.setitem(MESSAGE_NUMBERS, next(iter(MESSAGE_NUMBERS)), 14)
     with pytest.raises(AssertionError, match=r"not know `message RequestPreVote: number=14`.*number=1`, which is gone"):
-        check_kinds("raft", "0.5.0", [])
+        check_kinds("raft", [])
 
 
 # Mixed clusters
@@ -117,50 +115,11 @@ def play(history, old, new, folder):
     return set(seen or ())
 
 
-SHARED_PARTS = {"kafka": ["raft"], "rabbit": ["raft"], "lb": ["ratelimit"]}
-"""The other parts whose kinds a server's nodes exchange."""
-
-
-def distinct_releases(server, releases):
-    """Return the last of the releases, and the oldest one with each distinct set of the server's kinds."""
-    parts = [server, *SHARED_PARTS.get(server, ())]
-    known = [[kinds.recorded(part, RELEASES[release]) for part in parts] for release in releases]
-    oldest = [releases[known.index(each)] for each in known]
-    return [release for release in releases if release in oldest or release == releases[-1]]
-
-
-def releases_for(server, history):
-    """Return the releases with which a history runs.  A thorough run takes all that have its feature."""
-    releases = [release for release in RELEASES if release not in history.too_old]
-    return releases if THOROUGH else distinct_releases(server, releases)
-
-
-MIXED = {
-    f"{row.name}: {title}-{release}": (row.name, case, release)
-    for row in ROWS
-    for title, case in of_part(row.name, "HISTORIES").items()
-    for release in releases_for(row.name, case)
-}
-
-
-@pytest.mark.parametrize(
-    ("server", "chosen"),
-    [
-        ("kafka", ["0.4.0", "0.7.0"]),
-        ("redis", ["0.4.0", "0.6.0", "0.7.0"]),
-        ("rabbit", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]),
-    ],
-)
-def test_a_release_is_left_out_only_if_an_older_one_has_its_kinds_and_it_is_not_the_last(server, chosen):
-    assert distinct_releases(server, ["0.4.0", "0.5.0", "0.6.0", "0.7.0"]) == chosen
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(("part", "case", "release"), MIXED.values(), ids=MIXED)
-def test_old_and_new_nodes_agree_and_lose_nothing(part, case, release, tmp_path, tmp_path_factory):
-    today = Source(ROOT, varies_hashes=release == list(RELEASES)[-1])
-    seen = play(case, released(RELEASES[release], tmp_path_factory), today, tmp_path)
-    shared = kinds.of_today(part).keys() & kinds.recorded(part, RELEASES[release]).keys()
+@each("HISTORIES")
+def test_old_and_new_nodes_agree_and_lose_nothing(part, case, tmp_path, tmp_path_factory):
+    seen = play(case, released(COMMIT, tmp_path_factory), Source(ROOT, varies_hashes=True), tmp_path)
+    shared = kinds.of_today(part).keys() & kinds.recorded(part, COMMIT).keys()
     missed = sorted(kind for kind in shared - seen if matches(kind, case.covers) and not matches(kind, case.left_out))
     assert not missed, f"the history must also cause {missed}"
 
@@ -168,7 +127,7 @@ def test_old_and_new_nodes_agree_and_lose_nothing(part, case, release, tmp_path,
 @pytest.mark.slow
 @each("PLANTED_BUGS")
 def test_a_history_fails_if_new_nodes_write_what_old_ones_misread(part, case, tmp_path, tmp_path_factory):
-    old = released(RELEASES[case.release], tmp_path_factory)
+    old = released(COMMIT, tmp_path_factory)
     new = with_bug(case.changes, tmp_path_factory.mktemp("planted"))
     with pytest.raises(AssertionError, match=case.verdict):
         play(of_part(part, "HISTORIES")[case.history], old, new, tmp_path)
@@ -176,7 +135,7 @@ def test_a_history_fails_if_new_nodes_write_what_old_ones_misread(part, case, tm
 
 @pytest.mark.slow
 def test_a_node_refuses_to_start_with_the_code_of_another_source(tmp_path, tmp_path_factory):
-    old = released(RELEASES["0.4.0"], tmp_path_factory)
+    old = released(COMMIT, tmp_path_factory)
     child = old.child("old", our_program("cli.main", "--version"), tmp_path / "log")
     child._env["PYTHONPATH"] = str(ROOT)
     child.start()

@@ -168,17 +168,6 @@ async def test_a_response_that_breaks_off_is_one_failure(rig, capsys, status, fa
     assert (row["requests"], row["failures"]) == ("2", "2")
 
 
-@simulated
-async def test_the_table_of_an_older_balancer_has_the_columns_that_it_knows(rig, capsys):
-    await rig.start(backends="[8001]")
-    await rig.ask()
-    status = status_of(rig.server)
-    (backend,) = status["pools"][0]["backends"]
-    del backend["errors"], backend["latency_ms"]
-    row = shown_row(status, capsys)
-    assert (row["failures"], row["recent_ms"]) == ("1", "1000.0")
-
-
 @on_sockets
 async def test_the_admin_port_reaches_a_backend_with_braces_in_its_address(rig):
     await rig.start(backends='["unix:/missing/${name}.sock"]')

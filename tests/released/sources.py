@@ -28,7 +28,7 @@ COMMITS = {
     "0.15.0": "7e595de8",
     "0.16.0": "e4d1027c",
 }
-"""All releases, the oldest first.  The tests of folders and mixed clusters take theirs from this table."""
+"""All releases, the oldest first.  The folders of each must open whole."""
 
 
 def since(first):
@@ -37,8 +37,8 @@ def since(first):
     return commits[commits.index(COMMITS[first]) :]
 
 
-RELEASES = {release: commit for release, commit in COMMITS.items() if commit in since("0.4.0")}
-"""The releases whose nodes must run beside those of this tree."""
+LAST_RELEASE = list(COMMITS)[-1]
+"""The only release whose nodes must run beside those of this tree."""
 
 RUN_FROM = """
 import os, runpy, sys

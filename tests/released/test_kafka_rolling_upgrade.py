@@ -1,7 +1,4 @@
-"""A rolling upgrade of three brokers under load, from a released version to this tree, back, and up again for good.
-
-The release is taken from the repository's history.  It is the last one that lacks moves and the consumer protocol.
-"""
+"""Upgrades of three brokers under load: one at a time from the last release, and all at once from an old one."""
 
 import asyncio
 from contextlib import closing
@@ -17,9 +14,8 @@ from minikafka.wire.errors import ErrorCode
 from tests.contracts.releases.kafka_cluster import MixedCluster
 from tests.golden.play import Harness, Scene
 from tests.golden.stories.moves import listing, reassign
-from tests.released.sources import Source, released
+from tests.released.sources import COMMITS, LAST_RELEASE, Source, released
 
-RELEASED = "4cbee93"
 TODAY = Source(ROOT)
 TIMEOUT_S = 60.0
 EVERY_S = 0.05
@@ -66,14 +62,22 @@ def move(bootstrap: str, target: list[int]) -> int:
     return int(result.error_code)
 
 
-async def upgrade(cluster: RollingCluster, old: Source) -> None:
-    """Go up, down and up again; then finalize the features, after which partitions move and the release is refused."""
+async def one_at_a_time(cluster: RollingCluster, old: Source) -> None:
+    """Upgrade two brokers, roll one back, and then upgrade all."""
     await cluster.roll(TODAY, NODES[:2])
-    assert not await cluster.finalize()
-    assert await asyncio.to_thread(move, cluster.bootstrap, [1, 2]) == ErrorCode.UNSUPPORTED_VERSION
-    await cluster.roll(TODAY, NODES[2:])
-    await cluster.roll(old)
-    await cluster.roll(TODAY)
+    await cluster.roll(old, NODES[1:2])
+    await cluster.roll(TODAY, NODES[1:])
+    assert await cluster.finalize()
+
+
+async def all_at_once(cluster: RollingCluster, old: Source) -> None:
+    """Stop all brokers, and upgrade them.  Then finalize the features, after which partitions move and groups form."""
+    for node in NODES:
+        cluster.terminate(node)
+    assert await cluster.until(lambda: not any(map(cluster.running, NODES)), TIMEOUT_S)
+    for node in NODES:
+        await cluster.replace(node, TODAY)
+    assert await cluster.until(cluster.all_in_sync, TIMEOUT_S), cluster.missing()
     assert await asyncio.to_thread(move, cluster.bootstrap, [1, 2]) == ErrorCode.UNSUPPORTED_VERSION
     assert "version not supported" in await asyncio.to_thread(first_message, cluster.bootstrap)
     assert await cluster.finalize()
@@ -81,14 +85,9 @@ async def upgrade(cluster: RollingCluster, old: Source) -> None:
         assert await asyncio.to_thread(move, cluster.bootstrap, target) == ErrorCode.NONE
     await asyncio.to_thread(transact, cluster.bootstrap)
     assert await asyncio.to_thread(first_message, cluster.bootstrap) == "committed"
-    await cluster.replace(1, old)
-    assert await cluster.until(lambda: not cluster.running(1), TIMEOUT_S)
-    said = cluster.children[1].last_lines()
-    assert "has finalized a feature" in said, said
-    await cluster.roll(TODAY, NODES[:1])
 
 
-async def under_load(folder: Path, old: Source) -> None:
+async def under_load(folder: Path, old: Source, upgrade) -> None:
     settings = {"initial.broker.registration.timeout.ms": "15000"}
     cluster = RollingCluster([old] * len(NODES), folder, (TOPIC, PARTITIONS), print, settings)
     async with cluster:
@@ -111,5 +110,7 @@ async def under_load(folder: Path, old: Source) -> None:
 
 
 @pytest.mark.slow
-def test_no_record_is_lost_and_no_producer_sees_an_error(tmp_path_factory):
-    asyncio.run(under_load(tmp_path_factory.mktemp("data"), released(RELEASED, tmp_path_factory)))
+@pytest.mark.parametrize(("release", "upgrade"), [(LAST_RELEASE, one_at_a_time), ("0.2.0", all_at_once)])
+def test_no_record_is_lost_and_no_producer_sees_an_error(release, upgrade, tmp_path_factory):
+    """0.2.0 is the last release that lacks reassignments and the consumer protocol."""
+    asyncio.run(under_load(tmp_path_factory.mktemp("data"), released(COMMITS[release], tmp_path_factory), upgrade))

@@ -1,66 +1,58 @@
-"""A restart with another `rabbitmq_version`, and what the releases do with a folder or a cluster that follows 4.2.
-
-The last two tests show what they do with a cluster whose log is upgraded.
-"""
+"""Restarts of minirabbit with another `rabbitmq_version` or another release.  The old log is replayed under its old rules."""
 
 from functools import partial
 
 import pika
 import pytest
 
+from lab.faults.planted import Change
 from lab.processes.child import ROOT, free_port, our_program
 from lab.processes.rabbit import rabbit_answers
 from lab.processes.rabbit_cluster import DEADLINE_S
 from minirabbit.cluster.commands import CREDIT_BYTES
 from tests.contracts.releases.rabbit import ONE, QUORUM, THREE, TWO, Mixed
-from tests.released.sources import RELEASES, Source, released
+from tests.released.sources import COMMITS, LAST_RELEASE, Source, released, with_bug
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 FOUR = "--rabbitmq_version", "4.2"
 
 
-@pytest.fixture(params=["0.4.0", "0.5.0"])
+@pytest.fixture(params=[LAST_RELEASE])
 def sources(request, tmp_path_factory):
     """Yield a release and this tree."""
-    both = released(RELEASES[request.param], tmp_path_factory), Source(ROOT)
+    both = released(COMMITS[request.param], tmp_path_factory), Source(ROOT)
     yield both
     for child in both[0].children + both[1].children:
         child.kill()
-
-
-@pytest.fixture
-def before_upgrade(tmp_path_factory):
-    """Yield the last release that cannot upgrade a cluster's log."""
-    source = released(RELEASES["0.8.0"], tmp_path_factory)
-    yield source
-    for child in source.children:
-        child.kill()
-
-
-def refusal_of(child):
-    until(lambda: not child.running, DEADLINE_S)
-    assert child.exit_code == 1
-    return child.last_lines()
 
 
 def wait_for_line(child, text):
     until(lambda: text in child.log.read_text(), DEADLINE_S)
 
 
-def test_a_release_refuses_a_single_nodes_folder_while_it_may_hold_priorities(sources, tmp_path):
+def start_all(cluster, source, *options):
+    """Kill the members that run, and start all from this source."""
+    cluster.kill(*cluster.names)
+    for name in cluster.names:
+        cluster.launch(name, source, *options)
+    cluster.wait_for(*cluster.names)
+
+
+def counts_at(cluster, name, queues):
+    with cluster.connected(name) as channel:
+        return [channel.queue_declare(queue, passive=True).method.message_count for queue in queues]
+
+
+def test_a_single_node_keeps_its_priorities_across_versions_and_releases(sources, tmp_path):
     old, new = sources
 
-    def started(source, *options):
+    def run(source, *options, publish="", get=0):
+        """Start a node, publish a message for each priority, take some messages, and stop it.  Return their priorities."""
         port = free_port()
         words = "--dir", str(tmp_path / "data"), "--port", str(port), "--management-port", "0", *options
         child = source.child("rabbit", our_program("cli.main", "rabbit", "start", *words), tmp_path / "log")
         child.start()
-        return child, port
-
-    def run(source, *options, publish="", get=0):
-        """Start a node, publish a message for each priority, take some messages, and stop it.  Return their priorities."""
-        child, port = started(source, *options)
         child.wait_ready(partial(rabbit_answers, port), DEADLINE_S)
         with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, heartbeat=0)) as client:
             channel = client.channel()
@@ -73,35 +65,40 @@ def test_a_release_refuses_a_single_nodes_folder_while_it_may_hold_priorities(so
         return bodies
 
     run(old, publish="17")
-    run(new, *FOUR, publish="0956")
+    run(old, *FOUR, publish="0956")
     assert run(new, publish="8", get=3) == b"951"
-    assert "written by a later version" in refusal_of(started(old, "--accept-data-loss", "true")[0])
     assert run(new, *FOUR, get=1) == b"6"
-    run(new)
     assert run(old, get=3) == b"708"
 
 
-def test_a_release_refuses_the_folder_and_the_links_of_a_cluster_that_has_met_the_setting(
-    sources, before_upgrade, tmp_path
-):
-    old, new = sources
-    cluster = Mixed(tmp_path)
-    cluster.launch(ONE, new, *FOUR)
-    cluster.launch(TWO, before_upgrade)  # an upgraded log would be a second reason for a refusal
-    cluster.launch(THREE, new)
-    cluster.wait_for(*cluster.names)
-    cluster.children[THREE].stop(DEADLINE_S)
-    cluster.launch(THREE, old)
-    assert "a later version has written it, in format 3" in refusal_of(cluster.children[THREE])
+def requeue_often(channel, queue):
+    """Leave a message in a new queue that was requeued more often than RabbitMQ 4.2 allows."""
+    channel.queue_declare(queue, durable=True, arguments=QUORUM)
+    channel.basic_publish("", queue, b"requeued")
+    for _ in range(25):
+        channel.basic_nack(until(lambda: channel.basic_get(queue)[0]).delivery_tag, requeue=True)
 
-    # The refusal must come from a member of this tree that lacks the setting.
-    cluster.children[ONE].stop(DEADLINE_S)
-    cluster.children[TWO].stop(DEADLINE_S)
-    cluster.launch(THREE, new)
-    (tmp_path / TWO).rename(tmp_path / "lost")
-    cluster.launch(TWO, old)
-    wait_for_line(cluster.children[TWO], "its links have version 3, and ours have version 2")
-    assert not rabbit_answers(cluster.ports[TWO])
+
+def test_a_stored_log_keeps_its_messages_if_the_default_version_changes(sources, tmp_path, tmp_path_factory):
+    old, new = sources
+    change = Change(
+        ROOT / "minirabbit/versions.py", 'DEFAULT_VERSION = VERSIONS["3.13"]', 'DEFAULT_VERSION = VERSIONS["4.2"]'
+    )
+    later = with_bug([change], tmp_path_factory.mktemp("later"))
+    later.children = new.children  # so that the fixture kills them
+    cluster = Mixed(tmp_path)
+    start_all(cluster, old)
+    with cluster.connected(ONE) as channel:
+        requeue_often(channel, "snapshot")
+        channel.basic_publish("", "snapshot", bytes(200_000))
+        until(lambda: all(list(tmp_path.glob(f"{name}/raft/snapshots/*")) for name in (ONE, TWO)))
+        requeue_often(channel, "tail")
+        channel.queue_declare(
+            "last", durable=True, arguments=QUORUM
+        )  # its reply shows that the last requeue is committed
+
+    start_all(cluster, later)
+    assert [counts_at(cluster, name, ["snapshot", "tail"]) for name in cluster.names] == [[2, 1]] * 3
 
 
 def requeue_into_full_queue(cluster, queue):
@@ -121,33 +118,17 @@ def requeue_into_full_queue(cluster, queue):
 
 
 @pytest.mark.parametrize("sources", ["0.8.0"], indirect=True)
-def test_an_upgraded_cluster_replays_its_old_log_as_before_and_refuses_the_release(sources, tmp_path):
+def test_the_log_of_0_8_0_is_replayed_as_before_and_then_upgraded(sources, tmp_path):
     old, new = sources
     cluster = Mixed(tmp_path)
-    for name, source in {ONE: new, TWO: new, THREE: old}.items():
-        cluster.launch(name, source)
-    cluster.wait_for(*cluster.names)
+    start_all(cluster, old)
     assert requeue_into_full_queue(cluster, "before") == 1
 
-    cluster.replace(THREE, new)
+    start_all(cluster, new)
     for name in cluster.names:
         wait_for_line(cluster.children[name], "All members have been upgraded")
     assert requeue_into_full_queue(cluster, "after") == 3
-    with cluster.connected(THREE) as channel:
-        counts = [channel.queue_declare(queue, passive=True).method.message_count for queue in ("before", "after")]
-    assert counts == [1, 3]
-    check_refused(cluster, old)
-
-
-def check_refused(cluster, old):
-    """Assert that a release can use neither the folder of THREE, nor an empty one."""
-    cluster.children[THREE].stop(DEADLINE_S)
-    cluster.launch(THREE, old)
-    assert "a later version has written it, in format 6" in refusal_of(cluster.children[THREE])
-    (cluster.folder / THREE).rename(cluster.folder / "lost")
-    cluster.launch(THREE, old)
-    wait_for_line(cluster.children[THREE], "its links have version 6, and ours have version 2")
-    assert not rabbit_answers(cluster.ports[THREE])
+    assert counts_at(cluster, THREE, ["before", "after"]) == [1, 3]
 
 
 def fill_beside_busy_worker(cluster, queue):
@@ -170,27 +151,22 @@ def fill_beside_busy_worker(cluster, queue):
 
 
 @pytest.mark.parametrize("sources", ["0.9.0"], indirect=True)
-def test_a_rolling_upgrade_from_0_9_0_keeps_all_messages_and_replays_the_average_sizes(sources, tmp_path):
+def test_the_log_of_0_9_0_keeps_all_messages_and_is_replayed_with_the_average_sizes(sources, tmp_path):
     old, new = sources
     cluster = Mixed(tmp_path)
+    start_all(cluster, old)
     for name in cluster.names:
-        cluster.launch(name, old)
-    cluster.wait_for(*cluster.names)
-    dead_queues = []
+        wait_for_line(cluster.children[name], "All members have been upgraded")
+    before = fill_beside_busy_worker(cluster, "before")
     for name in cluster.names:
-        dead_queues.append(fill_beside_busy_worker(cluster, f"before-{name}"))
         with cluster.connected(name) as channel:
             for queue, arguments in {f"classic-{name}": {}, f"quorum-{name}": QUORUM}.items():
                 channel.queue_declare(queue, durable=True, arguments=arguments)
                 cluster.fill(channel, queue)
-        cluster.replace(name, new)
+
+    start_all(cluster, new)
     for name in cluster.names:
         wait_for_line(cluster.children[name], "none can go back to 0.16.0")
-    dead_queues.append(fill_beside_busy_worker(cluster, "after"))
-
-    for name in cluster.names:
-        with cluster.connected(name) as channel:
-            dropped = [channel.queue_declare(queue, passive=True).method.message_count for queue in dead_queues]
-        assert dropped == [7, 7, 7, 0]
+    after = fill_beside_busy_worker(cluster, "after")
+    assert [counts_at(cluster, name, [before, after]) for name in cluster.names] == [[7, 0]] * 3
     cluster.check()
-    check_refused(cluster, old)

@@ -1,7 +1,7 @@
-"""The classes with which releases/NAME.py says how a server runs beside earlier releases.  It declares these names:
+"""The classes with which releases/NAME.py says how a server runs beside the last release.  It declares these names:
 
 HISTORIES      {name: History}, or an `Exempt` if the server's nodes neither talk nor share a store
-GUARDS         [Guard] for the kinds (tests/released/kinds/NAME.py) in which this tree differs from a release; may be absent
+GUARDS         [Guard] for the kinds (tests/released/kinds/NAME.py) in which this tree differs from that release; may be absent
 PLANTED_BUGS   {name: Misread}, at least one if there are histories
 
 A pattern is one of `fnmatch`.  It is matched with "KIND" and with "KIND: DETAIL".
@@ -19,13 +19,11 @@ class History:
                kinds that it has seen in the nodes' logs or on their links.  The contract kills the children afterwards
     covers     patterns for the kinds that `run` must have seen, if both the release and this tree have them
     left_out   {pattern: reason} for the kinds among them that the history cannot cause
-    too_old    the releases that lack the feature
     """
 
     run: object
     covers: tuple = ()
     left_out: dict = field(default_factory=dict)
-    too_old: tuple = ()
 
 
 def both_ways(what, history):
@@ -39,12 +37,10 @@ class Guard:
     """The version check that keeps some kinds away from the nodes that do not know them.
 
     kinds      patterns for the kinds and details
-    releases   the releases that differ, such as ("0.4.0",)
     check      the function of the source that makes the check
     """
 
     kinds: tuple
-    releases: tuple
     check: object
 
 
@@ -60,4 +56,3 @@ class Misread:
     history: str
     changes: tuple
     verdict: str
-    release: str = "0.4.0"

@@ -6,7 +6,6 @@ from contextlib import AsyncExitStack
 from itertools import permutations
 
 from kvstore import keys
-from kvstore.repair.transfer import Transfer
 from kvstore.requests.conditional import ConditionalWrites
 from kvstore.wire.peer import FrameReader
 from lab.faults.planted import Change
@@ -14,7 +13,6 @@ from lab.processes.child import free_port
 from lab.processes.kv import Ports, http, is_member, node_command, stats_at
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import Tap, start, until
-from tests.released.sources import RELEASES, since
 
 NAMES = ("a", "b", "c")
 OPTIONS = ("--n-val=2", "--virtual-nodes=16", "--request-timeout=1", "--failure-timeout=1", "--gossip-interval=0.2")
@@ -151,12 +149,9 @@ def run(first, second, folder):
 
 LEFT_OUT = {"message large": "A node sends it only after a pull has timed out, as in tests/kvstore/test_slow_links.py."}
 HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",), left_out=LEFT_OUT))
-UP_TO_0_16 = tuple(release for release, commit in RELEASES.items() if commit not in since("0.16.0")[1:])
 GUARDS = [
-    # An older node refuses the message with an error, and the pull then goes on without the sizes.
-    Guard(("message large",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Transfer._ask_for_large),
     # An older node refuses the message, and the next owner gets it.  The error is only ever a reply to that message.
-    Guard(("message put-if", "error PreconditionFailed", "value Condition"), UP_TO_0_16, ConditionalWrites._ask_first),
+    Guard(("message put-if", "error PreconditionFailed", "value Condition"), ConditionalWrites._ask_first),
 ]
 PLANTED_BUGS = {
     "a key ends with a zero byte": Misread(

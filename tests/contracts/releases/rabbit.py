@@ -10,15 +10,14 @@ import pytest
 
 from durable.real_disk import RealDisk
 from lab.faults.planted import Change
+from lab.processes.child import ROOT
 from lab.processes.rabbit import rabbit_answers
 from lab.processes.rabbit_cluster import DEADLINE_S, Cluster
-from minirabbit.cluster import log_format
 from minirabbit.cluster._state_machine import LEADER, TIME
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
-from minirabbit.cluster.folder import MemberFile
-from minirabbit.cluster.member import Member
 from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.server import ClusterServer
 from raft.messages import EntryKind
 from raft.storage import Store
 from tests.contracts.releases.cases import Guard, History, Misread
@@ -81,8 +80,6 @@ class Mixed(Cluster):
         for name in self.names:
             with self.api(name) as ask:
                 export = ask("GET", "definitions").json()
-            for queue in export["queues"]:  # up to 0.8.0, an export leaves out the type of a classic queue
-                queue["arguments"].setdefault("x-queue-type", "classic")
             lists = {section: each for section, each in export.items() if isinstance(each, list)}
             exports.append({section: sorted(map(json.dumps, each)) for section, each in lists.items()})
         assert exports == [exports[0]] * 3, "the members have different definitions"
@@ -98,7 +95,7 @@ class Mixed(Cluster):
 
 
 def definitions(tag):
-    """Return a document with a queue, and with two policies, so that its import would be a batch."""
+    """Return a document with a queue, and with two policies for it."""
     policy = {"vhost": "/", "pattern": f"^{tag}$", "definition": {"max-length": 99}}
     return {
         "queues": [{"name": tag, "vhost": "/", "durable": True, "auto_delete": False, "arguments": QUORUM}],
@@ -142,6 +139,15 @@ def use_queue(cluster, channel, queue):
     cluster.fill(channel, queue)
 
 
+def check_blind_copy(cluster, name, other, queue):
+    """Publish a message with BCC through the member `name`.  The member `other` must not show that header."""
+    with cluster.connected(name) as publisher, cluster.connected(other) as consumer:
+        publisher.queue_declare(queue, durable=True, arguments=QUORUM)
+        publisher.basic_publish("", queue, b"", pika.BasicProperties(headers={"BCC": ["secret"]}))
+        _, properties, _ = consumer.basic_get(queue, auto_ack=True)
+    assert "BCC" not in (properties.headers or {}), f"{other} shows the header BCC"
+
+
 def change_everything(cluster, name, other, tag):
     """Make every kind of replicated change through the member `name`.  `other` is the home of a classic queue."""
     with cluster.api(name) as ask:
@@ -155,6 +161,7 @@ def change_everything(cluster, name, other, tag):
     with cluster.connected(name) as channel:
         # Queues of both types, and their bindings.
         cluster.fill(channel, f"{tag}-imported")
+        check_blind_copy(cluster, name, other, f"{tag}-blind")
         letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": f"{tag}-dead"}
         at_least_once = {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
         channel.queue_declare(f"{tag}-quorum", durable=True, arguments=QUORUM | letters | at_least_once)
@@ -228,15 +235,11 @@ HISTORIES = {
         },
     )
 }
-GUARDS = [
-    Guard(("change import_batch", "change join_batch"), ("0.4.0",), log_format.may_batch),
-    Guard(("join setting: rabbitmq_version",), ("0.4.0", "0.5.0"), MemberFile.guard),
-    Guard(("change join_again",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0"), Member._kind_of_join),
-    Guard(("leader ROTATE",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0"), Member.let_time_pass),
-    Guard(("leader UPGRADE",), ("0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"), Member.upgrade_log),
-]
+GUARDS = [Guard(("hello: version=6",), ClusterServer._on_upgraded)]
 PLANTED_BUGS = {
-    "a batch beside 0.4.0": Misread(
-        "a rolling upgrade", (Change(log_format.may_batch, "if not older:", "if True:"),), "different definitions"
+    "a message keeps its header BCC before the log is upgraded": Misread(
+        "a rolling upgrade",
+        (Change(ROOT / "minirabbit/cluster/broker.py", "self.cluster.replica.log_format >= BCC_FORMAT", "True"),),
+        "shows the header BCC",
     )
 }

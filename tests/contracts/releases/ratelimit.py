@@ -11,7 +11,6 @@ from lab.processes.ratelimit import ratelimit_answers
 from ratelimit import routes
 from tests.contracts.releases.cases import History, Misread
 from tests.contracts.releases.nodes import start, start_redis
-from tests.released.sources import RELEASES
 
 LIMITS = [
     ("gcra", ""),
@@ -88,8 +87,7 @@ def run(old, new, folder):
     (folder / "shop.py").write_text(APPLICATION.format(url=url))
     applications = [start_application(source, f"{name}-application", folder) for name, source in sources.items()]
     check_one_limit(applications, "a named route", "GET", "/named")
-    if old.commit != RELEASES["0.4.0"]:  # it gave different routes one count, which the changelog lists as corrected
-        check_one_limit(applications, "a route", "GET", "/unnamed/7")
+    check_one_limit(applications, "a route", "GET", "/unnamed/7")
     check_one_execution(applications, "/")
 
     rules = [RULE.format(number, who, *limit) for (number, limit), who in zip(enumerate(LIMITS), cycle(CALLERS))]
@@ -108,6 +106,5 @@ PLANTED_BUGS = {
         "one Redis",
         (Change(routes.route_of, "scope = request.scope", 'scope = request.scope | {"endpoint": route_of}'),),
         "a route has no common count",
-        release="0.5.0",
     )
 }

@@ -10,20 +10,14 @@ from lab.processes import redis_cluster
 from lab.processes.child import free_port, our_program
 from lab.processes.redis import redis_answers
 from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
-from miniredis.cluster.migration import Migration
-from miniredis.cluster.sockets import Bus
-from miniredis.commands import bitmaps, hash_getex_setex, hashes, migrate, sets, strings
+from miniredis.commands import sets
 from miniredis.keyspace.slots import key_slot
-from miniredis.persistence import rdb
-from tests.contracts.releases.cases import Guard, History, Misread, both_ways
+from tests.contracts.releases.cases import History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents, field
-from tests.released.sources import RELEASES
 from tests.resharding import begin_move, finish_move
 
-BEFORE_0_6 = ("0.4.0", "0.5.0")
-BEFORE_0_9 = (*BEFORE_0_6, "0.6.0", "0.7.0", "0.8.0")
 SCRIPT = "return redis.call('INCR', KEYS[1])"
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function(keys) return redis.call('INCR', keys[1]) end)"
 LONG = "x" * 100  # too long for a listpack
@@ -57,15 +51,14 @@ DUMP t; RESTORE restored 9000000 $reply; PUBLISH news 1; SPUBLISH news 1
 EVAL "{SCRIPT}" 1 runs; EVALSHA {sha1(SCRIPT.encode()).hexdigest()} 1 runs
 FUNCTION FLUSH; FUNCTION LOAD $one; FUNCTION DUMP; FUNCTION RESTORE $reply FLUSH; FUNCTION LOAD $two; FUNCTION DELETE two
 FCALL one 1 runs
-"""
-"""Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
-NEWER_WRITES = """
 HSET t4 a 1 b 2; HGETDEL t4 FIELDS 2 a c; HGETDEL t4 FIELDS 1 b
 HSETEX t5 FNX EX 9000 FIELDS 3 a 1 b 2 c 3; HSETEX t5 KEEPTTL FIELDS 1 a 4; HGETEX t5 PERSIST FIELDS 1 b
 HGETEX t5 EX 8000 FIELDS 1 b; HGETEX t5 EX 0 FIELDS 1 c
 SET u 1 IFNE 0 EX 9000; SET u 2 IFEQ 1 KEEPTTL GET; SET u 3 IFDNE 0000000000000000; DELEX u IFEQ 3
 """
-"""Commands that 0.5.0 lacks.  A master that has them passes them on as older commands."""
+"""Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
+NEWER_WRITES = ""
+"""Commands that the last release lacks.  A master of this tree passes them on as older commands."""
 MIGRATION = "; DUMP t; RESTORE-ASKING leaving 0 $reply; MIGRATE 127.0.0.1 {} leaving 0 20000"
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
 
@@ -125,9 +118,9 @@ def run(first, second, folder):
         [dying] = first.children
         replica = connect(start_redis(second, "replica", folder, *DIRECTIVES))
         ask(replica, f"REPLICAOF 127.0.0.1 {master.port}")
-        writes = WRITES
-        if first.commit not in [RELEASES[release] for release in BEFORE_0_6]:
-            writes += NEWER_WRITES + MIGRATION.format(start_redis(second, "target", folder))
+        writes = WRITES + MIGRATION.format(start_redis(second, "target", folder))
+        if first.commit is None:
+            writes += f";{NEWER_WRITES}"
         seen = write_everything(master, replica, writes)
         acknowledged = contents(master)
 
@@ -181,27 +174,8 @@ def run_cluster(old, new, folder):
 
 
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
-HISTORIES["a cluster reshards and fails over"] = History(run_cluster, too_old=BEFORE_0_6)
-GUARDS = [
-    # Only a node with `cluster-enabled yes` has a bus.
-    Guard(("bus *",), BEFORE_0_6, Bus),
-    # These are passed on as older commands.
-    Guard(("command hgetdel",), BEFORE_0_6, hashes.hgetdel),
-    Guard(("command hgetex",), BEFORE_0_6, hash_getex_setex.hgetex),
-    Guard(("command hsetex",), BEFORE_0_6, hash_getex_setex.hsetex),
-    Guard(("command delex",), BEFORE_0_6, strings.delex),
-    Guard(("command set: IF*",), BEFORE_0_6, strings.set_),
-    Guard(("command migrate",), BEFORE_0_6, Migration._finish),
-    Guard(("command restore-asking",), BEFORE_0_6, migrate.restore_asking),
-    # These releases know the four operations too, but their usage line does not name them.
-    Guard(tuple(f"command bitop: {name}" for name in ("AND", "OR", "XOR", "NOT")), BEFORE_0_9, bitmaps.bitop),
-    # The formats of Redis 8 are read, and never written.
-    Guard(
-        ("snapshot: newest=*", "snapshot types and opcodes: 2[678]", "snapshot types and opcodes: 243"),
-        BEFORE_0_6,
-        rdb.snapshot,
-    ),
-]
+HISTORIES["a cluster reshards and fails over"] = History(run_cluster)
+GUARDS = []
 PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",

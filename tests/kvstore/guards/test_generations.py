@@ -1,4 +1,4 @@
-"""Nodes of an older version send no generation, and count as originals."""
+"""A greeting without a generation counts as that of an original."""
 
 import pytest
 
@@ -7,5 +7,5 @@ from tests.kvstore.guards.stepped import RING, A, B
 
 
 @pytest.mark.parametrize(("generation", "is_kept_apart"), [(0, False), (1, True)])
-def test_only_a_copy_is_kept_apart_from_a_node_of_an_older_version(generation, is_kept_apart):
+def test_only_a_copy_is_kept_apart_from_a_greeting_without_a_generation(generation, is_kept_apart):
     assert bool(folder_objection(A, (RING, {}, (), generation), B, (RING, {}, ()))) == is_kept_apart

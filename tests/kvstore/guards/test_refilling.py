@@ -6,7 +6,7 @@ import pytest
 
 from kvstore.errors import StaleRing
 from kvstore.repair import transfer
-from kvstore.wire.peer import DIGESTS, HASHES, LARGE, PULL
+from kvstore.wire.peer import DIGESTS, HASHES, PULL
 from tests.kvstore.guards.stepped import KEY, RING, A, B, E, keys_of, stepped
 
 
@@ -77,14 +77,3 @@ async def test_a_batch_ends_with_the_copy_that_reaches_its_bytes(cluster, monkey
     for key in keys:
         cluster.write(bytes(1000), B, key=key)
     assert list(await cluster.nodes[A].peers.ask(B, PULL, keys)) == keys[:2]
-
-
-@stepped
-async def test_a_pull_that_got_no_answer_goes_on_with_a_node_that_cannot_name_its_large_copies(cluster):
-    """A node of an older release does not know that message."""
-    cluster.write(b"v", B)
-    del cluster.nodes[B].peers._answered_at_once[LARGE.name]
-    cluster.before(PULL, B, lambda _: cluster.silent.add(B))
-    cluster.before(LARGE, B, lambda _: cluster.silent.clear())
-    await cluster.nodes[A].anti_entropy.exchange(B, RING.version)
-    assert (cluster.held()[A], cluster.asked(PULL)) == ([b"v"], {B: 2})

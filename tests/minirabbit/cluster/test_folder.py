@@ -104,9 +104,17 @@ def test_a_member_and_a_single_node_refuse_each_others_folder(folder):
 
 def test_the_stored_form_of_the_file_stays_the_same(folder):
     stored = {"format": 1, "name": "a", "members": ["a", "b", "c"], "cluster_id": "x", "may_vote": True}
-    assert json.loads((folder / "member.json").read_bytes()) == stored | {"format": 2, "stopped_at": 0}
+    assert json.loads((folder / "member.json").read_bytes()) == stored | {"format": 5, "stopped_at": 0}
     (folder / "member.json").write_text(json.dumps(stored))
     assert opened(folder).may_vote
+
+
+@pytest.mark.parametrize(("before", "after"), [(2, 5), (4, 5), (5, 5), (6, 6)])
+def test_an_old_format_is_raised_at_once_and_the_fields_stay(folder, before, after):
+    stored = json.loads((folder / "member.json").read_bytes()) | {"stopped_at": 7}
+    (folder / "member.json").write_text(json.dumps(stored | {"format": before}))
+    opened(folder)
+    assert json.loads((folder / "member.json").read_bytes()) == stored | {"format": after}
 
 
 def test_a_journal_without_files_costs_the_vote(folder):

@@ -1,6 +1,6 @@
-"""A member writes only what the others can apply, and stops at an entry that it cannot apply itself.
+"""What a member's joins say, and how it stops at an entry that it cannot apply.
 
-tests/contracts/test_releases.py runs the real releases beside today's code.
+tests/contracts/test_releases.py runs the last release beside today's code.
 """
 
 import pytest
@@ -10,36 +10,29 @@ from minirabbit.cluster._state_machine import LEADER
 from minirabbit.cluster.changes import encode_change, first_changes, name_of
 from minirabbit.cluster.commands import pack
 from minirabbit.cluster.consensus import RAFT
-from minirabbit.cluster.log_format import BATCH_FORMAT, REJOIN_FORMAT, may_batch
+from minirabbit.cluster.log_format import LOG_FORMAT, SIZES_FORMAT
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
 from minirabbit.cluster.replica import ROTATE, join_settings
-from minirabbit.definitions.document import BadDefinitions, DefinitionFiles, items_of
+from minirabbit.definitions.document import DefinitionFiles
 from raft.frames import NEWER, UnknownEntry, encode
 from raft.messages import AppendEntries, Entry
 from tests.minirabbit.cluster.memory_cluster import QUORUM, commands_of
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes
-
-JOIN_OF = {"0.4.0": "join_whole", "0.5.0": "join_batch"}
 
 
 def policy(name, pattern, length, priority=0):
     return {"vhost": "/", "name": name, "pattern": pattern, "priority": priority, "definition": {"max-length": length}}
 
 
-def operator_policy(*fields):
-    return {"component": "operator_policy", "vhost": "/", "name": fields[0], "value": policy(*fields)}
-
-
 OVERLAPPING = {"policies": [policy("weak", ".*", 1), policy("strong", "^orders$", 100, priority=1)]}
-APART = {"policies": [policy("mails", "^mails$", 1), policy("strong", "^orders$", 100)]}
 
 
-def rejoin_as(node, release):
+def rejoin_as_0_16_0(node):
     """Let a node's latest join be the one that this release writes."""
-    settings = {name: value for name, value in join_settings(node.member.settings).items() if name != "log_format"}
+    settings = join_settings(node.member.settings) | {"log_format": SIZES_FORMAT}
     node.is_frozen = True
-    join = pack((settings, first_changes(node.broker, None, JOIN_OF[release])))
+    join = pack((settings, first_changes(node.broker, None, "join_whole")))
     node.cluster.append(SENDER.pack(node.id, node.cluster.random.getrandbits(60), 0) + join)
     node.cluster.settle()
 
@@ -62,69 +55,28 @@ def orders(cluster):
     return cluster.a.queue("orders")
 
 
-@pytest.mark.parametrize(("release", "older"), [("0.4.0", ["c"]), ("0.5.0", [])])
-def test_the_latest_join_of_a_member_tells_its_format_and_a_snapshot_keeps_it(cluster, release, older):
-    rejoin_as(cluster.c, release)
+def test_the_latest_join_of_a_member_tells_its_format_and_a_snapshot_keeps_it(cluster):
+    rejoin_as_0_16_0(cluster.c)
     cluster.b.member.restore(cluster.a.snapshot())
-    assert [node.member.members_before(BATCH_FORMAT) for node in (cluster.a, cluster.b)] == [older, older]
+    assert [node.member.members_before(LOG_FORMAT) for node in (cluster.a, cluster.b)] == [["c"], ["c"]]
 
 
 def test_a_member_that_is_down_or_has_never_joined_counts_as_older(cluster):
-    rejoin_as(cluster.c, "0.4.0")
+    rejoin_as_0_16_0(cluster.c)
     cluster.wait(6000)
-    assert (cluster.a.member.online, cluster.a.member.members_before(BATCH_FORMAT)) == ({1, 2}, ["c"])
-    assert cluster.start("b").member.members_before(BATCH_FORMAT) == ["a", "c"]
+    assert (cluster.a.member.online, cluster.a.member.members_before(LOG_FORMAT)) == ({1, 2}, ["c"])
+    assert cluster.start("b").member.members_before(LOG_FORMAT) == ["a", "c"]
 
 
 def test_an_upgraded_member_no_longer_counts_as_older(cluster):
-    rejoin_as(cluster.c, "0.4.0")
+    rejoin_as_0_16_0(cluster.c)
     cluster.start("c")
     cluster.settle()
-    assert cluster.a.member.members_before(BATCH_FORMAT) == []
+    assert cluster.a.member.members_before(LOG_FORMAT) == []
 
 
-@pytest.mark.parametrize(("release", "join"), JOIN_OF.items())
-def test_definitions_are_loaded_by_a_join_that_the_oldest_member_knows(cluster, orders, release, join):
-    rejoin_as(cluster.c, release)
-    assert (restart_with(cluster.b, APART), cluster.b.member.serving) == ([join], True)
-    assert len(cluster.a.broker.policies.of("/")) == 2
-
-
-def test_a_join_without_two_policies_is_one_that_every_release_knows(cluster):
-    assert [name_of(commands_of(node.proposed[0])[1]) for node in cluster] == ["join_whole"] * 3
-    assert restart_with(cluster.b, {"policies": APART["policies"][:1]}) == ["join_whole"]
-
-
-def test_overlapping_policies_take_effect_together_when_all_members_can_do_that(cluster, orders):
+def test_the_overlapping_policies_of_a_join_take_effect_together(cluster, orders):
     assert (restart_with(cluster.b, OVERLAPPING), orders.ready) == (["join_batch"], 3)
-
-
-def test_beside_0_4_0_overlapping_policies_refuse_the_start_and_drop_nothing(cluster, orders):
-    rejoin_as(cluster.c, "0.4.0")
-    assert (restart_with(cluster.b, OVERLAPPING), cluster.b.member.serving, orders.ready) == ([], False, 3)
-    assert cluster.b.member.refusal == (
-        "the policies 'weak' and 'strong' both concern queue 'orders', and c may still run 0.4.0, which could drop "
-        "messages between the two.  Finish the upgrade first, or set these policies one by one"
-    )
-
-
-def test_beside_0_4_0_a_node_starts_with_the_policies_that_the_cluster_has_already(cluster, orders):
-    restart_with(cluster.b, OVERLAPPING)
-    rejoin_as(cluster.c, "0.4.0")
-    assert (restart_with(cluster.b, OVERLAPPING), cluster.b.member.serving, orders.ready) == (["join_whole"], True, 3)
-
-
-@pytest.mark.parametrize(
-    "document",
-    [
-        {"parameters": [operator_policy("one", ".*", 1), operator_policy("other", ".*", 100, 1)]},
-        {"policies": [policy("strong", "^mails$", 100), policy("new", "^orders$", 100)]},  # `strong` leaves the queue
-    ],
-)
-def test_operator_policies_and_replaced_policies_overlap_too(cluster, orders, document):
-    restart_with(cluster.b, OVERLAPPING)
-    with pytest.raises(BadDefinitions, match="both concern queue 'orders'"):
-        may_batch(cluster.a.broker, items_of(document), ["c"])
 
 
 def pause(node):
@@ -140,16 +92,8 @@ def test_a_join_is_marked_only_if_it_has_a_transient_queue_to_keep(cluster):
     cluster.b.client().declare("exclusive", exclusive=True)
     cluster.b.client().declare("durable")
     cluster.c.client().declare("transient", durable=False)
-    assert [pause(cluster.b), pause(cluster.c)] == ["join_whole", "join_again"]
+    assert [pause(cluster.b), pause(cluster.c)] == ["join_batch", "join_again"]
     assert cluster.a.queue_names() == ["durable", "transient"]
-
-
-def test_beside_a_member_with_an_earlier_format_a_join_is_not_marked_and_drops_transient_queues(cluster, monkeypatch):
-    cluster.b.client().declare("transient", durable=False)
-    with monkeypatch.context() as patch:
-        patch.setattr("minirabbit.cluster.replica.LOG_FORMAT", BATCH_FORMAT)
-        pause(cluster.c)
-    assert (pause(cluster.b), cluster.a.queue_names()) == ("join_whole", [])
 
 
 def test_a_marked_join_brings_back_no_queue_of_a_member_that_was_declared_down(cluster):
@@ -228,10 +172,7 @@ def test_a_follower_exits_with_one_message_at_a_kind_of_entry_that_raft_does_not
     assert on_three_nodes(scenario) == [f"n2 stops, because entry 1 of the log has the unknown kind 7.  {NEWER}"]
 
 
-@pytest.mark.parametrize(("log_format", "kind"), [(BATCH_FORMAT, 0), (REJOIN_FORMAT, ROTATE)])
-def test_held_letters_are_rotated_only_if_all_members_know_that_entry(cluster, monkeypatch, log_format, kind):
-    monkeypatch.setattr("minirabbit.cluster.replica.LOG_FORMAT", log_format)
-    pause(cluster.c)
+def test_the_leader_rotates_held_letters_that_compete(cluster, monkeypatch):
     monkeypatch.setattr(cluster.a.replica, "has_competing_letters", lambda: True)
     cluster.a.member.let_time_pass()
-    assert SENDER.unpack_from(cluster.a.proposed[-1]) == (LEADER, 0, kind)
+    assert SENDER.unpack_from(cluster.a.proposed[-1]) == (LEADER, 0, ROTATE)

@@ -1,7 +1,7 @@
-"""The kinds of log entry and peer message that each part has, in this tree and in the recorded releases.
+"""The kinds of log entry and peer message that each part has, in this tree and in the last release.
 
 NAME.py reads them from the tables of the source.  Its function `kinds` returns {kind: details}.  A detail is one word, such
-as a version or a field.  The file must work with each recorded release, so it imports nothing from the tests.
+as a version or a field.  The file must work with that release too, so it imports nothing from the tests.
 
 kinds_COMMIT/NAME.txt has a line for each kind, and record.py writes it:
 

@@ -14,7 +14,7 @@ from minirabbit.queues.arguments import WITH_EFFECT
 from minirabbit.routing.routes import KINDS
 
 LEADERS = ("ROTATE", "UPGRADE")
-"""The kinds of the leader's own entries that some releases lack."""
+"""The kinds of the leader's own entries that came after the first cluster."""
 
 
 def arguments(function):
@@ -29,24 +29,18 @@ def constants(module, kind):
     return {name: value for name, value in vars(module).items() if name.isupper() and type(value) is kind}
 
 
-def joins():
-    """Up to 0.5.0, their names stood only in `apply_change`."""
-    named = [each for each in changes.apply_change.__code__.co_consts if str(each).startswith("join")]
-    return [*named, *getattr(changes, "JOINS", ())]
-
-
 def kinds():
     payloads = constants(member, bytes) | constants(consensus, bytes)
     stored = {name: value for name, value in vars(snapshots).items() if name.startswith("OF_")}
     return {
-        "hello": [f"version={links.VERSION}"],
+        "hello": [f"version={each}" for each in links.VERSIONS],
         **{f"payload {name}": [f"letter={letter.decode()}"] for name, letter in payloads.items()},
         **commands_of(Home, "link command"),
         **{f"error {each.__name__}": [f"number={number}"] for number, each in enumerate(commands.ERRORS)},
         **commands_of(replica.Replica, "command"),
         **{f"leader {name}": [f"number={number}"] for name, number in vars(replica).items() if name in LEADERS},
         **{f"change {name}": arguments(function) for name, function in changes.CHANGES.items()},
-        **{f"change {name}": [] for name in joins()},
+        **{f"change {name}": [] for name in changes.JOINS},
         **{f"section {name}": list(fields) for name, fields in SECTIONS.items()},
         "join setting": [*replica.JOIN_SETTINGS, *replica.LATER_SETTINGS],
         "method": sorted(handler.method.__name__ for handler in HANDLERS.values()),

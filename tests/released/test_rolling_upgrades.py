@@ -1,0 +1,150 @@
+"""Clusters of minirabbit and kvstore go from the last release to this tree, one node at a time, while clients write.
+
+test_kafka_rolling_upgrade.py does the same for minikafka.
+"""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from http.client import HTTPException
+from itertools import count
+from threading import Event
+
+import pika
+import pytest
+
+from lab.processes.child import ROOT, free_port
+from lab.processes.kv import Ports, http, is_member, node_command, stats_at
+from lab.processes.rabbit import rabbit_answers
+from tests.contracts.releases.nodes import DEADLINE_S, start, until
+from tests.contracts.releases.rabbit import PERSISTENT, QUORUM, THREE, Mixed
+from tests.released.sources import COMMITS, LAST_RELEASE, Source, released
+
+pytestmark = pytest.mark.slow
+PAUSE_S = 0.02
+WRITES_PER_STEP = 20
+
+
+@pytest.fixture
+def sources(tmp_path_factory):
+    """Yield the last release and this tree."""
+    old, new = released(COMMITS[LAST_RELEASE], tmp_path_factory), Source(ROOT)
+    yield old, new
+    for child in old.children + new.children:
+        child.kill()
+
+
+@contextmanager
+def writing(write, names):
+    """Call `write(name, value)` for each node in a thread of its own.  It returns true if the value was acknowledged.
+
+    Yield the acknowledged values of each node, and a function that waits until each node has acknowledged some more.
+    """
+    acknowledged = {name: [] for name in names}
+    is_over = Event()
+
+    def keep_writing(name):
+        for number in count():
+            if is_over.wait(PAUSE_S):
+                return
+            if write(name, value := f"{name}-{number}"):
+                acknowledged[name].append(value)
+
+    def wait_for_more():
+        wanted = {name: len(values) + WRITES_PER_STEP for name, values in acknowledged.items()}
+        until(lambda: all(len(acknowledged[name]) >= wanted[name] for name in names))
+
+    with ThreadPoolExecutor(len(names)) as pool:
+        writers = [pool.submit(keep_writing, name) for name in names]
+        try:
+            yield acknowledged, wait_for_more
+        finally:
+            is_over.set()
+            for writer in writers:
+                writer.result()
+
+
+def test_minirabbit_keeps_every_confirmed_message_and_then_refuses_the_release(sources, tmp_path):
+    old, new = sources
+    cluster = Mixed(tmp_path)
+    for name in cluster.names:
+        cluster.launch(name, old)
+    cluster.wait_for(*cluster.names)
+    for name in cluster.names:
+        with cluster.connected(name) as channel:
+            channel.queue_declare("quorum", durable=True, arguments=QUORUM)
+            channel.queue_declare(f"classic-{name}", durable=True)
+
+    def publish(name, value):
+        with suppress(
+            pika.exceptions.AMQPError, pika.adapters.utils.connection_workflow.AMQPConnectorException, OSError
+        ):
+            with cluster.connected(name) as channel:
+                for queue in "quorum", f"classic-{name}":
+                    channel.basic_publish("", queue, value, PERSISTENT, mandatory=True)
+            return True
+
+    with writing(publish, cluster.names) as (confirmed, wait_for_more):
+        wait_for_more()
+        for name in cluster.names:
+            cluster.replace(name, new)
+            wait_for_more()
+
+    def drain(queue):
+        with cluster.connected(THREE) as channel:
+            return {body.decode() for body in iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None)}
+
+    in_quorum_queue = drain("quorum")
+    for name, values in confirmed.items():
+        assert set(values) - in_quorum_queue == set()
+        assert set(values) - drain(f"classic-{name}") == set()
+    check_refused(cluster, old)
+
+
+def check_refused(cluster, old):
+    """Assert that the release can use neither the folder of THREE, nor an empty one."""
+    for name in cluster.names:
+        until(lambda name=name: "none can go back to 0.16.0" in cluster.children[name].log.read_text())
+    cluster.children[THREE].stop(DEADLINE_S)
+    cluster.launch(THREE, old)
+    until(lambda: not cluster.children[THREE].running)
+    assert "a later version has written it, in format 6" in cluster.children[THREE].last_lines()
+    (cluster.folder / THREE).rename(cluster.folder / "lost")
+    cluster.launch(THREE, old)
+    until(lambda: "its links have version 6, and ours have version 2" in cluster.children[THREE].log.read_text())
+    assert not rabbit_answers(cluster.ports[THREE])
+
+
+def test_kvstore_keeps_every_acknowledged_write(sources, tmp_path):
+    old, new = sources
+    names = ["a", "b", "c"]
+    ports = {name: Ports(free_port(), free_port(), free_port()) for name in names}
+
+    def launch(name, source):
+        command = node_command(name, tmp_path / name, ports[name], [] if name == "a" else [ports["a"].peer])
+        return start(source, name, command, tmp_path, lambda: is_member(ports[name].http))
+
+    def is_whole(name):
+        stats = stats_at(ports[name].http)
+        return stats and stats["ring_stable"] and stats["up"] == names
+
+    def ask(name, method, key, body=b""):
+        return http(
+            ("127.0.0.1", ports[name].http), method, f"/buckets/load/keys/{key}", body, {"Content-Type": "text/plain"}
+        )
+
+    def put(name, value):
+        with suppress(OSError, HTTPException):
+            return ask(name, "PUT", value, value.encode()).status == 204
+
+    children = {name: launch(name, old) for name in names}
+    until(lambda: all(map(is_whole, names)))
+    with writing(put, names) as (acknowledged, wait_for_more):
+        wait_for_more()
+        for name in names:
+            children[name].stop(DEADLINE_S)
+            launch(name, new)
+            until(lambda: all(map(is_whole, names)))
+            wait_for_more()
+
+    for name, values in acknowledged.items():
+        assert [value for value in values if ask(name, "GET", f"{value}?r=all").body != value.encode()] == []
