@@ -1,7 +1,7 @@
 """The classes with which releases/NAME.py says how a server runs beside the last release.  It declares these names:
 
 HISTORIES      {name: History}, or an `Exempt` if the server's nodes neither talk nor share a store
-GUARDS         [Guard] for the kinds (tests/released/kinds/NAME.py) in which this tree differs from that release; may be absent
+GUARDS         [Guard] for the kinds (tests/released/kinds/NAME.py) in which this tree differs from it; may be absent
 PLANTED_BUGS   {name: Misread}, at least one if there are histories
 
 A pattern is one of `fnmatch`.  It is matched with "KIND" and with "KIND: DETAIL".

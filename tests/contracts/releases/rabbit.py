@@ -230,7 +230,6 @@ HISTORIES = {
         rolling_upgrade,
         covers=("command *", "change *"),
         left_out={
-            "change join": "no release after 0.3.0 writes it",
             "change join_again": "only a member that has paused writes it, and these must not pause",
         },
     )
