@@ -138,7 +138,9 @@ def redis_cluster(rounds: int, requests: int) -> None:
 @click.option("--quick", is_flag=True, help=f"{ROUGH}  It takes 6 to 15 minutes.")
 @click.option("--rounds", type=COUNT, help="How often each server is measured after its warm-up (3).")
 @click.option("--seconds", type=SECONDS, help="How long a row is measured (4).")
-@click.option("--rows", default="", help=ONLY + "librdkafka,compacted,full,10,1,small,consume,latency,move,3-full ...")
+@click.option(
+    "--rows", default="", help=ONLY + "librdkafka,compacted,full,10,consume,latency,synced-1,commits,move ..."
+)
 @click.option("--servers", default="", help=ONLY + "kafka,mini,floor.")
 @click.option("--tls", is_flag=True, help="Measure only what TLS costs.  The rows are then librdkafka,single.")
 @json_option

@@ -3,6 +3,7 @@
     a real client     librdkafka with its defaults produces records of 1 KB, and then consumes them
     compacted         the same client with lz4, and short records with keys and headers for a compacted topic
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
+    synced            librdkafka produces and commits offsets, and the broker answers only after an fsync (synced.py)
     two brokers       a topic moves from one to the other, as fast as it can and under a throttle
     three brokers     producers with replication factor 3, acks=all
     a crowd           one producer that writes to 1,000 partitions in turn, beside 1,000 connections
@@ -23,10 +24,20 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from lab.bench.kafka import driver, keyed
+from lab.bench.kafka import driver, keyed, synced
 from lab.bench.kafka.driver import Measured
 from lab.bench.kafka.moves import move_all
-from lab.bench.kafka.servers import CONTESTANTS, FLOOR, REAL, Contestant, resident_mb, restart_seconds, wait_gone
+from lab.bench.kafka.servers import (
+    CONTESTANTS,
+    EACH_FSYNC,
+    FLOOR,
+    NO_FSYNC,
+    REAL,
+    Contestant,
+    resident_mb,
+    restart_seconds,
+    wait_gone,
+)
 from lab.bench.kafka.warm_up import COLD, DROPPED, WARM, becomes_steady
 from lab.bench.machine import facts, with_cpu
 from lab.bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
@@ -40,6 +51,7 @@ from mini_former import keep_former_names
 MB = 1_000_000
 VOLUME = 1000 * MB  # written by all brokers together while a row is measured, at most
 REQUESTS_MAX = 100_000  # a second: more than any server handles
+SYNCED_BYTES_MAX = 250 * MB  # what a synced row writes at most, for each second that it may take
 FILL_BYTES = 300 * MB  # the size of the topic that consumers read, or that moves
 THROTTLE = 10 * MB  # a second
 THROTTLED_S = 10  # Kafka averages a rate over about this time
@@ -47,6 +59,8 @@ BROKERS = {1: "one broker", 2: "two brokers", 3: "three brokers"}
 GONE_DEADLINE_S = 10.0
 CLIENT_BYTES, CLIENT_DEADLINE_S = 50 * MB, 60.0  # within librdkafka's buffers, at whose limits it pauses
 REST_S = 1.0  # after a start, before memory is read
+SYNCED = f"Each response waits for an fsync: Apache Kafka has {EACH_FSYNC}, and minikafka has its defaults."
+NOT_SYNCED = f"Unless a table says so, no response waits for an fsync: the brokers have {', '.join(NO_FSYNC)}."
 
 
 @dataclass(frozen=True)
@@ -55,15 +69,20 @@ class Row:
 
     key: str  # for --rows
     text: str
-    kind: str  # client, produce, latency, consume, crowd, start, move, throttle
+    kind: str  # client, produce, latency, consume, crowd, start, move, throttle, synced, commits
     brokers: int = 1
     records: int = 1  # in each batch; a request has one batch
     size: int = 1024  # of a value, in bytes
     connections: int = 4  # to each broker
-    in_flight: int = 5  # of each connection; a producer's default
+    in_flight: int = 5  # requests of each connection, as a producer's default; in a synced row, records
     partitions: int = 6
     idempotent: bool = False
     compacted: bool = False  # see keyed.py
+
+    @property
+    def is_synced(self) -> bool:
+        """Whether the brokers answer only after an fsync."""
+        return self.kind in ("synced", "commits")
 
     @property
     def load(self) -> list[str]:
@@ -107,6 +126,11 @@ ROWS = (
     Row("3-start", "start to metadata, idle memory", "start", 3),
     Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
     Row("compacted", "130 bytes, by lz4 into a compacted topic and back", "client", size=130, compacted=True),
+    Row("synced-1", "1 KB, a stream to 1 partition", "synced", partitions=1, in_flight=synced.STREAM),
+    Row("synced-100", "1 KB, a stream to 100 partitions", "synced", partitions=100, in_flight=synced.STREAM),
+    Row("window-1", "1 KB, 100 in flight to 1 partition", "synced", partitions=1, in_flight=100),
+    Row("window-100", "1 KB, 100 in flight to 100 partitions", "synced", partitions=100, in_flight=100),
+    Row("commits", "offset commits, one in flight", "commits", partitions=1),
 )
 
 
@@ -121,7 +145,7 @@ class Figures(Samples):
     start_ms: list[float] = field(default_factory=list)
     memory_mb: list[float] = field(default_factory=list)  # of each broker
     rate_percent: list[float] = field(default_factory=list)  # of the throttle
-    cpu_us: list[float] = field(default_factory=list)  # of the broker, for each record of a real client
+    cpu_us: list[float] = field(default_factory=list)  # of the broker, for each record or commit of a real client
 
 
 @dataclass
@@ -161,10 +185,13 @@ def run(
     for brokers in BROKERS:
         able = [contestant for contestant in contestants if brokers in contestant.sizes]
         here = [row for row in rows if row.brokers == brokers]
-        loads = [row for row in here if row.kind not in ("crowd", "start")]
+        loads = [row for row in here if row.kind not in ("crowd", "start") and not row.is_synced]
         crowds = [row for row in here if row.kind == "crowd"]
         if loads or crowds:
             measure_loads(results, brokers, [loads, crowds], able, size, note)
+        if synced_rows := [row for row in here if row.is_synced]:
+            syncing = [replace(each, start=each.start_synced) for each in able if each.start_synced]
+            measure_loads(results, brokers, [synced_rows], syncing, size, note)
         for row in here:
             if row.kind == "start":
                 measure_starts(results, row, able, size, note)
@@ -278,6 +305,26 @@ def through_a_client(
     figures.add(rates=count / took_s, cpu_ms=1000 * cpu_s / (CLIENT_BYTES / MB), cpu_us=1e6 * cpu_s / count)
 
 
+def synced_writes(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
+    """Let librdkafka produce to a new topic for `seconds`, or commit its offsets."""
+    with a_topic(kafka, topic, row):
+        if row.kind == "commits":
+            timed = synced.commit(kafka, topic, seconds)
+        else:
+            volume = min(VOLUME, int(seconds * SYNCED_BYTES_MAX))
+            touch_memory(volume)
+            timed = synced.produce(
+                kafka,
+                topic,
+                partitions=row.partitions,
+                size=row.size,
+                window=row.in_flight,
+                seconds=seconds,
+                most=volume // row.size,
+            )
+    figures.add(rates=timed.writes / timed.seconds, cpu_us=1e6 * timed.cpu_s / timed.writes)
+
+
 def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
     """Fill a topic on broker 1, and move it to broker 2."""
     throttle = THROTTLE if row.kind == "throttle" else 0
@@ -351,6 +398,8 @@ MEASURE = {
     "crowd": crowd,
     "move": move,
     "throttle": move,
+    "synced": synced_writes,
+    "commits": synced_writes,
 }
 
 
@@ -404,6 +453,8 @@ def aims(row: Row) -> tuple[Aim, ...]:
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
         "move": (Aim("rates", 1, True, REAL.name),),
         "throttle": (Aim("rate_percent", 80, True), Aim("rate_percent", 120)),
+        "synced": (Aim("rates", 2, True, REAL.name),),
+        "commits": (Aim("rates", 2, True, REAL.name),),
         "crowd": (Aim("p99_ms", 10),),
         "start": (Aim("start_ms", 500 if one else 2000), Aim("memory_mb", 60)),
     }[row.kind]
@@ -414,11 +465,15 @@ def lines(results: Results) -> list[str]:
     method = f"Medians of {results.rounds} interleaved rounds after a warm-up, of at most {results.seconds:g} s a row."
     if any(name == REAL.name for _, name in results.warm_up):
         method += f" {WARM if results.warms_jvm else COLD}"
-    out = heading(f"{method} Producers use acks=all.", results.absent, results.faults)
+    method += " Producers use acks=all."
+    measured_keys = {key for key, _ in results.figures}
+    if any(row.key in measured_keys and not row.is_synced for row in ROWS):
+        method += f" {NOT_SYNCED}"
+    out = heading(method, results.absent, results.faults)
     for brokers in BROKERS:
         rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()
         compacted: dict[str, Line] = {}
-        for row in (row for row in ROWS if row.brokers == brokers):
+        for row in (row for row in ROWS if row.brokers == brokers and not row.is_synced):
             measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
             if row.compacted:
                 compacted[row.text] = compared(measured, "cpu_us", REAL.name) | judged(measured, *aims(row))
@@ -437,7 +492,18 @@ def lines(results: Results) -> list[str]:
         has_memory = any(any(line.values()) for title, line in others.items() if "memory" in title)
         shown = "times, and the memory of each broker" if has_memory else "times"
         out += table(f"With {brokers_text(brokers)}: {shown}.", others)
-    return out
+    return out + synced_table(results)
+
+
+def synced_table(results: Results) -> list[str]:
+    """Return the table of the rows in which the brokers answer only after an fsync."""
+    rates = {}
+    for row in (row for row in ROWS if row.is_synced):
+        measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
+        rates[row.text] = compared(measured, "rates", REAL.name)
+        rates[row.text] |= medians(measured, "cpu_us", "CPU µs") | judged(measured, *aims(row))
+    caption = "With one broker and librdkafka: records or commits a second, and the broker's CPU time for each."
+    return table(f"{caption} {SYNCED}", rates)
 
 
 def as_json(results: Results) -> dict[str, Any]:

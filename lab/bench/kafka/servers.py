@@ -1,7 +1,8 @@
 """The servers of `mini bench kafka`: Apache Kafka and ours, with up to three brokers, and the baseline, with one.
 
 Kafka and ours get the same properties.  They have one log folder, and remove deleted topics at once, because a run
-writes gigabytes.  Neither waits for an fsync, which is Kafka's default and not ours.  Everything else is at its default.
+writes gigabytes.  In most rows neither waits for an fsync, which is Kafka's default and not ours.  In the synced rows
+both do, which is our default and not Kafka's.  Everything else is at its default.
 All contestants of a round are up together, and idle while another is measured.  An idle JVM uses one or two
 percent of a core.
 """
@@ -26,12 +27,14 @@ from lab.processes.kafka import (
 from lab.processes.peer import running
 from mini_infra.fast_settings import FAST_SETTINGS
 
-OVERRIDES = (
+QUICK_DELETION = (
     "log.segment.delete.delay.ms=500",
     "log.retention.check.interval.ms=1000",  # ours removes deleted folders at this interval
     "log.initial.task.delay.ms=500",  # Kafka removes its first ones after this delay
-    *(f"{name}={value}" for name, value in FAST_SETTINGS["kafka"].items()),
 )
+NO_FSYNC = tuple(f"{name}={value}" for name, value in FAST_SETTINGS["kafka"].items())
+OVERRIDES = (*QUICK_DELETION, *NO_FSYNC)
+EACH_FSYNC = "log.flush.interval.messages=1"
 KAFKAS_DEFAULTS = ("offsets.topic.num.partitions=50", "transaction.state.log.num.partitions=50")
 """A cluster for tests has fewer partitions in its internal topics."""
 START_DEADLINE_S = 60.0
@@ -45,6 +48,7 @@ class Contestant:
     name: str
     start: Callable[[int], AbstractContextManager[Kafka]]
     sizes: tuple[int, ...] = (1, 2, 3)  # of clusters it can form
+    start_synced: Callable[[int], AbstractContextManager[Kafka]] | None = None  # brokers that answer after an fsync
 
 
 @contextmanager
@@ -116,7 +120,15 @@ def resident_mb(kafka: Kafka) -> float:
     return sum(machine.resident_mb(node.child) for node in kafka.nodes) / len(kafka.nodes)
 
 
-REAL = Contestant("kafka", lambda size: kafka_cluster(size, *OVERRIDES, jvm=MEASURING))
-OURS = Contestant("mini", lambda size: mini_cluster(size, *OVERRIDES))
+REAL = Contestant(
+    "kafka",
+    start=lambda size: kafka_cluster(size, *OVERRIDES, jvm=MEASURING),
+    start_synced=lambda size: kafka_cluster(size, *QUICK_DELETION, EACH_FSYNC, jvm=MEASURING),
+)
+OURS = Contestant(
+    "mini",
+    start=lambda size: mini_cluster(size, *OVERRIDES),
+    start_synced=lambda size: mini_cluster(size, *QUICK_DELETION),
+)
 FLOOR = Contestant("floor", floor, sizes=(1,))
 CONTESTANTS = (REAL, OURS, FLOOR)

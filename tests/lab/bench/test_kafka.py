@@ -44,6 +44,33 @@ def test_librdkafka_is_measured_on_ours(monkeypatch, key):
 
 
 @pytest.mark.slow
+def test_the_synced_rows_are_measured_on_a_broker_with_our_defaults(monkeypatch):
+    settings = []
+    monkeypatch.setattr(kafka, "VOLUME", kafka.MB)
+    monkeypatch.setattr(
+        kafka,
+        "wait_gone",
+        lambda broker, *_: settings.append((broker.nodes[0].directory / "server.properties").read_text()),
+    )
+    keys = ["synced-1", "window-100", "commits"]
+    results = kafka.run(Size(rounds=0, seconds=0.1), [BY_KEY[key] for key in keys], [OURS, FLOOR])
+    assert (results.faults, results.absent) == ([], {})
+    assert set(results.warm_up) == {(key, "mini") for key in keys}
+    assert all(figures.rates[0] > 0 for figures in results.warm_up.values())
+    assert settings
+    assert not any("log.flush" in text for text in settings)
+
+
+@pytest.mark.parametrize(
+    "key, said, not_said", [("commits", kafka.SYNCED, kafka.NOT_SYNCED), ("full", kafka.NOT_SYNCED, kafka.SYNCED)]
+)
+def test_a_report_says_whether_the_brokers_waited_for_an_fsync(key, said, not_said):
+    report = " ".join(kafka.lines(Results(1, 1.0, {(key, "mini"): Figures(rates=[1.0])})))
+    assert said in report
+    assert not_said not in report
+
+
+@pytest.mark.slow
 def test_the_command_measures_each_row_with_tls_and_without(tmp_path, monkeypatch):
     monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB // 10)
     monkeypatch.setattr(kafka, "wait_gone", lambda *_: None)
@@ -107,6 +134,7 @@ def test_rates_are_judged_by_kafka_and_by_the_baseline():
         "rate >=1.5 of kafka SHORT, rate >=0.5 of floor SHORT"
     )
     assert judged("consume", "rates", mini=90.0, kafka=100.0).endswith("rate >=0.9 of kafka ok")
+    assert judged("synced-1", "rates", mini=199.0, kafka=100.0).endswith("rate >=2 of kafka SHORT")
     assert judged("3-10", "rates", mini=129.0, kafka=100.0).endswith("rate >=1.3 of kafka SHORT")
 
 
