@@ -1,7 +1,7 @@
 """An fsync of a folder, which makes its file names durable, without blocking the event loop.
 
 `Disk.fsync_dir` blocks for milliseconds.  A server that creates or removes files while it serves clients therefore
-calls it in the executor where `RealDisk` runs its other fsyncs.  A simulated disk needs no executor.
+calls it in the threads where `RealDisk` runs its other fsyncs.  A simulated disk needs no thread.
 
 Next: minirabbit/store/log_end.py prepares the next file of a log this way before it needs it.
 """
@@ -10,17 +10,22 @@ from __future__ import annotations
 
 import asyncio
 import posixpath
+from functools import partial
 
 from durable.disk import Disk
-from durable.real_disk import RealDisk
+from durable.real_disk import RealDisk, wake
 from durable.reserve import ReservingDisk
 
 
 def fsync_dir_soon(disk: Disk, folder: str) -> asyncio.Future[None]:
     """Begin to make all names that `folder` has now durable.  The future ends when they are, or raises OSError."""
     real_disk = disk.wrapped if isinstance(disk, ReservingDisk) else disk
-    executor = real_disk.executor() if isinstance(real_disk, RealDisk) else None
-    return asyncio.get_running_loop().run_in_executor(executor, disk.fsync_dir, folder)
+    loop = asyncio.get_running_loop()
+    if not isinstance(real_disk, RealDisk):
+        return loop.run_in_executor(None, disk.fsync_dir, folder)
+    done: asyncio.Future[None] = loop.create_future()
+    real_disk.threads().run(partial(disk.fsync_dir, folder), partial(wake, done))
+    return done
 
 
 def ignores_case(disk: Disk, path: str) -> bool:

@@ -119,6 +119,7 @@ ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
+    "durable/fsync_threads.py",  # its threads for fsync
     "durable/freeing.py",  # its thread that closes deleted files
     "durable/mapped_file.py",  # its views
     "durable/system.py",  # its syncs and locks

@@ -7,7 +7,7 @@ is reopened on demand.  One cache serves all logs of a broker.
 from collections import OrderedDict, deque
 
 from durable.disk import Disk, File
-from durable.real_disk import FSYNC_THREADS
+from durable.fsync_threads import FSYNC_THREADS
 from serving.reserved_files import reserve
 
 RESERVED_FILES = 2 * FSYNC_THREADS

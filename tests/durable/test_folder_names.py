@@ -27,6 +27,8 @@ async def test_a_disk_with_a_reserve_uses_the_threads_for_fsync_too(tmp_path):
     """The default executor has only a few threads, so a hundred new folders would wait for each other."""
     real_disk = RealDisk()
     disk = ReservingDisk(real_disk, [], 0, lambda path: 0.0)
-    disk.fsync_dir = lambda folder: threading.current_thread().name
-    assert (await fsync_dir_soon(disk, str(tmp_path))).startswith("fsync")
+    names = []
+    disk.fsync_dir = lambda folder: names.append(threading.current_thread().name)
+    await fsync_dir_soon(disk, str(tmp_path))
+    assert names == ["fsync"]
     real_disk.close()

@@ -1,6 +1,5 @@
 """Wraps the functions through which a process reaches its sockets, its disk and its log, and notes each effect."""
 
-import asyncio
 import itertools
 import logging
 import os
@@ -12,6 +11,7 @@ from contextvars import ContextVar
 from functools import partial
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
+from durable.fsync_threads import FsyncThreads
 from durable.real_disk import RealDisk, RealFile
 
 from .steps import Recorder
@@ -135,15 +135,18 @@ def watch_disk(recorder: Recorder) -> None:
     def changed(kind: str, _result: None, file: RealFile, *_: object) -> None:
         recorder.note(kind, file.path)
 
-    def fsync_ended(original: Callable[..., None], file: RealFile, ended: asyncio.Future[None], *rest: object) -> None:
-        has_failed = ended.cancelled() or ended.exception()
-        recorder.note("fsync failed" if has_failed else "fsync done", file.path)
-        original(file, ended, *rest)  # this may start the next fsync
+    def fsync_ended(original: Callable[..., None], file: RealFile, served: object, error: Exception | None) -> None:
+        recorder.note("fsync failed" if error else "fsync done", file.path)
+        original(file, served, error)  # this may start the next fsync
+
+    def run(original: Callable[..., None], threads: FsyncThreads, call: Callable[[], None], then: object) -> None:
+        original(threads, recorder.in_thread(call), then)
 
     after(RealFile, "append", written)
     after(RealFile, "truncate", partial(changed, "truncate"))
     after(RealFile, "_begin_fsync", partial(changed, "fsync starts"))
     wrap(RealFile, "_fsync_ended", fsync_ended)
+    wrap(FsyncThreads, "run", run)
     after(RealFile, "fsync_now", partial(changed, "fsync done"))
     after(RealDisk, "fsync_dir", lambda _result, _disk, path: recorder.note("fsync folder", str(path)))
     after(RealDisk, "rename", lambda _result, _disk, _old, new: recorder.note("rename to", str(new)))
