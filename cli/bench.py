@@ -1,6 +1,7 @@
 """`mini bench ...`: each command measures one of our servers beside the real one, in the same run."""
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
@@ -59,8 +60,8 @@ def show(lines: Iterable[str]) -> None:
     click.echo("\n".join(lines))
 
 
-def show_and_save(benchmark: ModuleType, results: object, json_file: Path | None) -> None:
-    show(benchmark.lines(results))
+def show_and_save(benchmark: ModuleType, results: object, json_file: Path | None, **layout: bool) -> None:
+    show(benchmark.lines(results, **layout))
     if json_file:
         json_file.write_text(json.dumps(benchmark.as_json(results), indent=1) + "\n")
 
@@ -80,7 +81,7 @@ def bench(no_aims: bool = False) -> None:
     "--quick", is_flag=True, help="Send a fifth of the requests.  The figures are rough.  It takes 4 to 10 minutes."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
-@click.option("--only-jobs", is_flag=True, help="Measure only scripts, a large set, and commands that compute.")
+@click.option("--only-jobs", is_flag=True, help="Measure only the scripts of job queues and rate limiters.")
 @click.option("--settings", is_flag=True, help="Measure instead what maxmemory, a password and other settings cost.")
 @json_option
 def redis(
@@ -101,6 +102,48 @@ def redis(
         show_and_save(benchmark, benchmark.run(size, note, only_jobs), json_file)
 
 
+@bench.command("redis-commands", context_settings={"show_default": True})
+@rounds_option(5)
+@click.option("--cells", metavar="REGEX", default="", help="Only the cells whose name or family matches: 'BITOP|^geo'.")
+@click.option("--all", "all_cells", is_flag=True, help="Print all cells, and not only the worst.")
+@click.option("--seed", default=1, help="Another seed gives other data.")
+@click.option("--scale", default=1.0, type=click.FloatRange(0.2, 5), help="Make all values so many times as large.")
+@click.option(
+    "--other-mini",
+    type=click.Path(exists=True, dir_okay=False, executable=True, resolve_path=True),
+    help="The command `mini` of another version, which is measured in the same rounds.",
+)
+@json_option
+def redis_commands(
+    rounds: int, cells: str, all_cells: bool, seed: int, scale: float, other_mini: str | None, json_file: Path | None
+) -> None:
+    """Measure the CPU time of each data command in miniredis and redis-server, and compare their replies."""
+    from lab.bench.redis.commands import report, sweep
+    from lab.bench.redis.commands.cells import CELLS
+
+    try:
+        pattern = re.compile(cells)
+    except re.error as error:
+        raise click.BadParameter(f"not a regular expression: {error}", param_hint="--cells") from None
+    chosen = [cell for cell in CELLS if pattern.search(cell.name) or pattern.search(cell.family)]
+    if not chosen:
+        raise click.BadParameter("no cell matches; a name looks like 'GET string, large'", param_hint="--cells")
+    results = sweep.run(chosen, rounds, seed, scale, note, other_mini)
+    show_and_save(report, results, json_file, all_cells=all_cells)
+    if results.faults:
+        raise click.ClickException("a cell has failed; see FAULT at the top of the report")
+
+
+@bench.command("redis-fsync")
+@rounds_option(5)
+@click.option("--requests", default=1000, show_default=True, type=COUNT, help="The SETs of each client in a round.")
+def redis_fsync(rounds: int, requests: int) -> None:
+    """Measure the SETs of miniredis and redis-server if both sync their append-only file before each reply."""
+    from lab.bench.redis import fsync as benchmark
+
+    show(benchmark.run(rounds, requests, note))
+
+
 @bench.command("redis-replication", context_settings={"show_default": True})
 @rounds_option(3)
 @click.option("--requests", default=100_000, type=COUNT, help="SETs without a pipeline; five times as many with one.")
@@ -116,7 +159,7 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
 @rounds_option(3)
 @click.option("--rows", default="", help=ONLY + "json,sessions,hashes,lists,sets,sorted-sets,stream,migrate.")
 def redis_data(rounds: int, rows: str) -> None:
-    """Measure miniredis and redis-server on an application's data: writes, snapshots, starts and MIGRATE."""
+    """Measure miniredis and redis-server on an application's data: writes, a start from them, and MIGRATE."""
     from lab.bench.redis import stored_data as benchmark
 
     show(benchmark.run(named(rows, {name: name for name in benchmark.ROWS}, "--rows"), rounds, note))

@@ -12,7 +12,7 @@ from miniredis.command import DENYOOM, FAST, READONLY, TOUCHES_ARBITRARY_KEYS, W
 from miniredis.commands import scanning
 from miniredis.errors import NoSuchKey, RedisError
 from miniredis.introspection.help import add_help
-from miniredis.keyspace.glob import matches
+from miniredis.keyspace.glob import matching
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
 from miniredis.values import TYPES, duplicate, encoding
 from miniredis.wire.replies import OK, Status
@@ -76,8 +76,7 @@ def type_(db: Database, key: bytes) -> Status:
 @command("KEYS pattern", READONLY)
 def keys(db: Database, pattern: bytes) -> list[bytes]:
     """List every key that matches a glob pattern.  Unlike SCAN, this can hold up other clients.  O(N) in all keys."""
-    everything = pattern == b"*"
-    found = [key for key in list(db.values) if everything or matches(pattern, key)]
+    found = matching(pattern, db.values)
     if db.expires:
         found = [key for key in found if not db.peek_expired(key)]
     return found
@@ -91,9 +90,7 @@ def scan(db: Database, cursor: bytes, *words: bytes) -> list[object]:
     next_cursor, names = scanning.scan_buckets(db.scan, start, options.count)
 
     found = []
-    for name in names:
-        if not options.fits(name):
-            continue
+    for name in matching(options.pattern, names):
         value = db.peek(name)
         if value is None:  # the key has expired
             continue
@@ -253,28 +250,28 @@ def _expire(
     db: Database, name: str, key: bytes, text: bytes, unit_ms: int, since_ms: int, options: tuple[bytes, ...]
 ) -> int:
     """Let `key` expire `text` units after `since_ms`, and return 1 if the time was set.  `name` is the command's."""
-    conditions = _expire_conditions(options)
+    conditions = _expire_conditions(options) if options else None
     duration_ms = integer(text) * unit_ms
     if not INT64_MIN <= duration_ms <= INT64_MAX - since_ms:
         raise RedisError(f"ERR invalid expire time in '{name}' command")
     at_ms = since_ms + duration_ms
     if db.find_to_write(key) is None:
         return 0
-    current_ms = db.expires_at(key)
-
-    # Do nothing if a condition fails.  For GT and LT, a key without an expiry has an infinite time to live.
-    if current_ms is None:
-        if b"XX" in conditions or b"GT" in conditions:
-            return 0
-    else:
-        if b"NX" in conditions:
-            return 0
-        if b"GT" in conditions and at_ms <= current_ms:
-            return 0
-        if b"LT" in conditions and at_ms >= current_ms:
-            return 0
+    if conditions and not _conditions_hold(conditions, db.expires_at(key), at_ms):
+        return 0
     db.let_expire(key, at_ms, *options)
     return 1
+
+
+def _conditions_hold(conditions: set[bytes], current_ms: int | None, at_ms: int) -> bool:
+    """Return whether an expiry may change from `current_ms` to `at_ms`.  For GT and LT, no expiry counts as infinite."""
+    if current_ms is None:
+        return b"XX" not in conditions and b"GT" not in conditions
+    if b"GT" in conditions:
+        return at_ms > current_ms
+    if b"LT" in conditions:
+        return at_ms < current_ms
+    return b"NX" not in conditions
 
 
 def _expire_conditions(options: tuple[bytes, ...]) -> set[bytes]:

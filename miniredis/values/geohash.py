@@ -61,8 +61,9 @@ class Cell(NamedTuple):
     @property
     def scores(self) -> tuple[int, int]:
         """The first score inside the cell, and the first score after it."""
-        shift = 2 * (STEPS - self.step)
-        return self.bits << shift, (self.bits + 1) << shift
+        size = 4 ** (STEPS - self.step)
+        first = interleaved(self.x, self.y) * size
+        return first, first + size
 
     def moved(self, east: int, north: int) -> Cell:
         """Return the cell that is `east` and `north` cells away.  The map wraps around.
@@ -76,30 +77,32 @@ class Cell(NamedTuple):
 
     @property
     def area(self) -> Area:
-        side = 1 << self.step
-        return Area(
-            WORLD.west + self.x / side * (WORLD.east - WORLD.west),
-            WORLD.south + self.y / side * (WORLD.north - WORLD.south),
-            WORLD.west + (self.x + 1) / side * (WORLD.east - WORLD.west),
-            WORLD.south + (self.y + 1) / side * (WORLD.north - WORLD.south),
-        )
+        x, y, step = self
+        west = _edge(x, step, LONGITUDE_MAX)
+        south = _edge(y, step, LATITUDE_MAX)
+        east = _edge(x + 1, step, LONGITUDE_MAX)
+        north = _edge(y + 1, step, LATITUDE_MAX)
+        return Area(west, south, east, north)
 
 
-_SPREAD = ((16, 0x0000FFFF0000FFFF), (8, 0x00FF00FF00FF00FF), (4, 0x0F0F0F0F0F0F0F0F), (2, 0x3333333333333333),
-           (1, 0x5555555555555555))  # fmt: skip
-"""(shift, mask) for `_spread`.  Each step halves the groups of bits that are still adjacent."""
-
-
-def _spread(number: int) -> int:
-    """Return the low 32 bits of `number`, with a zero bit before each."""
-    for shift, mask in _SPREAD:
-        number = (number | (number << shift)) & mask
-    return number
+def _edge(index: int, step: int, limit: float) -> float:
+    """Return the coordinate at which the cell `index` begins, on an axis from -`limit` to `limit`."""
+    return -limit + index / (1 << step) * (2 * limit)
 
 
 def interleaved(x: int, y: int) -> int:
     """Return a number whose bits are those of `x` and `y` in turn.  This is also called Z-order, or a Morton code."""
-    return (_spread(x) << 1) | _spread(y)
+    # To read binary digits in base 4 puts a zero bit before each of them.
+    return (int(f"{x:b}", 4) << 1) | int(f"{y:b}", 4)
+
+
+X_BITS = interleaved(0xFFFF_FFFF, 0)
+Y_BITS = interleaved(0, 0xFFFF_FFFF)
+WHOLE_MAP = (0, X_BITS | Y_BITS)  # the scores of two corners between which every location lies
+
+# A byte of a score has four bits of x and four of y, which is one hexadecimal digit of each.
+_X_DIGIT = b"".join(b"%x" % int(f"{byte:08b}"[0::2], 2) for byte in range(256))
+_Y_DIGIT = b"".join(b"%x" % int(f"{byte:08b}"[1::2], 2) for byte in range(256))
 
 
 def cell_at(longitude: float, latitude: float, step: int = STEPS, world: Area = WORLD) -> Cell:
@@ -118,16 +121,16 @@ def encode(longitude: float, latitude: float) -> int:
 def decode(score: float) -> tuple[float, float]:
     """Return (longitude, latitude) of the centre of the cell with this `score`.  An infinite score counts as 0."""
     bits = int(score) & 0xFFFF_FFFF_FFFF_FFFF if isfinite(score) else 0
-    digits = f"{bits:064b}"  # the bits of x and y alternate
-    x = int(digits[::2], 2)
-    y = int(digits[1::2], 2)
+    data = bits.to_bytes(8)
+    x = int(data.translate(_X_DIGIT), 16)
+    y = int(data.translate(_Y_DIGIT), 16)
     return _centre(x, LONGITUDE_MAX), _centre(y, LATITUDE_MAX)
 
 
 def _centre(index: int, limit: float) -> float:
     """Return the centre of the smallest cell number `index` on an axis from `-limit` to `limit`, in degrees.
 
-    This is the arithmetic of `Cell.area`.  A search decodes hundreds of scores, so no Cell is built.
+    This is the arithmetic of `_edge`.  A search decodes hundreds of scores, so it saves those two calls.
     """
     low = -limit + index / SIDE * (2 * limit)
     high = -limit + (index + 1) / SIDE * (2 * limit)
@@ -241,6 +244,26 @@ def bounds(shape: Shape) -> Area:
     return Area(shape.longitude - width, shape.latitude - height, shape.longitude + width, shape.latitude + height)
 
 
+def corners(shape: Shape) -> tuple[int, int]:
+    """Return the scores of the south-west and north-east corners of a rectangle that holds all of `shape`.
+
+    `bounds` will not do, because it is too narrow for a wide box.  Near an edge of the map, the rectangle is the whole map.
+    """
+    height = shape.half_height_m / EARTH_RADIUS_M / RADIANS
+    edge_latitude = abs(shape.latitude) + height
+    half_angle = shape.half_width_m / EARTH_RADIUS_M / 2
+    if edge_latitude >= LATITUDE_MAX or half_angle >= cos(edge_latitude * RADIANS) / 2:  # too high, or very wide
+        return WHOLE_MAP
+
+    # This is the formula of `distance_m`, solved for the longitude.
+    width = 2 * asin(sin(half_angle) / cos(edge_latitude * RADIANS)) / RADIANS
+    if abs(shape.longitude) + width >= LONGITUDE_MAX:
+        return WHOLE_MAP
+    south_west = encode(shape.longitude - width, shape.latitude - height)
+    north_east = encode(shape.longitude + width, shape.latitude + height)
+    return south_west, north_east
+
+
 def step_for(reach_m: float, latitude: float) -> int:
     """Return the step at which a cell and its neighbours cover everything within `reach_m`.
 
@@ -294,9 +317,11 @@ def cells_around(shape: Shape) -> Iterator[Cell]:
 
 def _covers(centre: Cell, searched: Area) -> bool:
     """Return whether the neighbours of `centre` reach as far as `searched` in every direction."""
+    x, y, step = centre
+    side = 1 << step  # the map wraps around
     return (
-        centre.moved(0, 1).area.north >= searched.north
-        and centre.moved(0, -1).area.south <= searched.south
-        and centre.moved(1, 0).area.east >= searched.east
-        and centre.moved(-1, 0).area.west <= searched.west
+        _edge((y + 1) % side + 1, step, LATITUDE_MAX) >= searched.north
+        and _edge((y - 1) % side, step, LATITUDE_MAX) <= searched.south
+        and _edge((x + 1) % side + 1, step, LONGITUDE_MAX) >= searched.east
+        and _edge((x - 1) % side, step, LONGITUDE_MAX) <= searched.west
     )

@@ -15,11 +15,14 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import islice
 
 from miniredis.persistence import listpack, quicklist
 from miniredis.settings.typed_settings import RedisSettings
 
 ENTRY_MIN = 2  # bytes that an element takes at least
+POP_COST = 2  # to pop an element costs more than to copy so many
+SKIPPED_MAX = 64  # elements that a slice walks past; for more, turning the deque is faster
 
 
 class List(deque[bytes]):
@@ -48,6 +51,39 @@ class List(deque[bytes]):
             size += listpack.entry_size(element)
         made.packed_size = size
         return made
+
+    def slice(self, start: int, stop: int) -> list[bytes]:
+        """Return the elements from position `start` up to `stop`.  A deque itself cannot be sliced."""
+        if start <= SKIPPED_MAX:
+            return list(islice(self, start, stop))
+
+        # To turn the deque like a ring only moves pointers, and takes the shorter way.  It would end an iteration over
+        # the list, but none outlasts its command: a snapshot reads in a forked process, or reads everything at once.
+        self.rotate(-start)
+        try:
+            return list(islice(self, stop - start))
+        finally:
+            self.rotate(start)
+
+    def keep(self, start: int, stop: int, settings: RedisSettings) -> None:
+        """Remove all elements but those from position `start` up to `stop`, and convert back where Redis would."""
+        kept_count = stop - start
+        removed_count = len(self) - kept_count
+        if removed_count * POP_COST <= kept_count:
+            removed = [self.pop() for _ in range(len(self) - stop)]
+            if start:
+                removed += [self.popleft() for _ in range(start)]
+            self.give_back(removed, settings)
+            return
+
+        # So much goes that it is faster to refill the list, and to measure it again.
+        kept = self.slice(start, stop)
+        self.clear()
+        self.extend(kept)
+        self.packed_size = None
+        if self.element_bytes is not None:
+            self.element_bytes = sum(map(len, kept))
+        self.give_back((), settings)
 
     def make_room(self, added: Iterable[bytes], settings: RedisSettings) -> None:
         """Update the sizes, and convert where Redis would.  Call this before the elements are added."""
@@ -90,10 +126,6 @@ class List(deque[bytes]):
         may_fit = len(self) * ENTRY_MIN <= bytes_max  # a long list need not be measured
         if may_fit and self._size() <= bytes_max:
             self.encoding = "listpack"
-
-    def forget_size(self) -> None:
-        """Forget the packed size after a change of many elements.  It is counted again when it is needed."""
-        self.packed_size = None
 
     def _size(self) -> int:
         if self.packed_size is None:

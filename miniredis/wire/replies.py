@@ -26,12 +26,17 @@ Commands return plain values and never know which protocol their client speaks; 
 Source: RESP3 specification (antirez, 2018); Redis 7.2 `networking.c`, the addReply family.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from io import BytesIO
+from itertools import chain
+from operator import countOf
 from typing import Any
 
 from miniredis.errors import RedisError
 from miniredis.numbers import format_float
+
+Encoders = dict[type, Callable[[Any], bytes]]
+"""For each type of reply, the function that encodes it."""
 
 
 class Status(str):
@@ -112,6 +117,7 @@ BULK_FORMATS = [b"$%d\r\n%%b\r\n" % size for size in range(1024)]
 BULK_HEADERS = [b"$%d" % size for size in range(1024)]
 ARRAY_HEADERS = [b"*%d" % count for count in range(1024)]
 """Headers without their line ends.  To join lines is faster than to format them."""
+FEW_ELEMENTS = 4  # for so few, the shortcut for an array of strings costs more than it saves
 
 
 def encode_integer(number: int) -> bytes:
@@ -119,7 +125,16 @@ def encode_integer(number: int) -> bytes:
 
 
 def encode_bulk(data: bytes | bytearray) -> bytes:
-    return b"$%d\r\n%b\r\n" % (len(data), data)  # type: ignore[str-format]  # %b takes any buffer
+    # For a long value, a join is several times as fast as formatting with `%b`.
+    return b"".join((b"$%d\r\n" % len(data), data, b"\r\n"))
+
+
+def bulk_headers(strings: Sequence[bytes]) -> list[bytes]:
+    """Return the line before each of `strings`, such as `$3`, without its line end."""
+    try:
+        return [BULK_HEADERS[len(string)] for string in strings]
+    except IndexError:  # a long string
+        return [b"$%d" % len(string) for string in strings]
 
 
 def encode_text(text: str) -> bytes:
@@ -179,17 +194,11 @@ def decode_nested(data: bytes) -> Any:
     return value()
 
 
-def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any], bytes]) -> bytes:
+def _array(values: Sequence[Any], count: int, sign: bytes, encoders: Encoders) -> bytes:
     """Encode an array, a map, a set or a push.  Its first line has `sign` and `count`, and `values` follow."""
     first_line = b"%b%d\r\n" % (sign, count)
-
-    # Strings of one length, as ids often are, need only one join for all of them.
-    if count > 8 and type(values) is list and set(map(type, values)) == {bytes}:
-        lengths = set(map(len, values))
-        if len(lengths) == 1:
-            header = b"$%d\r\n" % len(values[0])
-            separator = b"\r\n" + header
-            return b"%b%b%b\r\n" % (first_line, header, separator.join(values))
+    if len(values) > FEW_ELEMENTS and type(values[0]) is bytes and countOf(map(type, values), bytes) == len(values):
+        return _strings(first_line, values)
 
     parts = [first_line]
     for value in values:
@@ -197,8 +206,23 @@ def _array(values: Iterable[Any], count: int, sign: bytes, encode: Callable[[Any
             size = len(value)
             parts.append(BULK_FORMATS[size] % value if size < 1024 else encode_bulk(value))
         else:
-            parts.append(encode(value))
+            parts.append(encoders[type(value)](value))
     return b"".join(parts)
+
+
+def _strings(first_line: bytes, values: Sequence[bytes]) -> bytes:
+    """Encode an array of nothing but strings.  One join is faster than to format each of them."""
+    # Strings of one length, as ids often are, have the same text between them.
+    size = len(values[0])
+    if len(values[-1]) == size and countOf(map(len, values), size) == len(values):
+        header = b"$%d\r\n" % size
+        separator = b"\r\n" + header
+        return b"".join((first_line, header, separator.join(values), b"\r\n"))
+
+    lines = [b""] * (2 * len(values) + 1)  # the last one stays empty, so that the last value gets its line end
+    lines[0:-1:2] = bulk_headers(values)
+    lines[1::2] = values
+    return first_line + b"\r\n".join(lines)
 
 
 def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Callable[[Any], bytes]) -> bytes:
@@ -208,12 +232,21 @@ def _nested_map(pairs: NestedMap, header: bytes, before_pair: bytes, encode: Cal
     return b"".join(parts)
 
 
-def _flat(pairs: Iterable[tuple[Any, Any]]) -> Iterable[Any]:
-    return (item for pair in pairs for item in pair)
+def _flat(pairs: Iterable[tuple[Any, Any]]) -> list[Any]:
+    return list(chain.from_iterable(pairs))
 
 
-RESP2: dict[type, Callable[[Any], bytes]] = {}
-RESP3: dict[type, Callable[[Any], bytes]] = {}
+def _flat_with_texts(pairs: Pairs) -> list[Any]:
+    """Flatten `pairs` for RESP2, which sends a score as a string."""
+    flat = []
+    for name, value in pairs:
+        flat.append(name)
+        flat.append(format_float(value) if type(value) is float else value)
+    return flat
+
+
+RESP2: Encoders = {}
+RESP3: Encoders = {}
 
 
 def encode2(value: Any) -> bytes:
@@ -226,7 +259,7 @@ def encode3(value: Any) -> bytes:
     return RESP3[type(value)](value)
 
 
-ALIKE: dict[type, Callable[[Any], bytes]] = {
+ALIKE: Encoders = {
     int: encode_integer,
     bytes: encode_bulk,
     bytearray: encode_bulk,
@@ -239,18 +272,18 @@ ALIKE: dict[type, Callable[[Any], bytes]] = {
 RESP2.update(
     {
         **ALIKE,
-        list: lambda values: _array(values, len(values), b"*", encode2),
-        tuple: lambda values: _array(values, len(values), b"*", encode2),
+        list: lambda values: _array(values, len(values), b"*", RESP2),
+        tuple: lambda values: _array(values, len(values), b"*", RESP2),
         type(None): lambda _: b"$-1\r\n",
         bool: lambda value: b":1\r\n" if value else b":0\r\n",
         float: lambda value: encode_bulk(format_float(value)),
         LongDouble: lambda value: encode_bulk(value.printed()),
-        dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", encode2),
-        SetReply: lambda value: _array(value, len(value), b"*", encode2),
-        Pairs: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
-        MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", encode2),
+        dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", RESP2),
+        SetReply: lambda value: _array(value, len(value), b"*", RESP2),
+        Pairs: lambda value: _array(_flat_with_texts(value), 2 * len(value), b"*", RESP2),
+        MapReply: lambda value: _array(_flat(value), 2 * len(value), b"*", RESP2),
         NestedMap: lambda value: _nested_map(value, b"*%d\r\n", b"*2\r\n", encode2),
-        Push: lambda value: _array(value, len(value), b"*", encode2),
+        Push: lambda value: _array(value, len(value), b"*", RESP2),
         _NullArray: lambda _: b"*-1\r\n",
         Verbatim: encode_text,
         BigNumber: lambda value: encode_bulk(value),
@@ -261,23 +294,23 @@ RESP2.update(
 RESP3.update(
     {
         **ALIKE,
-        list: lambda values: _array(values, len(values), b"*", encode3),
-        tuple: lambda values: _array(values, len(values), b"*", encode3),
+        list: lambda values: _array(values, len(values), b"*", RESP3),
+        tuple: lambda values: _array(values, len(values), b"*", RESP3),
         type(None): lambda _: b"_\r\n",
         bool: lambda value: b"#t\r\n" if value else b"#f\r\n",
         float: lambda value: b",%b\r\n" % format_float(value),
         LongDouble: lambda value: b",%b\r\n" % value.printed(),
-        dict: lambda value: _array(_flat(value.items()), len(value), b"%", encode3),
-        SetReply: lambda value: _array(value, len(value), b"~", encode3),
-        Pairs: lambda value: _array(value, len(value), b"*", encode3),
-        MapReply: lambda value: _array(_flat(value), len(value), b"%", encode3),
+        dict: lambda value: _array(_flat(value.items()), len(value), b"%", RESP3),
+        SetReply: lambda value: _array(value, len(value), b"~", RESP3),
+        Pairs: lambda value: _array(value, len(value), b"*", RESP3),
+        MapReply: lambda value: _array(_flat(value), len(value), b"%", RESP3),
         NestedMap: lambda value: _nested_map(value, b"%%%d\r\n", b"", encode3),
-        Push: lambda value: _array(value, len(value), b">", encode3),
+        Push: lambda value: _array(value, len(value), b">", RESP3),
         _NullArray: lambda _: b"_\r\n",
         Verbatim: lambda text: _verbatim(text),
         BigNumber: lambda value: b"(%b\r\n" % value,
         Attributed: lambda reply: (
-            _array(_flat(reply.attributes.items()), len(reply.attributes), b"|", encode3) + encode3(reply.value)
+            _array(_flat(reply.attributes.items()), len(reply.attributes), b"|", RESP3) + encode3(reply.value)
         ),
     }
 )
@@ -288,7 +321,7 @@ def _verbatim(text: Verbatim) -> bytes:
     return b"=%d\r\n%b:%b\r\n" % (len(data) + 4, text.kind.encode(), data)
 
 
-class _ErrorEncoders(dict[type, Callable[[Any], bytes]]):
+class _ErrorEncoders(Encoders):
     """A table of encoders that adds each subclass of RedisError when it is first seen."""
 
     def __missing__(self, kind: type) -> Callable[[Any], bytes]:

@@ -33,6 +33,13 @@ local stored = redis.call('HMGET', key, 'state', 'holder', 'fence', 'attempt', '
 local state = stored[1]
 local held = state == ACQUIRED and stored[2] == holder
 
+local function is_other_request()
+  if stored[5] ~= fingerprint then return true end
+  if state == RELEASED then return false end
+  local first_host = string.match(stored[2], '@(.+)')  -- a holder's name is worker@host
+  return first_host ~= nil and first_host ~= string.match(holder, '@(.+)')
+end
+
 local function acquire(last_fence, last_attempt)
   local fence, attempt = math.max(last_fence + 1, now_ms), last_attempt + 1
   keep('state', ACQUIRED, 'holder', holder, 'fence', text(fence), 'attempt', text(attempt),
@@ -46,7 +53,7 @@ function acts.begin()
   if not state then
     return acquire(0, 0)
   end
-  if stored[5] ~= fingerprint then
+  if is_other_request() then
     return {MISMATCH, 0, 0, 0, redis.call('HGET', key, 'answer') or ''}
   end
   if state == CONSUMED then
@@ -82,7 +89,7 @@ function acts.complete()
       'lease_ms', lease_ms, 'until_ms', text(now_ms), 'answer', ARGV[9])
     return {KEPT, 0, 0, 0, ''}
   end
-  if stored[5] ~= fingerprint then
+  if is_other_request() then
     return {MISMATCH, 0, 0, 0, ''}
   end
   if state == CONSUMED and stored[2] == holder then  -- a repeated call, since the reply to the first was lost

@@ -3,13 +3,15 @@
     bad_request     every backend hangs up on it    one backend is blamed, until its next check; no session moves
     departure       it closes during a long poll    its request ends, so no backend times out and is blamed
     slow_receiver   it reads slowly but steadily    it gets the whole stream, though that takes several timeouts
+    unread_body     no backend reads its body       the body is no part of another client's request
 
+A round may make one of the first three visits.  Every simulation ends with the last one.
 The times fit the settings in scenario.py.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from typing import Any
 
 from lab.faults.frame import Violated
@@ -89,6 +91,22 @@ class Visitors:
                 await asyncio.sleep(len(piece) / BYTES_PER_S)
         if received != content_of(0, STREAM_BYTES):
             raise Violated(f"a slow receiver got {len(received)} of {STREAM_BYTES} bytes")
+
+    async def unread_body(self) -> None:
+        """Send bodies that no backend reads, and then requests of other clients.  Raises Violated."""
+        upload = message("POST /visit/0 HTTP/1.1", {"host": "shop"}, b"password", False)
+        with ExitStack() as visitors:  # they stay connected, since their leaving could close a backend's connection
+            for _ in PRIMARIES * 2:
+                reader, writer = await asyncio.open_connection(*self._http)
+                visitors.enter_context(closing(writer))
+                writer.writelines(upload)
+                await read_head(reader)
+            for _ in PRIMARIES * 2:
+                method = (await self._ask("0")).get("x-method", "GET")
+                if method != "GET":
+                    text = f"the body of one client reached another, whose method became {method}"
+                    title = "A backend has taken one client's body for the start of another client's request."
+                    raise Violated(with_story(text, Gravity.WRONG, title))
 
     async def _ask(self, action: str, **fields: str) -> dict[str, str]:
         """Send one request, and return the fields of its response."""

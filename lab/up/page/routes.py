@@ -5,6 +5,11 @@
     GET  /TOKEN/source/FILE   one of our Python files, as text
     GET  /TOKEN/read/FILE     the book, with its search at /TOKEN/search (book.py)
     POST /TOKEN/act           {"do": "kill", "name": "kafka-2"}, as on the control socket
+    POST /TOKEN/ticket        the path of a new ticket, for `mini dashboard` (tickets.py)
+    GET  /ticket/TICKET       a redirect to /TOKEN/
+
+A frozen lab finds its requests when it runs again, perhaps hours later.  So a button also sends "clock", the lab's time as
+the dashboard last heard it, and the request expires soon after that.
 
 The token is in the path and not in a cookie, because a browser sends a cookie of 127.0.0.1 to all its ports.  Files are
 looked up in lists that are made at the start, so no path in a request ever reaches the file system.
@@ -13,6 +18,7 @@ looked up in lists that are made at the start, so no path in a request ever reac
 import json
 import secrets
 import socket
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,14 +27,17 @@ from aiohttp import web
 from lab.up.events import Logs
 from lab.up.page.address import Act
 from lab.up.page.book import Book
-from lab.up.page.feed import Feed, Story
+from lab.up.page.feed import Feed, Story, message
 from lab.up.page.responses import HEADERS, STATIC, TYPES, plain, send_file, serve_forever
+from lab.up.page.tickets import Tickets
 from mini_infra.our_packages import NAMES
 from serving.logs import ROOT
 from serving.site import Request, host_of, is_from_another_site
 
 ACTIONS = ("kill", "pause", "resume", "start", "cut", "slow", "heal", "traffic")
 FEEDS_MAX = 8
+PRESS_LIFETIME_S = 10
+"""This exceeds the silence after which lab.js disables the buttons, so a press on a live dashboard has time to arrive."""
 
 
 def served_files() -> dict[str, Path]:
@@ -46,6 +55,7 @@ class Page:
         self._data = data
         self._act = act
         self._story = Story(data / "logs", since, logs)
+        self._tickets = Tickets(time.monotonic)
         self._files = served_files()
         self._book = Book(in_lab=True)
         self._feed_requests: dict[Feed, Request] = {}
@@ -60,24 +70,38 @@ class Page:
         # The site's own guard checks only browsers, and lets them read.  These rules hold for every request.
         if host_of(request) not in ("127.0.0.1", "localhost") or is_from_another_site(request):
             return plain(403, "The dashboard accepts only same-origin requests, at 127.0.0.1 or localhost.")
+        if request.method == "GET" and token == "ticket":
+            return self._redeem(path)
         if not secrets.compare_digest(token.encode(errors="replace"), self._token.encode()):
             return plain(403, "This address lacks the lab's token.  `mini dashboard` prints and opens the right one.")
         if not slash:
-            return web.Response(status=302, headers=HEADERS | {"Location": f"/{token}/"})
+            return self._redirect_to_dashboard()
         match request.method, path:
             case "POST", "act":
                 return await self._carry_out(request)
+            case "POST", "ticket":
+                return plain(200, f"/ticket/{self._tickets.issue()}")
             case "GET", "feed":
                 return await self._stream(request)
             case "GET", _ if file := self._files.get(path):
                 return await send_file(file)
         return await self._book.answer(request, path)
 
+    def _redeem(self, ticket: str) -> web.Response:
+        if not self._tickets.redeem(ticket):
+            return plain(403, "This address has expired, or was used already.  `mini dashboard` opens a new one.")
+        return self._redirect_to_dashboard()
+
+    def _redirect_to_dashboard(self) -> web.Response:
+        return web.Response(status=302, headers=HEADERS | {"Location": f"/{self._token}/"})
+
     async def _carry_out(self, request: Request) -> web.Response:
         command = None
         with suppress(ValueError, RecursionError):
             command = json.loads(await request.read())
         match command:
+            case {"clock": int(pressed)} if pressed < time.time() - PRESS_LIFETIME_S:
+                answer = {"ok": False, "text": "this request has reached the lab too late.  Press the button again."}
             case {"do": "slow", "name": str(name), "delay_ms": int(delay_ms)}:
                 answer = await self._act("slow", name, delay_ms=delay_ms)
             case {"do": "traffic", "name": "round", "loop": str(loop), "position": str(position)}:
@@ -91,9 +115,11 @@ class Page:
         return web.json_response({"ok": answer["ok"], "text": answer["text"]}, headers=HEADERS)
 
     async def _stream(self, request: Request) -> web.StreamResponse:
+        headers = HEADERS | {"Content-Type": "text/event-stream"}
         if self._count_open_feeds() >= FEEDS_MAX:
-            return plain(503, f"{FEEDS_MAX} dashboards are open already.")
-        response = web.StreamResponse(headers=HEADERS | {"Content-Type": "text/event-stream"})
+            # The status is not 503, because a browser's EventSource tells a script neither the status nor the body.
+            return web.Response(body=message("full", FEEDS_MAX), headers=headers)
+        response = web.StreamResponse(headers=headers)
         feed = Feed(self._data, self._act, self._story, response.write)
         self._feed_requests[feed] = request
         try:
