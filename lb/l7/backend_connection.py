@@ -7,7 +7,8 @@ close it without notice.
 
 Some leftovers cannot be seen from here.  A backend that does not read a body takes it for the start of the next request.
 Another sends a body after its response to HEAD.  So after a body or a HEAD, the connection is *private* to that client,
-its `owner`.
+its `owner`.  An unused connection may hold a thread of the backend that others need.  So a private one is kept only for a
+client that sends such requests in quick succession.
 
 A busy connection would stay at its address forever.  So a backend's name is resolved again from time to time, and the
 connection is closed if the name has moved.  No request waits for that lookup, and a failed one changes nothing.
@@ -43,8 +44,10 @@ HEAD_BYTES_MAX = 64 * 1024
 INTERIM_RESPONSES_PER_TURN = 32
 IDLE_MAX = 512
 """The most unused connections that are shared for one backend.  As many private ones are kept besides."""
-PRIVATE_IDLE_S = 1.0
-"""How long a private connection waits for its owner.  Meanwhile it may hold a thread of the backend that others need."""
+PRIVATE_IDLE_S = 0.1
+"""How long a private connection waits for its owner."""
+CLOSE_TIMEOUT_S = 0.1
+"""How long a backend gets to close a connection, if the request has asked for that."""
 RESOLVE_INTERVAL_S = 5.0
 
 
@@ -99,6 +102,17 @@ def _without_zone(address: str) -> str:
     return address.partition("%")[0]
 
 
+def _is_private_worth_keeping(forward: Forward, now: float) -> bool:
+    """Return whether the client of `forward` is likely to use the connection again if that becomes private."""
+    owner = forward.owner()
+    if owner is None:
+        return False
+    if owner.logged_in:
+        return True
+    is_busy = now - owner.private_used_at < PRIVATE_IDLE_S
+    return is_busy and not owner.is_proxy  # the next request of a proxy may be that of another client
+
+
 class BackendConnection(Leg):
     """One connection to `backend`."""
 
@@ -107,8 +121,10 @@ class BackendConnection(Leg):
         "_background",
         "_forward",
         "_has_acknowledged",
+        "_has_asked_to_close",
         "_head",
         "_may_be_stale",
+        "_may_have_leftovers",
         "_reader",
         "_resolve",
         "_resolve_at",
@@ -126,6 +142,8 @@ class BackendConnection(Leg):
         self._sending = False  # the request's body has not ended
         self._may_be_stale = False  # it has been unused, and the backend has sent nothing since
         self._has_acknowledged = False  # `_acknowledge_at_once` was called for this response
+        self._may_have_leftovers = False  # the latest request had a body, or was a HEAD
+        self._has_asked_to_close = False  # the request had `Connection: close`
         self.reusable = True
         self.used_at = 0.0
         self.owner: Caller | None = None  # the only client that may use the connection
@@ -154,11 +172,20 @@ class BackendConnection(Leg):
         self._head = head
         self._sending = body is None
         self._has_acknowledged = False
+        self._may_have_leftovers = head.length != 0 or head.method == b"HEAD"
         if head.length != 0 and head.method in (b"GET", b"HEAD"):
             self.reusable = False  # some backends do not expect this body, and would answer it as a further request
-        if not forward.settings.timeouts.keep_alive and not head.upgrade:
+
+        asks_to_close = not forward.settings.timeouts.keep_alive
+        if self._may_have_leftovers and not _is_private_worth_keeping(forward, now):
             self.reusable = False
+            # A backend that closes before it has read a long body resets the connection, which may cut its response off.
+            asks_to_close = asks_to_close or body is not None
+        if asks_to_close and not head.upgrade:
+            self.reusable = False
+            self._has_asked_to_close = True
             fields = (*fields, (b"Connection", b"close"))
+
         data = encode_request(head, fields, block)
         self.post(data + body if body else data)
         self._progressed(forward, now)
@@ -322,9 +349,14 @@ class BackendConnection(Leg):
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
         self._forward = None
         backend = self._backend
-        may_have_leftovers = self._head.length != 0 or self._head.method == b"HEAD"
-        if may_have_leftovers:
+        if self._may_have_leftovers:
             self.owner = forward.caller
+            forward.caller.private_used_at = now
+        if self._has_asked_to_close and not self._sending and not self.held:
+            # The side that closes first keeps the port in TIME_WAIT for a minute, and our ports could run out.
+            self.expire_at(now + CLOSE_TIMEOUT_S)
+            return
+
         owner = self.owner
         is_clean = self.reusable and not self._sending and not self._reader.buffer and not self.is_crowded
         if not is_clean or backend.mode == "disabled":
@@ -334,7 +366,7 @@ class BackendConnection(Leg):
         seconds = forward.settings.timeouts.keep_alive
         if owner is None and len(backend.idle) < IDLE_MAX:
             backend.idle[self] = None
-        elif owner is not None and self._may_wait_for(owner):
+        elif owner is not None and (owner.logged_in or len(backend.private) < IDLE_MAX):
             backend.private[self] = None
             owner.owned[backend].append(self)
             if seconds > PRIVATE_IDLE_S and not owner.logged_in:
@@ -351,13 +383,6 @@ class BackendConnection(Leg):
         self.expire_at(now + seconds)
         if self.held:
             self.resume(NOT_YET)
-
-    def _may_wait_for(self, owner: Caller) -> bool:
-        """Return whether this connection may be kept for the next request of `owner`."""
-        if owner.logged_in:
-            return True
-        # The next request of a proxy may be that of another client.
-        return not owner.is_proxy and len(self._backend.private) < IDLE_MAX
 
     # The ends
 

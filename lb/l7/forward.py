@@ -113,13 +113,13 @@ class Forward(Dispatch[Carrier]):
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
         connection = None
         if self.settings.send_proxy is None:  # only a new connection can begin with this client's PROXY header
-            connection = take_idle(backend, used_since, self._owner())
+            connection = take_idle(backend, used_since, self.owner())
         if connection is not None:
             self.connected(connection, now)
         else:
             self.dial(backend)
 
-    def _owner(self) -> Caller | None:
+    def owner(self) -> Caller | None:
         """Return the client whose private connections this request may take, or None if it needs a shared one."""
         # What a client has left on a connection must not shape a response that a cache gives to everybody.
         may_be_cached = self.frontend.caches is not None and self._exchange.head.method in (b"GET", b"HEAD")

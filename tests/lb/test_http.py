@@ -81,7 +81,7 @@ async def test_end_to_end_fields_pass_and_hop_by_hop_fields_do_not(rig):
     assert [b": ".join(each).decode() for each in origin.requests[0].head.headers.raw_items()] == [
         "Host: other:81", "tRaceparent: 00-1-2-01", "X-Request-Id: 7", "Content-Length: 2", "X-Forwarded-For: 127.0.0.1",
         "X-Forwarded-Proto: http", "X-Forwarded-Host: other:81", 'Forwarded: for=127.0.0.1;proto=http;host="other:81"',
-        "Via: 1.1 mini-lb",
+        "Via: 1.1 mini-lb", "Connection: close",
     ]  # fmt: skip
     assert [value for _, value in answer.head.headers] == [b"1", b"a", b"b", b"7", b"Fri, 15 Jan 2027 08:00:00 GMT"]
 

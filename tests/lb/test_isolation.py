@@ -134,6 +134,7 @@ OFFICE_ONLY = 'pool = "web"\nallow = "10.0.0.0/8"'
         (OFFICE_ONLY, "/admin%5Cusers", 403),
         (OFFICE_ONLY, "/x/..;/admin", 403),
         (OFFICE_ONLY, "/Admin/../x", 403),
+        (OFFICE_ONLY, "/Admin/x%5C..%5C..%5Cy", 403),
         (OFFICE_ONLY, "/reports", 403),
         (OFFICE_ONLY, "/Administrator", 200),
         (OFFICE_ONLY, "/admin/login", 200),

@@ -28,6 +28,7 @@ def ignoring_bodies(status=200, more_fields=b""):
 
 @on_both_paths
 @pytest.mark.parametrize("status", [200, 303, 403])
+@pytest.mark.usefixtures("busy_clients")
 @simulated
 async def test_an_unread_body_does_not_reach_another_client(rig, status, fast_paths):
     await rig.origin(script=ignoring_bodies(status))
@@ -40,6 +41,7 @@ async def test_an_unread_body_does_not_reach_another_client(rig, status, fast_pa
 
 @on_both_paths
 @pytest.mark.parametrize("status", [303, 403])
+@pytest.mark.usefixtures("busy_clients")
 @simulated
 async def test_a_refused_body_does_not_reach_the_next_request_of_its_own_client(rig, status, fast_paths):
     await rig.origin(script=ignoring_bodies(status))
@@ -50,6 +52,7 @@ async def test_a_refused_body_does_not_reach_the_next_request_of_its_own_client(
 
 
 @on_both_paths
+@pytest.mark.usefixtures("busy_clients")
 @simulated
 async def test_a_late_body_after_a_head_does_not_reach_another_client_and_ejects_nobody(rig, fast_paths):
     async def script(peer):
@@ -69,6 +72,7 @@ async def test_a_late_body_after_a_head_does_not_reach_another_client_and_ejects
     assert rig.backend(origin).failures == 0
 
 
+@pytest.mark.usefixtures("busy_clients")
 @on_sockets
 async def test_an_unread_body_does_not_reach_another_client_of_a_trusted_proxy(rig):
     await rig.origin(script=ignoring_bodies())
@@ -78,6 +82,7 @@ async def test_an_unread_body_does_not_reach_another_client_of_a_trusted_proxy(r
     assert (await proxy.ask(request())).body == b"GET"
 
 
+@pytest.mark.usefixtures("busy_clients")
 @simulated
 async def test_an_unread_body_does_not_reach_the_cache(rig):
     await rig.origin(script=ignoring_bodies(more_fields=b"Cache-Control: public, max-age=999999999\r\n"))
@@ -96,9 +101,9 @@ async def test_a_client_reuses_its_private_connection_which_is_closed_when_it_le
     origin = await rig.origin()
     await rig.start(fast_paths=fast_paths)
     ann = await rig.connect()
-    for asked in LOGIN, request(), CHUNKED_LOGIN:
+    for asked in LOGIN, LOGIN, request(), CHUNKED_LOGIN:
         await ann.ask(asked)
-    assert len(origin.peers) == 1
+    assert len(origin.peers) == 2  # only her second POST has shown that she is busy
     assert not rig.backend(origin).idle
     ann.writer.close()
     await asyncio.sleep(0.1)
@@ -106,12 +111,51 @@ async def test_a_client_reuses_its_private_connection_which_is_closed_when_it_le
 
 
 @simulated
-async def test_a_private_connection_waits_only_a_second_for_its_client(rig):
-    await rig.origin()
+async def test_a_private_connection_waits_only_briefly_for_its_client(rig):
+    origin = await rig.origin()
+    await rig.start()
+    ann = await rig.connect()
+    for _ in range(2):
+        await ann.ask(LOGIN)
+    assert len(rig.backend(origin).private) == 1
+    await asyncio.sleep(0.2)
+    assert len(rig.server.shared.upstreams) == 0
+
+
+@on_both_paths
+@pytest.mark.parametrize(
+    ("settings", "asked"),
+    [("", [LOGIN]), ("", [request("HEAD")]), ("cache = {}", [request("HEAD")] * 3)],
+    ids=["one POST", "one HEAD", "HEADs for a cache"],
+)
+@simulated
+async def test_a_connection_that_its_client_will_hardly_use_again_holds_no_thread(rig, settings, asked, fast_paths):
+    origin = await rig.origin()
+    await rig.start(settings, fast_paths=fast_paths)
+    ann = await rig.connect()
+    for each in asked:
+        await ann.ask(each)
+        assert not rig.backend(origin).private
+
+
+@simulated
+async def test_the_backend_closes_such_a_connection_first_so_that_our_ports_do_not_run_out(rig):
+    seen = []
+
+    async def script(peer):
+        seen.append(await peer.reader.readuntil(b"hunter2"))
+        peer.write(ok())
+        await asyncio.sleep(0.05)
+        seen.append(peer.reader.at_eof())
+
+    await rig.origin(script=script)
     await rig.start()
     ann = await rig.connect()
     await ann.ask(LOGIN)
-    await asyncio.sleep(1.1)
+    await asyncio.sleep(0.2)
+    head, was_closed = seen
+    assert b"Connection: close\r\n" in head
+    assert not was_closed
     assert len(rig.server.shared.upstreams) == 0
 
 
@@ -121,13 +165,14 @@ async def test_a_client_of_http2_keeps_a_private_connection_for_each_stream(rig)
     origin.delay = 0.2
     await rig.start(ON)
     ann = await connect(rig)
-    for _ in range(2):
+    for _ in range(3):
         streams = [ann.begin(fields("POST"), end=False) for _ in range(3)]
         for stream in streams:
             await ann.upload(stream, b"x", end=True)
         for stream in streams:
             await ann.response(stream)
-    assert len(origin.peers) == len(rig.backend(origin).private) == 3
+    assert len(origin.peers) == 6  # those of the first round were closed
+    assert len(rig.backend(origin).private) == 3
     ann.writer.close()
     await asyncio.sleep(0.1)
     assert len(rig.server.shared.upstreams) == 0
@@ -140,6 +185,7 @@ async def test_only_so_many_private_connections_are_kept(rig, monkeypatch):
     await rig.start()
     for _ in range(3):
         client = await rig.connect()
+        await client.ask(LOGIN)
         await client.ask(LOGIN)
     assert len(rig.backend(origin).private) == 2
 

@@ -44,6 +44,7 @@ def answering(*responses):
 
 
 @pytest.mark.parametrize(("asked", "response", "kept"), EXCHANGES.values(), ids=EXCHANGES)
+@pytest.mark.usefixtures("busy_clients")
 @simulated
 async def test_a_connection_is_kept_only_after_a_clean_exchange(rig, asked, response, kept):
     origin = await rig.origin(script=answering(response))

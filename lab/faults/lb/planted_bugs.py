@@ -65,7 +65,7 @@ BUGS = [
         Change(BackendConnection._response_read, " and not self._reader.buffer", ""),
         verdict="answer to another request", needs=under("leftover"), seed=1),
     Bug("unread-body-reused", "A connection that has carried a body is reused for another client.",
-        Change(BackendConnection._response_read, "if may_have_leftovers:", "if False:"),
+        Change(BackendConnection.request_head, 'head.length != 0 or head.method == b"HEAD"', "False"),
         verdict="the body of one client reached another", needs=under("slow", rate=3), seed=1),
     Bug("abandoned-connection-reused", "A connection is reused while an abandoned request still waits for its response.",
         Change(BackendConnection.give_up, "self._forward = None", "return self._response_read(self._forward, self.now())"),

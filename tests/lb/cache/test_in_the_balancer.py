@@ -1,5 +1,6 @@
 """The cache among the other steps of a request, across reloads, and within its memory."""
 
+import asyncio
 import gc
 import tracemalloc
 
@@ -157,6 +158,20 @@ async def test_the_sticky_cookie_is_no_credential(rig, cookies, is_reused):
 async def test_cache_status_says_that_a_response_was_not_stored_because_of_its_request(rig):
     await start(rig)
     assert (await get(rig, "Cookie: session=ann"))["cache-status"] == "mini-lb; fwd=uri-miss; detail=personal"
+
+
+@pytest.mark.parametrize("status", [200, 304])
+@pytest.mark.parametrize("directive", ["stale-if-error", "stale-while-revalidate"])
+@simulated
+async def test_a_personal_response_leaves_the_stale_copy_of_the_guests(rig, directive, status):
+    fields = f'Cache-Control: max-age=1, {directive}=600 | ETag: "a"'
+    origin = await start(rig, response(fields))
+    await get(rig)
+    await asyncio.sleep(2)
+    origin.answer = response(fields, b"ann", status)
+    assert not is_hit(await get(rig, "Cookie: session=ann"))
+    origin.answer = response(status=500)
+    assert (await get(rig)).body == b"one"
 
 
 @on_sockets
