@@ -37,7 +37,7 @@ from .matching.rules import Asked, Policy, RuleSet
 from .matching.verdicts import Verdict
 from .responses.headers import Field, added
 from .responses.problem import Denial, answer, denial, never
-from .stores.failing import Blind, GuardedStore, guarded, hit
+from .stores.failing import Blind, GuardedStore, give_back, guarded, hit
 from .stores.memory import MemoryStore
 
 Scope = MutableMapping[str, Any]
@@ -52,6 +52,10 @@ SCOPE_KEY = "mini.ratelimit"
 """The key of the Verdict in the scope."""
 
 DENIAL_EXTENSION = "websocket.http.response"
+HANDSHAKE_ADVICE = (
+    "RateLimitMiddleware gave this function the scope of a WebSocket's handshake.  "
+    "Let it accept such a scope, or pass websockets=False to count no handshakes."
+)
 PERCENT = ord("%")
 
 
@@ -117,8 +121,8 @@ class RateLimitMiddleware:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] not in self._limited:
-            if scope["type"] == "lifespan" and not await self._start_up(receive, send):
-                return
+            if scope["type"] == "lifespan":
+                await self._start_up(receive, send)
             await self.app(scope, receive, send)
             return
         if self._mistake is not None:
@@ -128,13 +132,18 @@ class RateLimitMiddleware:
         rules = self._rules or cast(RulesFile, self._file).current()
         if scope["type"] == "websocket" and self._websockets is None:
             # `user` and `cost` may expect an HTTP request, so they get only the handshakes that a rule asks for.
-            rules = rules.with_paths
+            rules = rules.for_handshakes
             if not rules.applies_to(request_of(rules, scope)):
                 await self.app(scope, receive, send)
                 return
-        user = None if self._user is None else await awaited(self._user(scope))
+        try:
+            user = None if self._user is None else await awaited(self._user(scope))
+            cost = 1 if self._cost is None else await awaited(self._cost(scope))
+        except Exception as error:
+            if scope["type"] == "websocket":
+                error.add_note(HANDSHAKE_ADVICE)
+            raise
         request = request_of(rules, scope, user if user is None else key_text(user))
-        cost = 1 if self._cost is None else await awaited(self._cost(scope))
         if cost == 0:
             await self.app(scope, receive, send)
             return
@@ -194,14 +203,16 @@ class RateLimitMiddleware:
             extra = int(await awaited(self._charge(scope, status))) - cost
             elapsed_ms = self._now_ms() - began_ms
             refunds = []
+            decisions = []
             for (limit, key, paid), (policy, decision) in hits:
                 owed = paid * extra // cost  # in proportion, because a rule may multiply the cost
                 if owed > 0:
                     await self._take_up_to(policy, key, min(owed, limit.capacity))
                 elif refund := limit.still_counted(-owed, decision.reset_ms - elapsed_ms):
                     refunds.append(Ask(limit, key, refund))
+                    decisions.append(decision)
             if refunds:
-                await awaited(self.store.give_back(refunds))
+                await give_back(self.store, refunds, decisions)
 
     async def _take_up_to(self, policy: Policy, key: str, cost: int) -> None:
         """Consume `cost`, or all that is left if that is less."""
@@ -210,14 +221,12 @@ class RateLimitMiddleware:
             # After a denial, try what is left.  The cost falls each time, so the loop ends.
             cost = 0 if decision.allowed else min(cost - 1, decision.remaining)
 
-    async def _start_up(self, receive: Receive, send: Send) -> bool:
-        """Report a mistake in the setup, or else connect to the store.  Return whether the server may start."""
+    async def _start_up(self, receive: Receive, send: Send) -> None:
+        """Report and raise a mistake in the setup, or else connect to the store."""
         if self._mistake is not None:
-            await fail_the_start(f"RateLimitMiddleware: {self._mistake}", receive, send)
-            return False
+            await fail_the_start("RateLimitMiddleware", self._mistake, receive, send)
         if isinstance(self.store, GuardedStore):
             await self.store.connect()
-        return True
 
 
 def _counted_hits(asked: Asked, verdict: Verdict) -> list[Hit]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping
-from typing import Any
+from typing import Any, NoReturn
 
 Message = MutableMapping[str, Any]
 
@@ -29,8 +29,9 @@ def in_a_loop() -> bool:
 
 
 async def fail_the_start(
-    reason: str, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
-) -> None:
-    """Answer the lifespan's startup with a failure, so that the server does not start."""
+    name: str, mistake: Exception, receive: Callable[[], Awaitable[Message]], send: Callable[[Message], Awaitable[None]]
+) -> NoReturn:
+    """Answer the lifespan's startup with a failure, so that the server does not start.  Then raise `mistake`."""
     await receive()  # lifespan.startup
-    await send({"type": "lifespan.startup.failed", "message": reason})
+    await send({"type": "lifespan.startup.failed", "message": f"{name}: {mistake}"})
+    raise mistake  # Starlette's TestClient ignores the message, and would hang without an exception

@@ -21,7 +21,7 @@ def decode_utf8(data: bytes) -> str:
     try:
         return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        raise _wrong_byte(error.object, error.start) from None
+        raise _wrong_byte(error.object, error.start, "save it as UTF-8") from None
 
 
 def decode_bytes(data: bytes) -> str:
@@ -45,9 +45,9 @@ def decode_properties(data: bytes) -> str:
 def _refuse_zeros(data: bytes) -> None:
     """Raise ValueError for a zero byte.  No text has one, but a format that takes any byte would decode it."""
     if 0 in data:
-        raise _wrong_byte(data, data.index(0))
+        raise _wrong_byte(data, data.index(0), "remove it, or, if the file is UTF-16, save it as UTF-8")
 
 
-def _wrong_byte(data: bytes, position: int) -> ValueError:
+def _wrong_byte(data: bytes, position: int, remedy: str) -> ValueError:
     line = data.count(b"\n", 0, position) + 1
-    return ValueError(f"line {line} holds the byte {data[position]:#04x}, which is not text in UTF-8: save it as UTF-8")
+    return ValueError(f"line {line} holds the byte {data[position]:#04x}, which is not text in UTF-8: {remedy}")

@@ -155,7 +155,7 @@ def rows_of(file: Path) -> list[str]:
         notes = []
         if rule.shadow:
             notes.append("shadow")
-        if rule.on_failure != "local":
+        if rule.on_failure not in (None, "local"):
             notes.append(f"fails {rule.on_failure}")
         who = "+".join(rule.who.names) or "everyone"
         rows.append((policy.name, who, str(policy.limit), policy.limit.algorithm, ", ".join(notes)))

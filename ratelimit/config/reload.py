@@ -135,8 +135,8 @@ def warn_in_middleware(source: RulesFile | RuleSet, store: object, knows_users: 
         for warning in outside_the_service(rules, knows_users):
             logger.warning("RateLimitMiddleware: %s", warning)
         in_use = {ON_FAILURE, *(rule.on_failure for rule in rules.rules)}
-        if isinstance(store, Guard) and store.on_failure not in in_use:
-            logger.warning("RateLimitMiddleware: the store's on_failure has no effect here; set it in the rules")
+        if isinstance(store, Guard) and in_use.isdisjoint({None, store.on_failure}):
+            logger.warning("RateLimitMiddleware: the store's on_failure has no effect, since each rule has its own")
 
     warn(source if isinstance(source, RuleSet) else source.rules)
     if isinstance(source, RulesFile):

@@ -21,7 +21,6 @@ from ..matching.client_address import Prefixes, Proxies
 from ..matching.paths import METHODS, Where
 from ..matching.rules import Policy, Route, Rule, RuleSet
 from ..responses.headers import HeaderWriter
-from ..stores.failing import ON_FAILURE
 from .literal_index import LiteralIndex
 from .pitfalls import (
     ADDRESS_HEADERS,
@@ -236,7 +235,7 @@ class _Reading(Reading):
             self.paths_and_methods(place, found),
             values.get("cost", 1),
             values.get("shadow", False),
-            values.get("on_failure", ON_FAILURE),
+            values.get("on_failure"),
             self.allow((*place, "allow"), values["allow"]) if "allow" in values else None,
         )
         if "limit" in found:

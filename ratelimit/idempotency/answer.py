@@ -2,6 +2,7 @@
 
     stored     [status, [[name, value], ...], body] in msgpack, header lines in order, without those that belong to one
                connection; [status, nil, nil] if the response was too long to keep, an event stream, or a server error
+               that the policy does not replay
     replayed   the same, with `Idempotent-Replayed: true`
     problems   application/problem+json, one row each below
 
@@ -108,6 +109,7 @@ MISMATCH = Problem(
 UNAVAILABLE = Problem(
     503, "Idempotency keys cannot be checked", "The request was not executed; ask again, with the same key."
 )
+RAISED = Problem(500, "The application failed", "It was executed and ended with an error of its own.")
 
 
 def problem(kind: Problem, documentation: str = "about:blank", retry_after_s: int = 0, detail: str = "") -> Answer:

@@ -23,7 +23,7 @@ from random import Random
 from typing import Any
 
 from ..late_start import fail_the_start, in_a_loop
-from .answer import Answer
+from .answer import RAISED, Answer, problem
 from .field import Request, Who
 from .handler import Execution, Handler
 from .policy import Policy
@@ -61,7 +61,7 @@ class IdempotencyMiddleware:
         if self._mistake is not None:
             if scope["type"] != "lifespan":
                 raise self._mistake.with_traceback(None)  # or its traceback would grow with each request
-            return await fail_the_start(f"IdempotencyMiddleware: {self._mistake}", receive, send)
+            await fail_the_start("IdempotencyMiddleware", self._mistake, receive, send)
         if scope["type"] == "lifespan":
             return await self.app(scope, partial(self._lifespan_event, receive), send)
 
@@ -137,7 +137,7 @@ class Answering:
         """Handle an application that raised or returned without a response.  Do nothing if it has already answered."""
         if self._over.is_set() or self._passing:
             return
-        await self._execution.complete(Answer(500, headers=(), body=None))  # the server sends its own 500
+        await self._execution.complete(problem(RAISED, self._policy.documentation))  # the server sends its own 500
 
     async def _until_over(self) -> Message:
         """Report a disconnect only once the response is sent, since an application that hears of one stops sending."""

@@ -302,8 +302,8 @@ class Execution:
             await self.fail()
             return answer
         encoded = answer.encode()
-        # Of a server error, a retry learns only the status.  If it got the error itself, it would try again forever.
-        if answer.status >= 500 or len(encoded) > self._handler.policy.answer_bytes:
+        policy = self._handler.policy
+        if not policy.replays(answer.status) or len(encoded) > policy.answer_bytes:  # a retry learns only the status
             encoded = answer._replace(body=None).encode()
         try:
             outcome = await self._store_response(encoded)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from ..matching.paths import METHODS
 from .field import Content, content_of
 
+RELEASE = "401 407 408 411 417 421 425 426 428 429 431 503"
 STATUSES = re.compile(r"[1-5](?:\d\d|xx)")
 
 logger = logging.getLogger("ratelimit.idempotency")
@@ -34,6 +35,7 @@ class Policy:
     release        A response with one of these statuses is not stored, so a retry is executed again.  The default
                    has those that ask for the same request later, with other header fields, or on another connection.
                    After any other 5xx the work may have been done, so a retry is told that the outcome is unknown.
+                   With a list of your own, every response that is not on it is replayed, a 5xx too.
     replay_status  The status of a replayed success.  None keeps the original status.
     answer_bytes   A longer response is sent but not stored.  Duplicates learn only that the request was executed.
     request_bytes  A longer request with a key is refused, since its body is held in memory for the fingerprint.
@@ -48,7 +50,7 @@ class Policy:
     lease_ms: int = 10_000
     hold_ms: int = 600_000
     takeover: bool = False
-    release: str = "401 407 408 411 417 421 425 426 428 429 431 503"
+    release: str = RELEASE
     replay_status: int | None = None
     answer_bytes: int = 2**20
     request_bytes: int = 2**20
@@ -82,6 +84,11 @@ class Policy:
             logger.warning("Policy: methods has %s, which no usual request has; list each method by its name", unknown)
         if patterns := [path for path in self.required if re.search(r"[*{<?]|/:", path)]:
             logger.warning("Policy: required takes plain prefixes, so %s matches only these very characters", patterns)
+
+    def replays(self, status: int) -> bool:
+        """Return whether a retry gets a stored response with this status, and does not only learn of it."""
+        # Clients retry a server error, and would get it forever.  An own `release` says that the other statuses are final.
+        return status < 500 or self.released != frozenset(statuses(RELEASE))
 
     def requires(self, path: str) -> bool:
         """Return whether a request for `path` must bring a key."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from .callers import Request
 from .client_address import Network, pack
-from .paths import Where, loose_reading, readings, with_and_without
+from .paths import Where, readings
 
 ADDRESSES_MOST = 8192
 """For how many addresses the result is cached.  A full cache is cleared."""
@@ -37,6 +37,10 @@ class AllowList:
             return True
         if self.api_keys and request.headers.get(self.api_key_header) in self.api_keys:
             return True
+        return self.where is not None and self.has_page_of(request)
+
+    def has_page_of(self, request: Request) -> bool:
+        """Return whether the method and path of `request` are listed, whoever its caller is."""
         if self.where is None:
             return False
 
@@ -44,10 +48,7 @@ class AllowList:
         for paths in readings(request.path, request.root, request.target):
             if not self.where.matches(request.method, *paths):
                 return False
-        if ";" in request.path or "\\" in request.path:  # for Tomcat, /static/..;/admin is /admin
-            loose_paths = with_and_without(loose_reading(request.path), request.root.lower())
-            return self.where.in_lower_case().matches(request.method, *loose_paths)
-        return True
+        return self.where.keeps(request.method, request.path, request.root, request.target)
 
     def _has(self, address: str) -> bool:
         """Return whether `address` is in one of the networks, and cache the result."""

@@ -15,7 +15,8 @@ Servers also disagree about which page a target means.  These are its *readings*
 A limiter cannot know which reading counts.  So a rule applies if any reading matches, and an exemption only if all do.
 
 Some servers are more lenient still, and take `/Login`, `/login;x=1` or `/\\login` for `/login`.  That is the *loose reading*.
-It can bring a request under a rule, but it never exempts one.
+It can bring a request under a rule, but it never exempts one.  It can also take a request out of an exemption or a
+route, unless the client has escaped the `;` or `\\`, or the pattern has it too (`Where.keeps`).
 
 Sources: RFC 3986 §5.2.4 (`.` and `..`), §6.2.2 (escapes); UAX #15 (NFC); ASGI specification 3.0, `root_path`.
 """
@@ -24,6 +25,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from http import HTTPMethod
 from itertools import groupby
 from unicodedata import combining, normalize
@@ -40,7 +42,7 @@ STEPS_MAX = 100_000
 `re` is quick, but it backtracks at each *choice*: a wildcard that can end in several places.  With k choices, n characters
 take up to n**k steps.  A path that could take more than this goes to the slower `fits` of wildcards.py.
 """
-AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3f", re.IGNORECASE)  # a leading dot, a fragment, or an escaped . / or ?
+AMBIGUOUS = re.compile(r"/\.|#|%2[ef]|%3[bf]|%5c", re.IGNORECASE)  # a leading dot, a fragment, or an escaped . / ; ? \
 PARAMETERS = re.compile(r";[^/]*")  # of a segment, as in /cart;jsessionid=1/items
 METHODS = {*HTTPMethod, "QUERY", "PURGE", "PROPFIND", "PROPPATCH", "MKCOL", "COPY", "MOVE", "LOCK", "UNLOCK", "REPORT"}
 """The methods that an option may name without a warning."""
@@ -82,6 +84,23 @@ class Where:
                 elif any(fits(each, spelling) for each in patterns):  # the expression could be too slow on a long path
                     return True
         return False
+
+    def keeps(self, method: str, path: str, root: str, target: str) -> bool:
+        """Return whether a request that matches exactly stays in this set, although a server may read `;` and `\\` loosely.
+
+        For Tomcat, /static/..;/admin is /admin, and so is /admin;.png.
+        """
+        if not _has_delimiter(path):
+            return True
+        is_escaped = target != "" and not _has_delimiter(target)
+        if is_escaped and ".." not in unquote(target):  # an escaped delimiter is data (RFC 3986 §2.2)
+            return True
+        return self._loose.matches(method, *with_and_without(loose_reading(path), root.lower()))
+
+    @cached_property
+    def _loose(self) -> Where:
+        """This set with its patterns read loosely."""
+        return Where([_loosened(unquote(path)).replace("%", "%25") for path in self.paths], self.methods)
 
     def in_lower_case(self) -> Where:
         """Return this set with its patterns in lower case, for loose readings.  That is `self` if they are so already."""
@@ -195,9 +214,18 @@ def loose_reading(path: str) -> str:
 
     Compare the result with patterns in lower case.
     """
+    return normal_path(_loosened(path))
+
+
+def _loosened(path: str) -> str:
     with_slashes = path.replace("\\", "/")
     without_parameters = PARAMETERS.sub("", with_slashes)
-    return normal_path(without_parameters.lower())
+    return without_parameters.lower()
+
+
+def _has_delimiter(path: str) -> bool:
+    """Return whether `path` has a character at which only lenient servers split it."""
+    return ";" in path or "\\" in path
 
 
 def spellings(path: str, root: str = "") -> Sequence[str]:

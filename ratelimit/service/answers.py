@@ -8,7 +8,7 @@ from typing import Any
 from ..decision import Decision
 from ..matching.rules import Policy, Rule
 from ..matching.verdicts import Verdict
-from ..stores.failing import Blind, Local
+from ..stores.failing import ON_FAILURE, Blind, Local
 
 
 def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
@@ -67,7 +67,7 @@ def described_rule(rule: Rule) -> dict[str, Any]:
         "limits": limits(rule.policies),
         "cost": rule.cost,
         "shadow": rule.shadow,
-        "on_failure": rule.on_failure,
+        "on_failure": rule.on_failure or ON_FAILURE,
         "routes": [
             {
                 "name": route.name,

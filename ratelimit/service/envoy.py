@@ -13,11 +13,12 @@ service counts them all; then a client that one limit denies drains its others.)
 fields and problem document as in the middleware.  A descriptor's own `limit` is ignored, since the rules set the limits.
 
 A descriptor may bring its own number of hits.  0 only peeks, and negative hits are given back.  Gateways use this when
-they learn the cost of a request from its response: they check before the request, and report its cost afterwards.
+they learn the cost of a request from its response: they peek before the request, and report its cost afterwards.
 
 Envoy ignores the answer to such a report, since the response has left.  So its cost must count even if it does not fit,
-or the rest of the limit would never run out.  No call says that it is a report, but every report follows a check.  So
-a descriptor's own cost *overdraws* only those rules that have been checked by a peek, or by a descriptor without its own.
+or the rest of the limit would never run out.  No call says that it is a report, but a report follows a peek.  So an
+admitted peek marks its key, and a descriptor's own cost *overdraws* only a marked key.  The marks are in the store,
+because the peek and the report may reach different services.
 
 Envoy takes an error for a failure of this service, and by default lets the request pass.  So nothing that an end user
 controls causes an error: not the bytes of a header, not a text in place of an address, and not a cost that can never fit.
@@ -60,6 +61,8 @@ UINT32_MOST = 2**32 - 1
 DESCRIPTORS_MOST = 100
 UNKNOWN_CLIENT = "0.0.0.0"
 """All requests whose address is malformed are counted under this one.  An action may take the address from a header."""
+MARK = Limit(1, HOUR_MS, algorithm="sliding_window_log")
+"""The mark of a peek is a hit of this limit.  So it lasts for an hour after the latest peek."""
 
 ENTRY = Message({1: ("key", Text), 2: ("value", Text)})
 HITS = Message({1: ("value", Integer)})  # google.protobuf.UInt64Value: missing is not 0
@@ -127,7 +130,6 @@ class RateLimitService:
         self._decide = decide
         self._now_ms = now_ms
         self._store = store
-        self._checked_rules: set[str] = set()  # by name; for these, a descriptor's own cost may be a report
 
     def __mapping__(self) -> Mapping[str, Handler]:
         return {METHOD: Handler(self.should_rate_limit, Cardinality.UNARY_UNARY, REQUEST, RESPONSE)}
@@ -168,8 +170,6 @@ class RateLimitService:
                 peeking.append(asked)
             if own_hits is not None and hits:
                 with_own_cost.append(asked)
-            else:
-                self._checked_rules.update(policy.rule.name for policy in asked.policies)
 
         # Decide all together.  A denial has consumed nothing, but a reported cost must count all the same.
         try:
@@ -182,6 +182,8 @@ class RateLimitService:
             if is_overdrawn:
                 with suppress(OSError):  # the denial stands, even if the store is down
                     verdict, decided = await self._with_longer_waits(together(by_descriptor), decided)
+        elif marks := _marks_of(together(peeking)):
+            await self._require_store().overdraw(marks)  # unlike a hit, this renews a mark that is there
 
         # Report a status for each descriptor.
         statuses = []
@@ -195,13 +197,19 @@ class RateLimitService:
         return {"overall_code": OK, "statuses": statuses, "response_headers_to_add": headers}
 
     async def _overdraw(self, denied: Asked) -> bool:
-        """Count those of the `denied` costs that may be reports.  Return whether there were any."""
-        pairs = zip(denied.policies, denied.asks, strict=True)
-        reports = [ask for policy, ask in pairs if policy.rule.name in self._checked_rules]
-        if not reports or self._store is None:
+        """Count those of the `denied` costs whose key a peek has marked.  Return whether there were any."""
+        if not denied.asks or self._store is None:
             return False
-        await self._store.overdraw(reports)
-        return True
+        marks = _marks_of(denied)
+        try:
+            decisions = await self._store.peek(marks)
+        except OSError:  # the denial stands, even if the store is down
+            return False
+        present = {mark for mark, decision in zip(marks, decisions, strict=True) if not decision.allowed}
+        reports = [ask for ask in denied.asks if _mark_of(ask.key) in present]
+        if reports:
+            await self._store.overdraw(reports)
+        return bool(reports)
 
     async def _with_longer_waits(self, asked: Asked, before: Decided) -> tuple[Verdict, Decided]:
         """Return the verdict and the decisions of a denial, with the waits that hold now that its costs are counted."""
@@ -231,6 +239,15 @@ class RateLimitService:
             decisions = []
         counters = [(ask.limit, ask.key) for ask in (*peeking.asks, *counted.asks)]
         return verdict, dict(zip(counters, [*peeked, *decisions], strict=True))
+
+
+def _mark_of(key: str) -> Ask:
+    return Ask(MARK, f"{key} peeked")
+
+
+def _marks_of(asked: Asked) -> list[Ask]:
+    """Return one mark for each key.  The limits of a rule share their key."""
+    return list(dict.fromkeys(_mark_of(ask.key) for ask in asked.asks))
 
 
 def _headers_of(fields: Sequence[Field]) -> list[dict[str, str]]:

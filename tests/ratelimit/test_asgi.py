@@ -17,6 +17,7 @@ from ratelimit.asgi import SCOPE_KEY, RateLimitMiddleware
 from ratelimit.config.reload import RulesFile
 from ratelimit.config.rules_file import RulesError, read_rules
 from ratelimit.config.watched_file import SETTLE_MS
+from ratelimit.stores.failing import GuardedStore
 from ratelimit.stores.memory import MemoryStore
 
 NOW = 1_700_000_000_000
@@ -121,9 +122,11 @@ async def test_a_mistake_fails_the_start_although_starlette_builds_middleware_la
     monkeypatch.chdir(tmp_path)
     (tmp_path / "bad.toml").write_text('[[rules]]\nname = "a"\nlimit = "lots"\n')
     app = Starlette(routes=[Route("/", hello)], middleware=[Middleware(RateLimitMiddleware, **options)])
-    async with lifespan_of(app) as answer:
-        assert answer["type"] == "lifespan.startup.failed"
-        assert reason in answer["message"]
+    with pytest.raises((RulesError, OSError, TypeError)):  # without it, Starlette's TestClient hangs
+        async with lifespan_of(app) as answer:
+            pass
+    assert answer["type"] == "lifespan.startup.failed"
+    assert reason in answer["message"]
     with pytest.raises((RulesError, OSError, TypeError)):
         await asyncio.to_thread(RateLimitMiddleware, app, **options)  # no loop runs there
 
@@ -367,3 +370,64 @@ async def test_handshakes_can_be_exempted_from_all_rules():
     app = starlette(read_rules(NONE + 'path = "/ws"\n'), websockets=False)
     accept, *_ = await conversation(app, dict(HANDSHAKE), CONNECT)
     assert accept["type"] == "websocket.accept"
+
+
+@pytest.mark.parametrize(
+    "where",
+    [
+        '[[rules.routes]]\npath = "/ws"\nmethod = "POST"\ncost = 1\n',
+        'path = "/**"\n[allow]\npath = "/ws"\n',
+        'path = "/**"\nallow.path = "/ws"\n',
+    ],
+)
+async def test_functions_do_not_get_a_handshake_that_is_allowed_or_named_only_for_post(where):
+    app = starlette(read_rules(TWO + where), user=lambda scope: scope["method"])
+    accept, *_ = await conversation(app, dict(HANDSHAKE), CONNECT)
+    assert accept["type"] == "websocket.accept"
+
+
+async def test_the_error_of_a_function_that_cannot_read_a_handshake_names_the_remedy():
+    app = starlette(read_rules(TWO + 'path = "/ws"\n'), user=lambda scope: scope["method"])
+    with pytest.raises(KeyError, match="websockets=False"):
+        await conversation(app, dict(HANDSHAKE), CONNECT)
+
+
+class Unsteady:
+    """An asynchronous store that misses the hits with the given numbers."""
+
+    def __init__(self, missed):
+        self.memory = store()
+        self.missed = missed
+        self.hits = 0
+
+    async def hit(self, asks, now_ms=None):
+        self.hits += 1
+        if self.hits in self.missed:
+            raise OSError("down")
+        return self.memory.hit(asks)
+
+    async def give_back(self, asks):
+        self.memory.give_back(asks)
+
+
+async def test_a_rule_without_on_failure_follows_the_guard():
+    guard = GuardedStore(Unsteady(missed=range(9)), on_failure="open")
+    async with client_of(starlette(read_rules(TWO), store=guard)) as client:
+        assert [(await client.get("/")).status_code for _ in range(3)] == [200, 200, 200]
+
+
+async def test_a_refund_goes_to_the_counter_of_its_own_hit():
+    """The first request is counted locally.  While it runs, the store counts a second one, which is charged."""
+
+    async def charge(scope, status):
+        if status == 200:
+            await client.get("/missing")
+        return status >= 400
+
+    guard = GuardedStore(Unsteady(missed={1, 4}), timeout_ms=None)
+    async with client_of(starlette(read_rules(TWO), store=guard, charge=charge)) as client:
+        await client.get("/")
+        in_store = await client.get("/missing")
+        locally = await client.get("/missing")
+    assert ";r=0;" in in_store.headers["ratelimit"]
+    assert ";r=1;" in locally.headers["ratelimit"]

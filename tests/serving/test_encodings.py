@@ -14,8 +14,14 @@ def test_the_byte_order_mark_is_not_a_part_of_the_text(decode):
 
 @pytest.mark.parametrize("decode", [decode_utf8, decode_properties, decode_bytes])
 def test_utf16_is_refused_with_the_remedy(decode):
-    with pytest.raises(ValueError, match="not text in UTF-8: save it as UTF-8"):
+    with pytest.raises(ValueError, match=r"not text in UTF-8: .*save it as UTF-8"):
         decode(TEXT.encode("utf-16"))
+
+
+@pytest.mark.parametrize("decode", [decode_properties, decode_bytes])
+def test_a_zero_byte_is_refused_with_both_remedies(decode):
+    with pytest.raises(ValueError, match=r"line 2 .*: remove it, or, if the file is UTF-16, save it as UTF-8"):
+        decode(TEXT.encode() + b"\0")
 
 
 def test_java_properties_that_are_not_utf8_are_latin1():

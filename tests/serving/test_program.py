@@ -141,7 +141,8 @@ def test_standard_input_is_decoded_as_a_file_is():
         ),
         (
             "port 1\n".encode("utf-16"),
-            "standard input: line 1 holds the byte 0x00, which is not text in UTF-8: save it as UTF-8",
+            "standard input: line 1 holds the byte 0x00, which is not text in UTF-8: "
+            "remove it, or, if the file is UTF-16, save it as UTF-8",
         ),
     ):
         done = subprocess.run(command, cwd=ROOT, input=text, capture_output=True, timeout=DEADLINE_SECONDS)

@@ -152,7 +152,7 @@ BUGS = [
         needs=narrated(limiters=1, callers=1, think_s=0.2, timeout_s=0.1, faults=("kill store",), calm_s=(0.8, 0.8),
                        fault_s=(0.8, 0.8))),
     Bug("always-fails-closed", "Without its store, a limiter denies requests although the rule says to decide locally.",
-        Change(Substitute.hit, "policies or [self.on_failure] * len(asks)", '["closed"] * len(asks)'),
+        Change(Substitute.hit, "own or self.on_failure", '"closed"'),
         verdict="no progress during kill store", seed=1,
         needs=busy(on_failure="local", faults=("kill store",), callers=0)),
     Bug("no-second-connect", "If the store is down at the start, the limiter never tries to connect again.",

@@ -119,7 +119,8 @@ ROWS |= {
 
     "wsgi.RateLimitMiddleware.sleep": Works(in_wsgi, lambda _: None, "200 200+30s", "200 200", rules=TWO,
                                             line='algorithm = "leaking_bucket"\nqueue = true'),
-    "RateLimitMiddleware.store, guard": Warns(in_asgi, GuardedStore(AsyncDown(), on_failure="closed"), "set it in the rules"),
+    "RateLimitMiddleware.store, guard": Warns(
+        in_asgi, GuardedStore(AsyncDown(), on_failure="closed"), "each rule has its own", line='on_failure = "open"'),
     "RateLimitMiddleware.store, link": Warns(
         in_asgi, RedisStore(RedisLink(NEVER_DIALLED, timeout_ms=900)), "a hit gets 50 ms"),
     "RateLimitMiddleware.user, async": Works(

@@ -282,6 +282,21 @@ async def test_an_application_that_raises_is_not_executed_again():
     assert again.json()["detail"].startswith("The outcome of this Idempotency-Key is not known")
 
 
+@pytest.mark.parametrize(("raises", "status", "text"), [(False, 502, "no paper"), (True, 500, "application failed")])
+async def test_a_server_error_is_replayed_if_a_release_of_ones_own_does_not_list_it(raises, status, text):
+    async def endpoint(scope, receive, send):
+        if raises:
+            raise RuntimeError
+        await PlainTextResponse("no paper", 502)(scope, receive, send)
+
+    shop = Shop(endpoint)
+    async with client_of(guarded(shop, release="429")) as client:
+        await client.post("/orders", headers=KEY)
+        again = await client.post("/orders", headers=KEY)
+    assert (again.status_code, shop.executed) == (status, 1)
+    assert text in again.text
+
+
 async def test_an_application_that_leaves_without_an_answer_is_not_executed_again():
     async def endpoint(scope, receive, send):
         await send({"type": "http.response.start", "status": 201, "headers": []})

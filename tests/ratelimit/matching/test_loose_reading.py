@@ -4,6 +4,7 @@ import pytest
 
 from ratelimit.config.rules_file import read_rules
 from ratelimit.matching.callers import Request
+from ratelimit.matching.paths import if_ambiguous, path_of
 
 RULES = """
 [allow]
@@ -69,3 +70,22 @@ def test_an_exact_exemption_still_holds(path):
 def test_the_allow_list_exempts_a_path_only_if_its_loose_reading_is_listed_too(path, is_exempt):
     rules = read_rules('[allow]\npath = "/Static/**"\n[[rules]]\nname = "all"\nlimit = "1/s"')
     assert (not rules.asks(Request("GET", path, "1.1.1.1")).asks) == is_exempt
+
+
+@pytest.mark.parametrize("table", ["[allow]", '[[rules.routes]]\nname = "generous"\nlimit = "9/s"'])
+@pytest.mark.parametrize(
+    ("pattern", "target", "stays"),
+    [
+        ("/users/*/photo", "/users/CORP%5Cann/photo", True),
+        ("/img/*.png", "/img/a%3Bb.png", True),
+        ("/health;full", "/health;full", True),
+        ("/*.png", "/admin;.png", False),
+        ("/*.png", "/admin;%3B.png", False),
+        ("/static/**", "/static/..%3B/admin", False),
+        ("/static/**", "/static/%2E%2E%5Cadmin", False),
+    ],
+)
+def test_a_delimiter_is_data_if_it_is_escaped_or_in_the_pattern(table, pattern, target, stays):
+    rules = read_rules(f'[[rules]]\nname = "all"\nlimit = "1/s"\n{table}\npath = "{pattern}"')
+    asked = rules.asks(Request("GET", path_of(target), "1.1.1.1", target=if_ambiguous(target)))
+    assert ("all" not in [policy.name for policy in asked.policies]) == stays

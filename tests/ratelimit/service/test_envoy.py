@@ -12,6 +12,7 @@ from ratelimit.algorithms import ALGORITHMS
 from ratelimit.service import envoy
 from ratelimit.service.envoy import METHOD, REQUEST, RESPONSE, TableCodec
 from ratelimit.stores.failing import GuardedStore
+from ratelimit.stores.memory import MemoryStore
 from tests.ratelimit.test_server import Dead, live_service
 
 RULES = """
@@ -217,21 +218,32 @@ async def test_a_budget_that_is_charged_after_each_response_runs_out(algorithm, 
     assert served == expected
 
 
-async def test_a_report_counts_after_a_plain_check_too_and_its_wait_includes_the_debt():
+async def test_the_wait_of_a_report_includes_the_debt():
     async with envoys(budget(limit="10 per 1000 hours")) as (ask, _):
-        await ask({"user": "ann"})
-        await ask({"user": "ann"}, own=8)
+        await ask({"user": "ann"}, own=0)
+        await ask({"user": "ann"}, own=9)
         report = await ask({"user": "ann"}, own=3)
         check = await ask({"user": "ann"})
     hours = [round(answer["statuses"][0]["duration_until_reset"]["seconds"] / 3600) for answer in (report, check)]
     assert hours == [500, 300]
 
 
-async def test_a_denied_cost_consumes_nothing_where_no_check_comes_before_it():
+async def test_a_denied_cost_consumes_nothing_where_no_peek_of_its_key_comes_before_it():
     """Otherwise a client that asks a little too often would never pass again."""
     async with envoys(budget()) as (ask, _):
-        answers = [await ask({"user": "ann"}, own=cost) for cost in (600, 600, 1500, 400)]
+        await ask({"user": "bob"}, own=0)
+        await ask({"user": "ann"})
+        answers = [await ask({"user": "ann"}, own=cost) for cost in (600, 600, 1500, 399)]
     assert [answer["overall_code"] for answer in answers] == [envoy.OK, envoy.OVER_LIMIT, envoy.OVER_LIMIT, envoy.OK]
+
+
+async def test_a_report_counts_at_another_service_than_its_peek():
+    store = MemoryStore()
+    rules = budget(limit="1000 per year; 2000 per 1000 days")
+    async with envoys(rules, store) as (first, _), envoys(rules, store) as (second, _):
+        await first({"user": "ann"}, own=0)
+        await second({"user": "ann"}, own=1500)
+        assert (await first({"user": "ann"}, own=0))["overall_code"] == envoy.OVER_LIMIT
 
 
 async def test_the_time_until_reset_is_rounded_up_since_envoy_reads_only_its_seconds():

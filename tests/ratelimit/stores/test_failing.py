@@ -37,6 +37,12 @@ class Down:
     def reset(self, limit, key):
         return self.memory.reset(limit, key)
 
+    def give_back(self, asks):
+        self.asked += 1
+        if self.down:
+            raise StoreUnavailable("down")
+        self.memory.give_back(asks)
+
 
 def guarded(**options):
     store = Down()
@@ -69,6 +75,35 @@ def test_closed_says_when_the_breaker_will_let_somebody_ask():
 def test_local_counts_in_the_process():
     _, guard = guarded(on_failure="local")
     assert [guard.hit([ASK])[0].allowed for _ in range(4)] == [True, True, True, False]
+
+
+def test_local_does_not_give_everybody_an_empty_bucket():
+    _, guard = guarded()
+    ask = Ask(Limit(3, 60_000, start_full=False), "user:7")
+    assert [guard.hit([ask])[0].allowed for _ in range(4)] == [True, True, True, False]
+
+
+def test_a_refund_goes_to_the_counter_of_the_latest_hit():
+    store, guard = guarded()
+    store.memory.hit([ASK])
+    guard.hit([ASK])
+    store.down = False
+    guard.give_back([ASK])
+    assert (store.asked, guard.hit([ASK])[0].remaining) == (1, 1)
+    guard.give_back([ASK])
+    assert store.memory.peek([ASK])[0].remaining == 2
+    store.down = True
+    assert guard.hit([ASK])[0].remaining == 2
+
+
+def test_a_refund_that_the_store_misses_does_not_undo_a_local_hit():
+    store, guard = guarded()
+    store.down = False
+    decisions = guard.hit([ASK])
+    store.down = True
+    guard.hit([ASK])
+    guard.give_back([ASK], decisions)
+    assert guard.hit([ASK])[0].remaining == 1
 
 
 def test_local_admits_a_nodes_share():
