@@ -20,7 +20,7 @@ from typing import TextIO
 
 from cli._interrupts import Interrupts
 from cli._reporting import EXPLAIN_S, OutputFailed, say_waiting, write_output
-from serving.system import PIPE_PAGE, is_pipe_read, pipe_of_one_page
+from serving.system import PIPE_PAGE, is_pipe_read, pipe_of_one_page, widen_pipe
 
 _QUICK_S = 0.002
 """How long to wait without the event loop.  A quick reader, such as jq, costs much less in this way."""
@@ -31,8 +31,9 @@ _TURN_S = 0.05
 class Output:
     """The standard output, for messages.  `pipe` is its descriptor if the command waits for the reader, or else None."""
 
-    def __init__(self, interrupts: Interrupts, pipe: int | None) -> None:
+    def __init__(self, interrupts: Interrupts, pipe: int | None, full_bytes: int = 0) -> None:
         self.pipe = pipe
+        self._full_bytes = full_bytes  # the size of the pipe before it was shrunk
         self._interrupts = interrupts
         self._turn_ends = 0.0
         self._has_explained = False
@@ -46,13 +47,16 @@ class Output:
 
     async def _hand_over(self, message: bytes) -> None:
         """Write `message` into the pipe, and wait until the reader has taken all of it."""
-        # A write of one page into an empty pipe does not block.  Other programs may write into this pipe too.
-        for start in range(0, len(message), PIPE_PAGE):
+        assert self.pipe is not None
+        # Other programs may write into this pipe too, so a message takes one write if it can.  For the same reason,
+        # the pipe stays wide afterwards.  A write that fits into an empty pipe does not block.
+        room = PIPE_PAGE if len(message) <= PIPE_PAGE else widen_pipe(self.pipe, self._full_bytes)
+        for start in range(0, len(message), room):
             if time.monotonic() >= self._turn_ends:
                 await asyncio.sleep(0)
                 self._turn_ends = time.monotonic() + _TURN_S
             await self._until_read()
-            write_output(message[start : start + PIPE_PAGE])
+            write_output(message[start : start + room])
         await self._until_read()
 
     async def _until_read(self) -> None:
@@ -83,8 +87,8 @@ def message_output(interrupts: Interrupts, acknowledges: bool) -> Iterator[Outpu
     if pipe is None:
         yield Output(interrupts, None)
     else:
-        with pipe_of_one_page(pipe):
-            yield Output(interrupts, pipe)
+        with pipe_of_one_page(pipe) as full_bytes:
+            yield Output(interrupts, pipe, full_bytes)
 
 
 def _pipe_of(stream: TextIO | None) -> int | None:

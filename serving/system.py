@@ -22,7 +22,7 @@ import sys
 import termios
 import time
 from collections.abc import Callable, Collection, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -195,17 +195,35 @@ def highest_descriptor() -> int:
 
 PIPE_PAGE = 4096
 """An empty pipe takes this many bytes without blocking."""
+_USUAL_PIPE_BYTES = 65536
 _PIPE_PAUSE_S = 0.0001
 
 
 @contextmanager
-def pipe_of_one_page(pipe: int) -> Iterator[None]:
-    """Shrink a pipe on Linux for the block.  It is then writable only when it is empty, so `poll` can wait for that."""
-    with ExitStack() as at_the_end:
-        if sys.platform == "linux":  # mypy knows only this form
-            at_the_end.callback(_resize_pipe, pipe, fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ))
-            _resize_pipe(pipe, PIPE_PAGE)
-        yield
+def pipe_of_one_page(pipe: int) -> Iterator[int]:
+    """Shrink a pipe on Linux for the block, and yield its full size.
+
+    It is then writable only when it is empty, so `poll` can wait for that.
+    """
+    full_bytes = max(_size_of_pipe(pipe), _USUAL_PIPE_BYTES)  # another writer may have shrunk it already
+    _resize_pipe(pipe, PIPE_PAGE)
+    try:
+        yield full_bytes
+    finally:
+        _resize_pipe(pipe, full_bytes)
+
+
+def widen_pipe(pipe: int, size_bytes: int) -> int:
+    """Give a pipe its full size again, if the system allows that.  Return the size that it has."""
+    _resize_pipe(pipe, size_bytes)
+    return _size_of_pipe(pipe)
+
+
+def _size_of_pipe(pipe: int) -> int:
+    if sys.platform == "linux":  # mypy knows only this form
+        return fcntl.fcntl(pipe, fcntl.F_GETPIPE_SZ)
+    else:
+        return _USUAL_PIPE_BYTES
 
 
 def _resize_pipe(pipe: int, size_bytes: int) -> None:

@@ -61,6 +61,7 @@ class Server:
     role: str = ""  # see `role_of`
     is_voter: bool = True
     has_only_tls: bool = False
+    may_move: bool = False  # whether the kernel chooses another port for a written one that is taken
     more_ports: tuple[tuple[str, int], ...] = ()  # ports that lead to one of its own, each after the name of that one
 
     @property

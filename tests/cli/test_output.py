@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 import sys
+from contextlib import nullcontext
 from functools import partial
 from types import SimpleNamespace
 
@@ -65,6 +66,15 @@ async def test_the_event_loop_runs_while_a_large_message_waits(pipe, printed):
     printing = asyncio.create_task(printed(message))
     assert await read(pipe, len(message)) == message
     await printing
+
+
+@pytest.mark.parametrize("is_shrunk_by_another", [False, True])
+async def test_a_message_that_fits_the_pipe_leaves_no_gap_for_another_writer(pipe, printed, is_shrunk_by_another):
+    message = b"x" * 60_000
+    with system.pipe_of_one_page(pipe.writer.fileno()) if is_shrunk_by_another else nullcontext():
+        printing = asyncio.create_task(printed(message))
+        assert await eventually(partial(pipe.reader.read, len(message))) == message
+        await printing
 
 
 async def test_a_reader_that_leaves_before_the_end_fails_the_output(pipe, printed):

@@ -23,7 +23,7 @@ from lab.processes.links import Links
 from lab.processes.relays import Relay
 from lab.up.members import Lab, Member
 from lab.up.ports import is_listened_on
-from lab.up.project import ProjectError
+from lab.up.project import ROWS, ProjectError
 from lab.up.run import plan, servers
 from lab.up.servers import Server, meaning_of
 
@@ -44,9 +44,25 @@ def for_a_trace(
     """Return a server as a trace starts it: with all its nodes, and on its usual ports unless the user gives some."""
     server = replace(server, modules=(*server.modules, effects.__name__))
     in_a_run = for_a_run(server, True)  # a server with a table keeps its size
-    if server.written_ports or server.name in wanted.ports:
+    if server.name in wanted.ports:
+        return in_a_run
+    if server.may_move and server.name == server.group:
+        return on_usual_ports(in_a_run)
+    if server.written_ports:
         return in_a_run
     return replace(server, options=in_a_run.options)
+
+
+def on_usual_ports(service: Server) -> Server:
+    """Return a compose service such as `redis` on the ports of our server of that name.  Its published ports lead there."""
+    plain = ROWS[service.name]
+    usual = dict(plain.further, port=plain.port)
+    published = dict(service.further, port=service.port)
+    ports = {purpose: usual.get(purpose, port) for purpose, port in published.items()}
+    leading_there = [*published.items(), *service.more_ports]
+    more_ports = tuple((purpose, port) for purpose, port in leading_there if port not in (0, ports[purpose]))
+    port = ports.pop("port")
+    return replace(service, port=port, further=tuple(ports.items()), more_ports=more_ports)
 
 
 def check_usual_ports(planned: plan.Plan, wanted: plan.Wanted, *_: object) -> None:
@@ -58,7 +74,7 @@ def check_usual_ports(planned: plan.Plan, wanted: plan.Wanted, *_: object) -> No
     names = wanted.names or tomllib.loads(planned.toml)
     asked_for = {each for name in names for each in meaning_of(name, planned.servers)}
     for server in planned.servers:
-        has_usual_port = not server.exact_ports  # see `for_a_trace`
+        has_usual_port = server.name not in wanted.ports and (server.may_move or not server.exact_ports)
         if server.name in asked_for and has_usual_port and is_listened_on(server.port):
             raise ProjectError(PORT_IS_TAKEN.format(name=server.name, port=server.port))
 

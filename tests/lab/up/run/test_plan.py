@@ -156,11 +156,11 @@ def test_a_service_with_one_of_our_names_is_found_through_compose_file(monkeypat
     assert tables_and_notes(Wanted(["redis"]))[0] == OF_THE_SERVICE
 
 
-def test_a_broker_with_one_of_our_names_that_cannot_start_stops_the_run(capsys):
+def test_a_broker_with_one_of_our_names_that_cannot_start_stops_the_run():
     Path("compose.yaml").write_text(NAMESAKES)
-    with pytest.raises(ProjectError, match="rabbit: mini cannot stand in for the image cloudamqp/lavinmq"):
+    with pytest.raises(ProjectError, match="rabbit: mini cannot stand in for the image cloudamqp/lavinmq") as refusal:
         plan_of(Wanted(["rabbit"]), print)
-    assert "`--no-compose`" in capsys.readouterr().out
+    assert str(refusal.value).endswith("add: --no-compose")
 
 
 def test_a_compose_file_that_cannot_be_read_does_not_stop_a_plain_server():

@@ -114,6 +114,17 @@ def test_a_written_port_is_had_or_the_command_does_not_run():
     assert (ended.returncode, ended.stdout) == (125, "") and f"rabbit: port {port} is taken" in ended.stderr
 
 
+def test_a_service_that_only_its_name_has_selected_gives_way_if_its_port_is_taken():
+    port = free_port()
+    Path("compose.yaml").write_text(f"services: {{redis: {{image: redis, ports: ['{port}:6379']}}}}")
+    with started("redis", "--", "sh", "-c", "echo $REDIS_URL; exec sleep 600") as first:
+        assert f":{port}" in first.stdout.readline()
+        second = mini_run("redis", "--", "sh", "-c", "redis-cli -u $REDIS_URL ping")
+        insisting = mini_run("redis", "--port", f"redis={port}", "--", "true")
+    assert second.stdout == "PONG\n" and f"WARNING: port {port} is taken, using" in second.stderr, second
+    assert insisting.returncode == 125, insisting
+
+
 def test_a_signal_reaches_the_command_which_gives_the_exit_code():
     with started("--redis-server", "--", "sh", "-c", "echo ready; exec sleep 600") as run:
         run.stdout.readline()
