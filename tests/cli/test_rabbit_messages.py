@@ -212,6 +212,17 @@ def test_a_pipe_uses_up_the_delivery_limit_of_few_messages(run, url, words, take
 
 
 @pytest.mark.slow
+async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(url):
+    async with await connect(url) as connection:
+        channel = await connection.channel()
+        await channel.declare_queue("fleeting", auto_delete=True)
+        for line in numbers(1, 200).split():
+            await channel.send(line.encode(), routing_key="fleeting")
+    with into_a_pipe(url, "consume", "fleeting", "--count", "200") as command:
+        assert command.stdout.read().decode() == numbers(1, 200)
+
+
+@pytest.mark.slow
 async def test_a_pipe_stays_the_single_active_consumer(url):
     async with await connect(url) as connection:
         channel = await connection.channel()

@@ -18,8 +18,8 @@ from .steps import Recorder
 
 WRITTEN_BYTES_MAX = 512
 
-relayed_ports: ContextVar[Sequence[int]] = ContextVar("relayed_ports", default=())
-"""In a task of a relay: the two ports of the connection that it has accepted."""
+relayed_ports: ContextVar[Sequence[int] | None] = ContextVar("relayed_ports", default=())
+"""In a task of a relay: the two ports of the connection that it has accepted, or None if that is a client's."""
 
 
 def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
@@ -85,12 +85,16 @@ class Sockets:
         return self._numbers.get(sock)
 
     def _connect(self, connect: Callable[..., None], sock: socket.socket, address: object) -> None:
+        relayed = relayed_ports.get()
+        if relayed is None:  # a client's dial is not recorded
+            connect(sock, address)
+            return
         began = time.monotonic()
         try:
             connect(sock, address)
         finally:  # a socket that does not block raises an error, and goes on connecting
             with suppress(OSError):
-                ports = [_port_of(sock.getsockname()), _port_of(address), *relayed_ports.get()]
+                ports = [_port_of(sock.getsockname()), _port_of(address), *relayed]
                 self._note("dial", numbers=[self._register(sock), *ports], at=began)
 
     def _accepted(self, accepted: tuple[socket.socket, object], listener: socket.socket) -> None:

@@ -92,7 +92,7 @@ def watch_lab(recorder: Recorder) -> None:
 
     def relay_accepted(_sides: object, relay: Relay, accepted: socket.socket) -> None:
         with suppress(OSError):  # the dialler has given up
-            relayed_ports.set((accepted.getpeername()[1], relay.port))
+            relayed_ports.set((accepted.getpeername()[1], relay.port) if relay.is_between_nodes else None)
 
     def listed(_rows: object, lab: Lab) -> None:
         for member in lab.members.values():
