@@ -222,6 +222,19 @@ async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(ur
         assert command.stdout.read().decode() == numbers(1, 200)
 
 
+@pytest.mark.slow
+async def test_a_pipe_stays_the_single_active_consumer(url):
+    async with await connect(url) as connection:
+        channel = await connection.channel()
+        await channel.declare_queue("single", auto_delete=True, arguments={"x-single-active-consumer": True})
+        for line in numbers(1, 200).split():
+            await channel.send(line.encode(), routing_key="single")
+        with into_a_pipe(url, "consume", "single", "--count", "200", "--timeout", "10") as command:
+            await asyncio.to_thread(select.select, [command.stdout], [], [], 60)  # it is the active one
+            await channel.consume("single")
+            assert await asyncio.to_thread(command.stdout.read) == numbers(1, 200).encode()
+
+
 @pytest.fixture
 def writes(monkeypatch):
     """The bytes of each write on a channel of this process."""
