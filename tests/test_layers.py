@@ -110,11 +110,17 @@ HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
 HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
-HANDED_DOWN |= {"serving._bounded_search", "serving._cpu_limit", "serving.reserved_files", "serving.credentials"}
+HANDED_DOWN |= {
+    "serving._bounded_search",
+    "serving._cpu_limit",
+    "serving.reserved_files",
+    "ratelimit.matching.credentials",
+}
 ASKS_THE_SYSTEM = {"miniredis/persistence/fork_snapshotter.py"}
 
 MEETS_THE_MACHINE = {
     "durable/real_disk.py",  # the Disk of production
+    "durable/fsync_threads.py",  # its threads for fsync
     "durable/freeing.py",  # its thread that closes deleted files
     "durable/mapped_file.py",  # its views
     "durable/system.py",  # its syncs and locks

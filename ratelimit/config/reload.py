@@ -14,9 +14,8 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
-
-from serving.encodings import read_text
 
 from ..clock import steady_ms
 from ..matching.rules import RuleSet
@@ -30,6 +29,15 @@ logger = logging.getLogger("ratelimit")
 
 EMPTY = "there are no [[rules]] in it, and nobody would be limited"
 ALL_MAY_PASS = 'to let everybody pass, keep them and add path = ["/**"] to [allow]'
+
+
+def read_text(path: str) -> str:
+    """Return the text of a UTF-8 file.  Raises OSError or ValueError.  The library imports no server code for this."""
+    try:
+        return Path(path).read_text("utf-8-sig")
+    except UnicodeDecodeError as error:
+        line = error.object.count(b"\n", 0, error.start) + 1
+        raise ValueError(f"line {line} is not text in UTF-8: save it as UTF-8") from None
 
 
 class RulesFile(WatchedFile):
@@ -134,8 +142,8 @@ def warn_in_middleware(source: RulesFile | RuleSet, store: object, knows_users: 
         for warning in outside_the_service(rules, knows_users):
             logger.warning("RateLimitMiddleware: %s", warning)
         in_use = {ON_FAILURE, *(rule.on_failure for rule in rules.rules)}
-        if isinstance(store, Guard) and store.on_failure not in in_use:
-            logger.warning("RateLimitMiddleware: the store's on_failure has no effect here; set it in the rules")
+        if isinstance(store, Guard) and in_use.isdisjoint({None, store.on_failure}):
+            logger.warning("RateLimitMiddleware: the store's on_failure has no effect, since each rule has its own")
 
     warn(source if isinstance(source, RuleSet) else source.rules)
     if isinstance(source, RulesFile):

@@ -15,9 +15,8 @@ from hashlib import blake2b
 from typing import Literal, NamedTuple
 from urllib.parse import unquote
 
-from serving.credentials import is_credential
-
 from .client_address import Prefixes
+from .credentials import is_credential
 from .paths import loose_reading
 
 VALUE_MOST = 80

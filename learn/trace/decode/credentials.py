@@ -1,6 +1,6 @@
 """Finds the credentials in an HTTP field, and decides how far each is masked.
 
-serving/credentials.py says which names are those of credentials.  That is a wide guess, which also fits `X-User: anna` and
+ratelimit/matching/credentials.py says which names are those of credentials.  That is a wide guess, which also fits `X-User: anna` and
 `X-Cache-Key: /products`.  To mask such a value everywhere would turn `GET /products` into stars.  So there are two ways:
 
     everywhere      a credential that looks like no ordinary text, and a password however it looks
@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
-from serving.credentials import is_credential
+from ratelimit.matching.credentials import is_credential
 
 from ..values import SECRET_NAME
 from .reader import Decoded

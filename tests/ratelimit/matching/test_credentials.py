@@ -2,7 +2,7 @@
 
 import pytest
 
-from serving.credentials import is_credential
+from ratelimit.matching.credentials import is_credential
 
 CREDENTIALS = (
     "Cookie Authorization Proxy-Authorization X-Api-Key X-Auth-Token X-Session-Id X-Origin-Secret X-Password "
