@@ -4,7 +4,7 @@ A backend that writes `max-age=60` often thinks only of the user's browser, and 
 cache give such a response to everybody, unless the request had Authorization.  This cache is stricter: the response to a
 personal request is stored only if it addresses shared caches, or if Vary makes each credential a part of the cache key.
 
-ratelimit/matching/credentials.py says which fields are credentials.  The balancer knows more about the fields that it writes itself:
+ratelimit/matching/credentials.py says which fields are credentials.  The balancer knows more about its own fields:
 
     an edit with {client}     a credential, whatever its name
     an edit with a constant   none, since all users have the same value

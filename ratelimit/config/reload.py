@@ -37,7 +37,10 @@ def read_text(path: str) -> str:
         return Path(path).read_text("utf-8-sig")
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"line {line} is not text in UTF-8: save it as UTF-8") from None
+        wrong = error.object[error.start]
+        raise ValueError(
+            f"line {line} holds the byte {wrong:#04x}, which is not text in UTF-8: save it as UTF-8"
+        ) from None
 
 
 class RulesFile(WatchedFile):

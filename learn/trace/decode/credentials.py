@@ -1,7 +1,8 @@
 """Finds the credentials in an HTTP field, and decides how far each is masked.
 
-ratelimit/matching/credentials.py says which names are those of credentials.  That is a wide guess, which also fits `X-User: anna` and
-`X-Cache-Key: /products`.  To mask such a value everywhere would turn `GET /products` into stars.  So there are two ways:
+ratelimit/matching/credentials.py says which names are those of credentials.  That is a wide guess, which also fits
+`X-User: anna` and `X-Cache-Key: /products`.  To mask such a value everywhere would turn `GET /products` into stars.
+So there are two ways:
 
     everywhere      a credential that looks like no ordinary text, and a password however it looks
     in its field    each other credential, and each other cookie
