@@ -56,7 +56,8 @@ def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
     """Return the folder of a lab's logs.  Raises ClickException for an unknown name, or if there is nothing to read."""
     folder = data / "logs"
     with_logs = [path.stem for path in files_of(folder, ())]
-    require_known(names, sorted({*ALL_NAMES, *with_logs}))
+    with_nodes = [name[:-2] for name in with_logs if name.endswith("-1")]  # a command of mini.toml, such as web
+    require_known(names, sorted({*ALL_NAMES, *with_logs, *with_nodes}))
     if not may_be_empty and not files_of(folder, names):
         reason = "" if control.is_held(data) else f", and {control.no_lab(data)}"
         raise click.ClickException(f"{folder} has no log of {', '.join(names) or 'any server'}{reason}")
@@ -65,7 +66,7 @@ def log_folder(data: Path, names: Sequence[str], may_be_empty: bool) -> Path:
 
 def processes_of(names: Sequence[str]) -> set[str]:
     """Return the names, and those of all nodes that the named clusters may have."""
-    processes = set(names)
+    processes = {*names, *(f"{name}-{number}" for name in names if name not in ALL_NAMES for number in NODE_NUMBERS)}
     for server in ALL_SERVERS:
         if server.name in names:
             processes.update(server.names())

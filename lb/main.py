@@ -2,8 +2,11 @@
 
 import logging
 import os
+import sys
 import tomllib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from ratelimit.service.options import read_file
@@ -11,9 +14,10 @@ from serving.config import SettingError
 from serving.encodings import decode_utf8
 from serving.garbage import collect_seldom
 from serving.logs import LEVELS
-from serving.program import Process, Program, StartError, load
+from serving.program import FAILED, Process, Program, StartError, load
 from serving.program import main as run
-from serving.readers import Arguments
+from serving.readers import read_arguments
+from serving.references import REFERENCE, filled_in, stand_ins
 
 from .config.configuration import ConfigError, Configuration
 from .config.reading import configuration_of, read_configuration
@@ -33,6 +37,9 @@ the file again.
 
 Weights need a file: backends = [{ address = "127.0.0.1:8001", weight = 3 }]
 
+With --reference '{web-1.port}=8001', the file may say {web-1.port} for 8001.
+`mini up` passes the ports of its lab that way.
+
 The options below can also be set in the file's table [server] or in the
 environment (MINI_LB_ADMIN_PORT=9000)."""
 
@@ -44,11 +51,13 @@ IMPLIED = {"store": "memory"}
 """A reload may add this to [server], since it changes nothing."""
 
 
-def check(path: Path) -> Configuration:
-    """Read a file as a start would, and start nothing.  Raises ConfigError."""
-    configuration = read_configuration(text_of(path), files_in(path.parent), path.name)
+def check(path: Path, options: Sequence[str] = ()) -> Configuration:
+    """Read a file as a start with these options would, and start nothing.  Raises ConfigError."""
+    text = text_of(path)
+    ports = stand_ins(text)
+    configuration = read_configuration(filled_in(text, ports), files_in(path.parent), path.name)
     try:
-        settings = load(PROGRAM, Arguments(str(path), False, []), os.environ)
+        settings = load(_program_with(ports), read_arguments(options)._replace(config_file=str(path)), os.environ)
     except SettingError as error:
         raise ConfigError(str(error)) from None
     if "store" not in settings.where:
@@ -64,7 +73,7 @@ def _refuse_idempotency(configuration: Configuration, path: Path) -> None:
             raise ConfigError(f"{path.name}: {NEEDS_A_STORE}")
 
 
-def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
+def _loader(process: Process[LbSettings], ports: Mapping[str, int]) -> Callable[[], Configuration]:
     """Return the function that reads the configuration, at the start and at each reload.  Raises StartError."""
     settings = process.settings
     path = Path(process.config_file)
@@ -78,10 +87,10 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
             raise StartError(
                 f"--{option.name} is for a start without a file; with one, it belongs in listeners or pools"
             )
-    at_start = tomllib.loads(text_of(path)).get("server", {})
+    at_start = tomllib.loads(filled_in(text_of(path), ports)).get("server", {})
 
     def load_file() -> Configuration:
-        text = text_of(path)
+        text = filled_in(text_of(path), ports)
         configuration = read_configuration(text, files_in(path.parent), path.name)
         server = tomllib.loads(text).get("server", {})
         if server not in (at_start, IMPLIED | at_start):  # a new password must not seem to be in force
@@ -93,10 +102,10 @@ def _loader(process: Process[LbSettings]) -> Callable[[], Configuration]:
     return load_file
 
 
-def build(process: Process[LbSettings]) -> Server:
-    """Return the balancer of this process.  Raises StartError."""
+def build(process: Process[LbSettings], ports: Mapping[str, int] | None = None) -> Server:
+    """Return the balancer of this process.  `ports` has the port for each reference in its file.  Raises StartError."""
     settings = process.settings
-    loader = _loader(process)
+    loader = _loader(process, ports or {})
     possible = clients_possible()
     if possible < settings.max_connections:
         logger.info("The limit of open files allows %d clients at once", possible)
@@ -123,7 +132,23 @@ def main(argv: Sequence[str]) -> int:
             words += word.split("=", 1)
         else:
             words.append(word)
-    return run(PROGRAM, words)
+
+    # The references are no settings, because the file with the settings cannot be read without them.
+    ports = {}
+    while "--reference" in words[:-1]:
+        position = words.index("--reference")
+        reference, _, port = words[position + 1].partition("=")
+        if not REFERENCE.fullmatch(reference) or not port.isdecimal():
+            print(f"lb: --reference {words[position + 1]}: expected {{NAME.port}}=PORT", file=sys.stderr)
+            return FAILED
+        ports[reference] = int(port)
+        del words[position : position + 2]
+    return run(_program_with(ports), words)
+
+
+def _program_with(ports: Mapping[str, int]) -> Program[LbSettings]:
+    """Return the program that reads these ports in place of the references in its file."""
+    return replace(PROGRAM, decode=lambda data: filled_in(decode_utf8(data), ports), build=partial(build, ports=ports))
 
 
 PROGRAM = Program(

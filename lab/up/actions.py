@@ -151,7 +151,8 @@ def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
         server = member.server
         if not server.plays_faults and (not server.linked or len(lab.cluster_of(member)) == 1):
             advice = f"`{mini()} pause {member.name}` makes it silent for its clients"
-            raise Refused(f"{server.name} is a single node, so it has no links to other nodes.\n{advice}")
+            what = "a command of mini.toml" if server.program else "a single node"
+            raise Refused(f"{server.name} is {what}, so it has no links to other nodes.\n{advice}")
         if not server.plays_faults and not member.links.relayed:
             raise Refused(f"{server.name} was started with --no-relays, so its links cannot fail")
         clusters.setdefault(member.links, []).append(member)

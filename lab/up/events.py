@@ -42,7 +42,7 @@ class Event(NamedTuple):
 
 def event_in(node: str, line: str) -> Event | None:
     """Return the event that a line of the log of `node` tells, or None if the line is not marked."""
-    with suppress(ValueError, KeyError):
+    with suppress(ValueError, KeyError, TypeError, RecursionError):  # a command node may log any JSON
         if line.startswith("{"):
             fields = json.loads(line)
             time = datetime.fromisoformat(fields["time"]).timestamp()

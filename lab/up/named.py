@@ -24,10 +24,10 @@ from mini_infra.fast_settings import FAST_SETTINGS, REDIS_SERVER_DEFAULTS
 from serving.config import Given
 from serving.program import include_files
 from serving.readers import read_properties, read_rabbitmq_conf, read_redis_conf
+from serving.references import REFERENCE
 
 HOST = "127.0.0.1"
 READY_FILE = "ready.json"
-REFERENCE = re.compile(r"\{([\w.-]+)\.(?:(\w+)_)?port\}")
 
 Ports = Mapping[str, Mapping[str, int]]
 """The ports of each peer, by their names: "port", and the further ones such as "controller"."""

@@ -4,7 +4,8 @@
     port = 6380                                 nodes = 1                               kind = "redis"
     settings = { maxmemory = "100mb" }          topics.orders = { partitions = 3 }      config = "redis.conf"
 
-A table has the name of a row in the table of servers, or it has a `kind` and is a named server (named.py).
+A table has the name of a row in the table of servers, or it has a `kind`.  It is then a named server (named.py), or a
+command (application.py).
 All mistakes are reported at once, each with its line.  Settings are checked by the server's own table of options.
 """
 
@@ -20,10 +21,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from lab.processes import lb, redis_cluster, redis_ha
-from lab.up import finding, named, seeding
+from lab.up import application, finding, named, seeding
 from lab.up.logins import GUEST, RABBIT_LOGIN, Login, login_of
-from lab.up.named import KINDS, REFERENCE, Named
-from lab.up.servers import ALL_SERVERS, SERVERS, Server, with_dependencies
+from lab.up.named import KINDS, Named
+from lab.up.servers import ALL_SERVERS, NODES_MAX, PORT_MAX, SERVERS, Server, with_dependencies
 from mini_infra.servers import FIXTURES
 from ratelimit.config.toml_reading import (
     Place,
@@ -41,12 +42,14 @@ from ratelimit.config.toml_reading import (
 )
 from serving.config import Given, SettingError
 from serving.encodings import decode_bytes, decode_properties, read_text
+from serving.references import REFERENCE
 
-PORT = number(0, 65500)
-NODES_MAX = 9
+PORT = number(0, PORT_MAX)
+ALL_KINDS = (*KINDS, application.KIND)
 ROWS = {server.name: server for server in ALL_SERVERS}
-NAME = re.compile(r"(?!(logs|lab|up|page|lab\.lock|control\.sock)$)[A-Za-z0-9][A-Za-z0-9_.-]*")
+NAME = re.compile(r"(?!(logs|lab|up|page|lab\.lock|lab\.ports|control\.sock)$)[A-Za-z0-9][A-Za-z0-9_.-]*")
 """A named server has a folder and a log of its name, beside the lab's own."""
+BAD_NAME = "choose another name: this one is in use, or is not letters, digits, _ . and -"
 PLACES = {"port", "management-port", "prometheus.tcp.port", "management.tcp.port", "listeners.tcp.default"}
 PLACES |= {"dir", "log.dirs", "log.dir"}
 """The settings without which the lab would not find a named server."""
@@ -135,7 +138,14 @@ def read_project(path: Path, for_up: bool = True) -> Project:
         document = parse_toml(content)
     except (OSError, ValueError) as error:
         raise ProjectError(f"{path}: {error}") from None
-    return project_of(document, path, lines_of(content), for_up)
+    project = project_of(document, path, lines_of(content), for_up)
+
+    # Whoever owns a symbolic link chooses the folder in which the commands run, so the link must be the user's too.
+    has_commands = any(server.program for server in project.servers)
+    if has_commands and {path.stat().st_uid, path.lstat().st_uid} != {os.getuid()}:
+        advice = "if you trust it, copy the project or make the file yours with chown"
+        raise ProjectError(f"{path} belongs to another user, so its commands are not run; {advice}")
+    return project
 
 
 def project_of(
@@ -148,11 +158,15 @@ def project_of(
     for name, table in document.items():
         lacks_its_kind = name in rest and isinstance(table, dict) and name not in ROWS and not meant(name, ROWS)
         if lacks_its_kind:
-            reading.error(
-                (name,), f"a server with a name of your own needs a `kind`, which is one of {', '.join(KINDS)}"
-            )
+            kinds = ", ".join(ALL_KINDS)
+            reading.error((name,), f"a server with a name of your own needs a `kind`, which is one of {kinds}")
             del rest[name]
     sections = reading.section((), rest, dict.fromkeys(ROWS, anything))
+    commands = [
+        application.read_command(reading, name, tables.pop(name))
+        for name in list(tables)
+        if tables[name]["kind"] == application.KIND
+    ]
     own = _read_named_servers(reading, tables)
     if isinstance(ha := sections.get("redis-ha"), dict) and ha.keys() & {"password", "sentinel_port"}:
         nodes = _redis_ha_tables(reading, sections.pop("redis-ha"))
@@ -166,15 +180,24 @@ def project_of(
     nodes_of_rows = {node for name in sections for node in servers[name].names() + servers[name].spare_names()}
     for server in own:
         if not NAME.fullmatch(server.name) or server.name in nodes_of_rows:
-            reading.error(
-                (server.name,), "choose another name: this one is in use, or is not letters, digits, _ . and -"
-            )
+            reading.error((server.name,), BAD_NAME)
+    for command in commands:
+        _add_command(reading, command, servers)
+    chosen = (*(server.name for server in (*own, *commands)), *sections) or tuple(server.name for server in SERVERS)
+    servers = {name: application.with_needs(reading, server, servers, chosen) for name, server in servers.items()}
     if reading.errors:
         raise ProjectError("\n".join(reading.messages()))
     if (limiter := servers.get("ratelimit")) and not limiter.peers:
         servers["ratelimit"] = _counting_in(with_dependencies(["redis"], [*servers.values()]), limiter)
-    chosen = (*(server.name for server in own), *sections) or tuple(server.name for server in SERVERS)
     return Project(tuple(servers.values()), chosen, tuple(reading.warnings))
+
+
+def _add_command(reading: _Reading, command: Server, servers: dict[str, Server]) -> None:
+    """Add a command to `servers`.  Its names must differ from all others, since a lab can grow by any server."""
+    in_use = {name for each in servers.values() for name in (each.name, each.group, *each.names(), *each.spare_names())}
+    if not NAME.fullmatch(command.name) or in_use & {command.name, *command.names()}:
+        reading.error((command.name,), BAD_NAME)
+    servers.setdefault(command.name, command)
 
 
 def ignored_variables(servers: Sequence[Server]) -> list[str]:
@@ -202,6 +225,7 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     keys |= {"settings": _flat} if kind in FIXTURES else {}
     keys |= {"replicas": number(0, NODES_MAX), "password": text} if name == "redis-cluster" else {}
     keys |= {"rules": text} if name == "ratelimit" else {}
+    keys |= {"config": text} if name == "lb" else {}
     found = reading.section((name,), section, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
     forbidden = SET_BY_THE_LAB | ({"node-name"} if server.linked else set())
@@ -211,7 +235,7 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     if "rules" in found:
         server = _with_rules(reading, server, found["rules"])
     if name == "lb":
-        server = replace(server, command=partial(server.command, **_take_for_lb_toml(settings)))
+        server = replace(server, command=partial(server.command, **_take_for_lb_toml(reading, settings, "config" in found)))
     if name == "redis-cluster":
         server = replace(server, form=_forming(reading, (name,), server.names(), found.get("replicas")))
         if password := [found["password"]] if "password" in found else settings.get("requirepass"):
@@ -222,7 +246,10 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
         further=tuple((purpose, found.get(f"{purpose}_port", port)) for purpose, port in server.further),
         options=tuple(word for key, words in settings.items() for word in (f"--{key}", *words)),
     )
-    return _completed(reading, server, kind, found, [Given(key, words, key) for key, words in settings.items()])
+    server = _completed(reading, server, kind, found, [Given(key, words, key) for key, words in settings.items()])
+    if "config" in found:
+        server = application.with_config(reading, server, Path(reading.path(found["config"])))
+    return server
 
 
 def _with_rules(reading: _Reading, limiter: Server, file: str) -> Server:
@@ -233,10 +260,19 @@ def _with_rules(reading: _Reading, limiter: Server, file: str) -> Server:
     return replace(limiter, command=partial(limiter.command, rules=rules))
 
 
-def _take_for_lb_toml(settings: dict[str, list[str]]) -> dict[str, str]:
+def _take_for_lb_toml(reading: _Reading, settings: dict[str, list[str]], has_config: bool) -> dict[str, str]:
     """Remove the balancer's settings that belong in its file from `settings`, and return them."""
     names = (*lb.SETTINGS_IN_FILE, *lb.SET_BY_THE_LAB)
-    return {name: "".join(settings.pop(name)).lower() for name in names if name in settings}
+    taken = {name: "".join(settings.pop(name)).lower() for name in names if name in settings}
+    for name, value in taken.items():
+        place = ("lb", "settings", name)
+        if has_config:
+            reading.error(place, "this belongs in the listeners or pools of the file that `config` names")
+        elif name in lb.SET_BY_THE_LAB:
+            reading.error(place, 'the lab sets this for its demo backends; for your own, write config = "lb.toml" in [lb]')
+        elif (name, value) == ("mode", "udp"):
+            reading.error(place, "must be http or tcp, because the demo backends take no UDP")
+    return taken
 
 
 def _forming(reading: _Reading, place: Place, names: Sequence[str], replicas: int | None) -> Callable[..., str]:
@@ -339,7 +375,7 @@ def _read_clusters(
 
 def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple[Named, Server] | None:
     """Return one named server, or None if its table has a mistake that leaves too little of it."""
-    if not (kind := reading.section((name,), {"kind": table["kind"]}, {"kind": choice(*KINDS)}).get("kind")):
+    if not (kind := reading.section((name,), {"kind": table["kind"]}, {"kind": choice(*ALL_KINDS)}).get("kind")):
         return None
     own_ports = (key for key in table if re.fullmatch(r"\w+_port" if kind == "kafka" else "(tls|bus)_port", key))
     purposes = dict.fromkeys([*KINDS[kind].further, *(key.removesuffix("_port") for key in own_ports)])
@@ -443,6 +479,8 @@ def _checked(
                 option.read(name, words)  # a text, such as a password, stays as it is
             except ValueError:
                 words = ["yes" if words == ["true"] else "no"]
+        if kind == "lb" and any(map(REFERENCE.search, words)):
+            raise ValueError('no port is filled in here; write it into [server] of your own config = "lb.toml"')
         option.refuse_if_lacking(option.read(name, [REFERENCE.sub("1", word) if is_named else word for word in words]))
     except ValueError as error:
         reading.error(place, str(error))

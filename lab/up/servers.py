@@ -5,7 +5,7 @@ together, since they wait for each other, and each can be killed alone.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -14,9 +14,21 @@ from lab.processes.links import Dial
 from lab.up.logins import Login
 from mini_infra.servers import TABLE, Row
 
+NODES_MAX = 9
+PORT_MAX = 65500  # the further nodes of a server need the ports after it
+
 
 async def _nothing(ports: Mapping[str, int]) -> None:
     """Prepare nothing."""
+
+
+@dataclass(frozen=True)
+class Program:
+    """What each node of a table with `kind = "command"` runs."""
+
+    words: tuple[str, ...]  # they may hold references to ports
+    folder: Path
+    variables: Mapping[str, str] = field(default_factory=dict)  # they win over those of the lab
 
 
 @dataclass(frozen=True)
@@ -31,7 +43,7 @@ class Server:
     connect: str
     start_deadline_s: float = 60.0  # loading a large data set takes its time
     nodes: int = 1
-    ports_each: int = 1
+    ports_each: int = 1  # 0 for a command node that does not listen
     further: tuple[tuple[str, int], ...] = ()  # `command` gets these ports by their names
     beside: tuple[str, ...] = ()  # `command` gets the port of each process of these servers
     folder_is_spent: str = ""
@@ -46,8 +58,6 @@ class Server:
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
     prepare: Callable[[Mapping[str, int]], Awaitable[str | None]] = _nothing
     """Gets the first node's ports once all answer.  It may return a warning for the user."""
-    beside_by_name: bool = False
-    """Whether `command` gets the ports of each of `beside` as a list, under the name of that server."""
     needs_majority: bool = False
     stop_rank: Callable[[Path], int] | None = None  # gets a node's folder; nodes of a lower rank stop earlier
     form: Callable[..., str] | None = None  # makes running nodes a cluster; gets their ports by name, and the password
@@ -61,6 +71,25 @@ class Server:
     is_voter: bool = True
     has_only_tls: bool = False
     more_ports: tuple[tuple[str, int], ...] = ()  # ports that lead to one of its own, each after the name of that one
+    # Only the user's application (application.py) has one of these.
+    program: Program | None = None
+    config: Path | None = None  # the balancer's file
+
+    @property
+    def is_application(self) -> bool:
+        """Whether this is a command of mini.toml, or a balancer with the project's own file."""
+        return bool(self.program or self.config)
+
+    @property
+    def start_rank(self) -> int:
+        """Servers start first, then command nodes, and last the balancer before them.  They stop in the reverse order."""
+        if self.config:
+            return 2
+        return 1 if self.program else 0
+
+    def first_ports(self) -> dict[str, int]:
+        """Return the ports that the first node asks for, by their names."""
+        return {"port": self.port, **dict(self.further)} if self.ports_each else {}
 
     @property
     def cluster(self) -> str:
@@ -128,7 +157,7 @@ class Server:
 def _server_of(row: Row) -> Server:
     word = row.name.replace("-", "_")
     processes = vars(import_module(f"lab.processes.{word}"))
-    shared = {field.name: getattr(row, field.name) for field in fields(Server) if hasattr(row, field.name)}
+    shared = {each.name: getattr(row, each.name) for each in fields(Server) if hasattr(row, each.name)}
     shared["stop_rank"] = processes.get(f"{word}_stop_rank")
     shared["form"] = processes.get(f"{word}_form")
     return Server(command=processes[f"{word}_command"], answers=processes[f"{word}_answers"], **shared)
@@ -147,9 +176,12 @@ def kv_server(nodes: int, http: int, resp: int, peer: int, options: Sequence[str
 
 def with_dependencies(names: Sequence[str], among: Sequence[Server] = ALL_SERVERS) -> list[Server]:
     """Return the named servers and those that they need, in the order of the table."""
-    wanted = {name for typed in names for name in meaning_of(typed, among)}
-    needed = {other for server in among if server.name in wanted for other in (*server.beside, *server.peers)}
-    return [server for server in among if server.name in wanted | needed]
+    wanted: set[str] = set()
+    needed = list(names)
+    while new := {name for typed in needed for name in meaning_of(typed, among)} - wanted:
+        wanted |= new
+        needed = [other for server in among if server.name in new for other in (*server.beside, *server.peers)]
+    return [server for server in among if server.name in wanted]
 
 
 def meaning_of(name: str, among: Collection[Server]) -> list[str]:

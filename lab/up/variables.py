@@ -38,6 +38,8 @@ def variables_of(rows: Iterable[Mapping[str, Any]], master: Mapping[str, Any] | 
 
     found = {"KAFKA_BOOTSTRAP_SERVERS": addresses("kafka"), "KAFKA_BROKERS": addresses("kafka")}
     found["REDIS_SENTINELS"] = ",".join(row["address"] for row in by_role.get("sentinel", ()))
+    found["KV_URLS"] = ",".join(row["url"] for row in first_cluster("kv"))
+    found["AMQP_URLS"] = ",".join(row["url"] for row in first_cluster("rabbit"))
     found["REDIS_CLUSTER_NODES"] = addresses("shard")
     for row in one_node("shard"):
         found |= {"REDIS_CLUSTER_URL": row["url"], "REDIS_CLUSTER_PASSWORD": row["login"]["password"]}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from lab.processes.redis_queries import ask
 from lab.up.members import Lab
-from lab.up.named import REFERENCE
+from serving.references import LOCAL_PORT, REFERENCE
 from lab.up.variables import variables_of
 
 if TYPE_CHECKING:  # most runs have no compose file, and need not import its readers
@@ -19,7 +19,6 @@ if TYPE_CHECKING:  # most runs have no compose file, and need not import its rea
 Rows = Sequence[Mapping[str, Any]]
 Say = Callable[[str], None]
 
-LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|\[::1\]):(\d{1,5})")
 PART = "(UR[IL]|DSN|ADDR|ADDRESS|SERVER|HOST|HOSTNAME|PORT|USERNAME|PASSWORD)"
 FAMILIES = (
     re.compile(f"REDIS_{PART}"),
@@ -95,7 +94,7 @@ def _has_stray_password(outer: Mapping[str, str], ours: Mapping[str, str], rows:
     if "REDIS_PASSWORD" not in outer or "REDIS_PORT" not in ours:
         return False
     with suppress(OSError):  # a Redis that has a password does not answer the question
-        addresses = [row["address"] for row in rows if row["url"].startswith("redis")]
+        addresses = [row["address"] for row in rows if row["port"] and row["url"].startswith("redis")]
         return "REDIS_USERNAME" not in outer and all(ask(address, ["ACL", "WHOAMI"], 5.0) for address in addresses)
     return False
 

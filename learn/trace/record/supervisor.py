@@ -64,9 +64,9 @@ def check_usual_ports(planned: plan.Plan, wanted: plan.Wanted, *_: object) -> No
 
 
 def start_recorded(run_folder: Path, start: Callable[[Member], None], member: Member) -> None:
-    """Start a node through node.py."""
+    """Start a node through node.py.  A command node is the user's program, which runs as it is."""
     usual = member.child.command
-    if node.__name__ not in usual:  # after a restart, it is there already
+    if not member.server.program and node.__name__ not in usual:  # after a restart, it is there already
         member.child.command = our_program(node.__name__, str(run_folder), member.name, *usual[len(PYTHON) :])
     start(member)
 
