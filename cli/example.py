@@ -12,20 +12,24 @@ import click
 from cli.open import open_in_browser
 from cli.up import done, on_offer, parsed, say, start_detached, supervise
 from cli.words import Choice
-from lab.processes.examples import NEEDS, SOURCES, Example, all_examples
 from lab.processes.peer import PeerMissing
 from lab.terminal import TYPED_AS, mini, table
 from lab.up import control, finding
-from lab.up.examples import servers_of
+from lab.up.examples import EXAMPLES, SOURCES, application_of, require_libraries
 from lab.up.overview import data_flag
 from lab.up.page.address import announcement
 from lab.up.project import ProjectError, read_project
 from lab.up.servers import with_dependencies
 from lab.up.supervisor import Supervisor
 
-EXAMPLES = all_examples()
 OPTIONS = {"redis": "redis", "kafka": "kafka", "rabbit": "rabbit-cluster", "kv": "kv"}
 """For each option that gives an address, the lab's server that is not started then."""
+ADDRESSES = {
+    "redis": "redis://127.0.0.1:PORT",
+    "kafka": "127.0.0.1:PORT",
+    "rabbit": "amqp://guest:guest@127.0.0.1:PORT/",
+    "kv": "http://127.0.0.1:PORT",
+}
 
 
 def variable_of(option: str) -> str:
@@ -35,8 +39,8 @@ def variable_of(option: str) -> str:
 
 def address_options(function: Callable[..., None]) -> Callable[..., None]:
     """Add an option for each server that may run elsewhere."""
-    for option, server in reversed(OPTIONS.items()):
-        doc = f"Use a server of your own, such as {NEEDS[server].address.format(port='PORT')}."
+    for option, address in reversed(ADDRESSES.items()):
+        doc = f"Use a server of your own, such as {address}."
         function = click.option(f"--{option}", metavar="ADDRESS", envvar=variable_of(option), help=doc)(function)
     return function
 
@@ -61,19 +65,22 @@ def example(
     Its processes are nodes of the lab.  If a lab runs already, they are added to it.
     """
     if name is None:
-        click.echo(table(("example", "what it shows"), ((each.name, each.doc) for each in EXAMPLES.values())))
+        click.echo(table(("example", "what it shows"), ((key, each.doc) for key, each in EXAMPLES.items())))
         click.echo(f"\nTheir source is in {SOURCES}.")
         return
 
     # Find out what is to start.
-    chosen = EXAMPLES[name]
     file = finding.project_for_up() / finding.PROJECT_FILE
     data = (data or file.parent / finding.DATA).absolute()
-    given = {option: address for option, address in addresses.items() if address and OPTIONS[option] in chosen.needs}
+    needs = {needed for server in application_of(name) for needed in server.beside}
+    given = {option: address for option, address in addresses.items() if address and OPTIONS[option] in needs}
     try:
-        chosen.require_libraries()
+        require_libraries(name)
         of_project = read_project(file).servers
-        own = servers_of(chosen, {OPTIONS[option]: address for option, address in given.items()}, of_project)
+        own = application_of(name, {OPTIONS[option]: address for option, address in given.items()})
+        if shared := {server.name for server in own} & {server.name for server in of_project}:
+            raise ProjectError(f"{file} has a [{min(shared)}] too; type `{mini()} up` for that, or use another folder")
+        own.sort(key=lambda server: server.start_rank)
         servers = with_dependencies([server.name for server in own], [*of_project, *own])
     except (PeerMissing, ProjectError) as error:
         raise click.ClickException(str(error)) from None
@@ -85,7 +92,7 @@ def example(
             raise click.ClickException(
                 f"a lab runs in {data} already; for other addresses, stop it or name another --data"
             )
-        answer = done(data, "up", [server.name for server in own], ports=wanted_ports)
+        answer = done(data, "up", [server.name for server in own], ports=wanted_ports, example=name)
         click.echo(answer["text"] or f"{name} runs already in {data}.", err=True)
     elif detach:
         os.environ.update({variable_of(option): address for option, address in given.items()})
@@ -93,18 +100,18 @@ def example(
     else:
 
         async def show_page(own_ports: Mapping[str, int]) -> None:
-            asyncio.get_running_loop().run_in_executor(None, show, chosen, own_ports["port"], no_browser)
+            asyncio.get_running_loop().run_in_executor(None, show, name, own_ports["port"], no_browser)
 
         if TYPED_AS not in os.environ:  # otherwise `mini example -d` has started this process, and shows the page
             servers[-1] = replace(servers[-1], prepare=show_page)
         supervise(Supervisor(data, servers, wanted_ports, say, on_offer=partial(on_offer, file), page=True))
-    balancer = next(row for row in answer["servers"] if row["name"] == chosen.balancer)
-    show(chosen, balancer["port"], no_browser)
+    balancer = next(row for row in answer["servers"] if row["name"] == f"{name}-lb")
+    show(name, balancer["port"], no_browser)
     click.echo(f"To stop: {mini()} down{data_flag(data)}{announcement(data)}")
 
 
-def show(chosen: Example, port: int, only_print: bool) -> None:
+def show(name: str, port: int, only_print: bool) -> None:
     """Print where the page of an application is, and open it."""
-    say(f"{chosen.name}: its page is http://127.0.0.1:{port}/")
+    say(f"{name}: its page is http://127.0.0.1:{port}/")
     if not only_print:
         open_in_browser(f"http://127.0.0.1:{port}/")

@@ -320,6 +320,8 @@ LAYERS_OF_THE_LAB = {
     "bench": {"faults", "processes"},
 }
 """For each folder of the lab, the other folders that it may import."""
+RUNS_A_LAB = "lab/faults/examples/stage.py"
+"""This harness starts an example from its mini.toml, so it stands above `up`, which never imports it."""
 
 
 @pytest.mark.parametrize("folder", LAYERS_OF_THE_LAB)
@@ -328,6 +330,7 @@ def test_a_folder_of_the_lab_imports_only_lower_folders(folder):
     wrong = [
         f"{name_of(path)} imports {module}"
         for path in sources(f"lab/{folder}")
+        if name_of(path) != RUNS_A_LAB
         for module, _ in imports(path)
         if f"{module}.".startswith(tuple(others))
     ]

@@ -65,6 +65,8 @@ def check(file: Path) -> None:
     from lb import main
     from lb.config.configuration import ConfigError
     from lb.config.explaining import explain
+    from lb.machine import text_of
+    from serving.references import stand_ins
 
     try:
         configuration = main.check(file)
@@ -72,6 +74,8 @@ def check(file: Path) -> None:
         click.echo(error, err=True)
         sys.exit(1)
     click.echo("\n".join(explain(configuration)))
+    for reference, port in stand_ins(text_of(file)).items():
+        click.echo(f"{reference} is filled in at the start; above, {port} stands for it")
     for warning in configuration.warnings:
         click.echo(f"warning: {warning}", err=True)
 

@@ -11,7 +11,6 @@ All options travel that way, and not only the secret ones.  So they keep their o
 
 import json
 import os
-import re
 import runpy
 import sys
 from collections.abc import Sequence
@@ -19,15 +18,10 @@ from itertools import takewhile
 
 VARIABLE = "MINI_PRIVATE_OPTIONS"
 PYTHON = [sys.executable, "-P", "-m"]
-ASSIGNMENT = re.compile(r"\w+=")
 
 
 def hide_options(command: list[str]) -> tuple[list[str], dict[str, str]]:
     """Return a command that does the same as `command`, and the variables that it needs.  A foreign program is kept."""
-    if command[0] == "env":  # an example gets its URLs as `env NAME=VALUE python ...`
-        assignments = list(takewhile(ASSIGNMENT.match, command[1:]))
-        variables = dict(word.split("=", 1) for word in assignments)
-        return ["env", *command[1 + len(assignments) :]], variables
     if command[: len(PYTHON)] != PYTHON:
         return command, {}
     words = command[len(PYTHON) :]

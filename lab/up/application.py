@@ -22,14 +22,12 @@ from lab.up.logins import Login
 from lab.up.servers import NODES_MAX, PORT_MAX, Program, Server
 from ratelimit.config.toml_reading import Place, Reading, anything, meant, number, one_or_more, text
 from serving.encodings import read_text
-from serving.references import LOCAL_PORT, REFERENCE, filled_in, reference_to, stand_ins
+from serving.references import LOCAL_PORT, filled_in, reference_to, references_in, stand_ins, without_comments
 
 KIND = "command"
 OWN_PORT = "{port}"
 SHELL_SYNTAX = re.compile(r"&&?|\|\|?|;|\d?>>?|<|2>&1")
 """The words that only a shell understands."""
-COMMENT = re.compile(r"(?m)(^|\s)#.*")
-
 
 
 def _words(value: Any) -> tuple[str, ...]:
@@ -110,7 +108,7 @@ def with_needs(reading: Reading, server: Server, servers: Mapping[str, Server], 
     elif server.config:
         needed = []
         place = (server.name, "config")
-        content = COMMENT.sub("", read_text(str(server.config)))
+        content = without_comments(read_text(str(server.config)))
     else:
         return server
 
@@ -120,7 +118,7 @@ def with_needs(reading: Reading, server: Server, servers: Mapping[str, Server], 
         for node in each.names()
         for port_name in each.first_ports()
     }
-    for reference in dict.fromkeys(found[0] for found in REFERENCE.finditer(content)):
+    for reference in references_in(content):
         if reference in owners:
             needed.append(owners[reference])
         else:

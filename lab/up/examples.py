@@ -1,67 +1,75 @@
-"""The applications in examples/ as servers of the lab, so that `mini kill`, `mini logs` and the dashboard work on them."""
+"""The applications in examples/.  Each folder is a project with its own mini.toml, which `mini example` brings into any lab."""
 
-from collections.abc import Mapping, Sequence
-from functools import partial
+import sys
+import tomllib
+from collections.abc import Mapping
+from dataclasses import replace
+from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
+from typing import NamedTuple
 
-from lab.processes.examples import NEEDS, Example, Service, all_examples, service_answers
-from lab.processes.lb import accepts
-from lab.up.logins import GUEST
-from lab.up.servers import Server
+from lab.processes.peer import PeerMissing, how_to_get
+from lab.up.finding import PROJECT_FILE
+from lab.up.project import project_of
+from lab.up.servers import Server, with_dependencies
+from serving.installing import install_command
 
-ADMIN_STEP = 9
-"""The admin port of an application's balancer is this far above its own port, if that is free."""
+SOURCES = Path(*import_module("mini_infra.examples").__path__)
 
 
-def servers_of(example: Example, elsewhere: Mapping[str, str], among: Sequence[Server] = ()) -> list[Server]:
-    """Return the services of an application, and last its balancer.
+class Example(NamedTuple):
+    doc: str
+    libraries: tuple[str, ...]  # the modules that it imports besides FastAPI and uvicorn
+
+
+EXAMPLES = {
+    "chat": Example(
+        "messages over WebSockets or long polling: pub/sub, a history, who is online", ("websockets", "redis")
+    ),
+    "judge": Example("a queue of submissions: workers, retries, a dead-letter queue", ("aio_pika",)),
+    "orders": Example("a shop: an outbox, a saga in two ways, a view by replay, an idempotent POST", ("aiokafka",)),
+    "shortener": Example("short links: unique ids, a cache before a store, a rate limit", ("httpx", "redis")),
+}
+ADDRESS_VARIABLES = {
+    "redis": "REDIS_URL",
+    "kafka": "KAFKA_BOOTSTRAP_SERVERS",
+    "rabbit-cluster": "AMQP_URLS",
+    "kv": "KV_URLS",
+}
+"""The variable in which the applications find each server."""
+
+
+def require_libraries(name: str) -> None:
+    """Raise PeerMissing if a library of an application is not installed."""
+    if missing := [each for each in ("fastapi", "uvicorn", *EXAMPLES[name].libraries) if find_spec(each) is None]:
+        advice = how_to_get(f"example NAME={name}", install_command(*missing))
+        raise PeerMissing(f"{name} needs {', '.join(missing)}; {advice}")
+
+
+def servers_of(name: str, elsewhere: Mapping[str, str] | None = None, sources: Path = SOURCES) -> list[Server]:
+    """Return what the mini.toml of an application starts.  Its balancer is called NAME-lb, since the lab may have an lb.
 
     elsewhere   the addresses of servers that run outside the lab, by the names of those that they replace
-    among       the project's servers, whose logins the services use
     """
-    # The addresses in NEEDS have the default logins already.
-    logins = {server.name: server.login for server in among if server.login.password and server.login != GUEST}
+    file = sources / name / PROJECT_FILE
+    project = project_of(tomllib.loads(file.read_text("utf-8")), file)  # it is a part of mini, whoever has installed it
+    outside = {server: address for server, address in (elsewhere or {}).items() if server in project.chosen}
+    variables = {ADDRESS_VARIABLES[server]: address for server, address in outside.items()}
 
-    def address_of(server: str, ports: Sequence[int]) -> str:
-        need = NEEDS[server]
-        if server not in logins:
-            return need.value(ports)
-        scheme, _, _ = need.address.partition("://")
-        return ",".join(logins[server].url(scheme, f"127.0.0.1:{port}") for port in ports)
+    def adapted(server: Server) -> Server:
+        if server.config:
+            return replace(server, name=f"{name}-lb", role="lb")
+        if server.program:
+            words = (sys.executable, *server.program.words[1:])  # the `python` on the PATH may lack the libraries
+            beside = tuple(other for other in server.beside if other not in outside)
+            return replace(server, program=replace(server.program, words=words, variables=variables), beside=beside)
+        return server
 
-    def command(service: Service, port: int, folder: Path, number: int = 1, **beside: Sequence[int]) -> list[str]:
-        addresses = {server: address_of(server, ports) for server, ports in beside.items()} | dict(elsewhere)
-        return example.service_command(service, folder.name, port + number - 1, folder.parent, addresses)
-
-    def balancer_command(port: int, folder: Path, admin: int, **beside: Sequence[int]) -> list[str]:
-        return example.balancer_command(port, admin, folder, beside)
-
-    server = partial(Server, doc=example.doc, beside_by_name=True, by_default=False)
-    needs = tuple(name for name in example.needs if name not in elsewhere)
-    services = [
-        server(
-            name=each.name,
-            port=each.port,
-            command=partial(command, each),
-            answers=service_answers,
-            connect="curl localhost:{port}/health",
-            nodes=each.nodes,
-            beside=needs,
-        )
-        for each in example.services
-    ]
-    balancer = server(
-        name=example.balancer,
-        port=example.port,
-        command=balancer_command,
-        answers=accepts,
-        connect="curl localhost:{port}   or open it in a browser",
-        further=(("admin", example.port + ADMIN_STEP),),
-        beside=tuple(each.name for each in example.services),
-    )
-    return [*services, balancer]
+    servers = with_dependencies(project.chosen, project.servers)
+    return [adapted(server) for server in servers if server.name not in outside]
 
 
-def example_servers(among: Sequence[Server] = ()) -> list[Server]:
-    """Return the servers of all applications, as they run on the lab's own Redis, Kafka and so on."""
-    return [server for example in all_examples().values() for server in servers_of(example, {}, among)]
+def application_of(name: str, elsewhere: Mapping[str, str] | None = None) -> list[Server]:
+    """Return the command nodes and the balancer of an application.  The lab supplies the servers that they need."""
+    return [server for server in servers_of(name, elsewhere) if server.is_application]

@@ -1,7 +1,6 @@
 """The commands and the variables of a project's own processes.  They are made when all ports of the lab are known."""
 
 import os
-import sys
 
 from lab.processes.child import ROOT, our_program
 from lab.processes.family import FamilyChild
@@ -53,8 +52,5 @@ def _inherited() -> dict[str, str]:
     users_path = variables.pop("PYTHONPATH", "").removeprefix(str(ROOT) + os.pathsep)
     if users_path not in ("", str(ROOT)):
         variables["PYTHONPATH"] = users_path
-
-    # `python` and `uvicorn` are found beside mini, even if its virtual environment is not activated.
-    variables["PATH"] = os.pathsep.join([variables.get("PATH", os.defpath), os.path.dirname(sys.executable)])
     variables.setdefault("PYTHONUNBUFFERED", "1")  # or `mini logs` would show a `print` only much later
     return variables

@@ -235,7 +235,9 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     if "rules" in found:
         server = _with_rules(reading, server, found["rules"])
     if name == "lb":
-        server = replace(server, command=partial(server.command, **_take_for_lb_toml(reading, settings, "config" in found)))
+        server = replace(
+            server, command=partial(server.command, **_take_for_lb_toml(reading, settings, "config" in found))
+        )
     if name == "redis-cluster":
         server = replace(server, form=_forming(reading, (name,), server.names(), found.get("replicas")))
         if password := [found["password"]] if "password" in found else settings.get("requirepass"):
@@ -269,7 +271,9 @@ def _take_for_lb_toml(reading: _Reading, settings: dict[str, list[str]], has_con
         if has_config:
             reading.error(place, "this belongs in the listeners or pools of the file that `config` names")
         elif name in lb.SET_BY_THE_LAB:
-            reading.error(place, 'the lab sets this for its demo backends; for your own, write config = "lb.toml" in [lb]')
+            reading.error(
+                place, 'the lab sets this for its demo backends; for your own, write config = "lb.toml" in [lb]'
+            )
         elif (name, value) == ("mode", "udp"):
             reading.error(place, "must be http or tcp, because the demo backends take no UDP")
     return taken

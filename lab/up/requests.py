@@ -11,8 +11,9 @@ from lab.processes.child import ChildError
 from lab.terminal import mini
 from lab.up import actions, control
 from lab.up.actions import Refused
+from lab.up.examples import EXAMPLES, application_of
 from lab.up.members import Lab, Member
-from lab.up.servers import meaning_of, with_dependencies
+from lab.up.servers import Server, meaning_of, with_dependencies
 from lab.up.starting import ASK_S, Start
 
 CUT_PATIENCE_S = 3.0
@@ -23,7 +24,7 @@ async def carry_out(usual: Start, action: str, names: Sequence[str], details: Ma
     """Return lines that say what was done.  Raises Refused, ChildError, ProjectError, OSError.
 
     usual      how the lab's first servers were started
-    details    `delay_ms` for the action "slow"; `ports`, `strict_ports` and `relays` for "up"
+    details    `delay_ms` for the action "slow"; `ports`, `strict_ports`, `relays` and `example` for "up"
     """
     lab = usual.lab
     lines = list[str]()
@@ -31,12 +32,14 @@ async def carry_out(usual: Start, action: str, names: Sequence[str], details: Ma
         raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
     if not names and action != "heal":
         raise Refused(f"cannot {action} without a name")
-    start = replace(usual, say=lines.append, **(details if action == "up" else {}))
+    how = dict(details) if action == "up" else {}
+    example = how.pop("example", None)
+    start = replace(usual, say=lines.append, **how)
 
     async with lab.busy:
         _refuse_if_ending(lab)
         if action in ("up", "start"):
-            await _grow(start, names)
+            await _grow(start, names, application_of(example) if example in EXAMPLES else [])
         members = actions.named(lab, names or list(lab.servers))
         running = [member for member in members if member.child.running]
         match action:
@@ -89,14 +92,18 @@ def _advice(lab: Lab, member: Member) -> str:
     return f"; start {' or '.join(dead)}" if dead and member.name not in member.links.sides else ""
 
 
-async def _grow(start: Start, names: Sequence[str]) -> None:
-    """Start the named servers that the lab does not have yet, and add the named further nodes to its clusters."""
+async def _grow(start: Start, names: Sequence[str], of_example: Sequence[Server]) -> None:
+    """Start the named servers that the lab does not have yet, and add the named further nodes to its clusters.
+
+    Only the project's own servers are on offer, and those of an example if `mini example` asks.
+    """
     lab = start.lab
     spare = {name: server for server in lab.servers.values() for name in server.spare_names()}
     others = [
         name for name in names if name not in {*lab.members, *spare} and not meaning_of(name, lab.servers.values())
     ]
-    new = [each for each in with_dependencies(others, lab.on_offer() if others else ()) if each.name not in lab.servers]
+    offered = [*lab.on_offer(), *of_example] if others else []
+    new = [each for each in with_dependencies(others, offered) if each.name not in lab.servers]
 
     # Refuse before anything is started.
     actions.named(lab, [name for name in others if not meaning_of(name, new)])

@@ -8,8 +8,9 @@ import inspect
 import os
 import shlex
 import sys
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import ExitStack, closing, nullcontext
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from unittest import SkipTest
 
@@ -295,8 +296,19 @@ def mini_ratelimit(
 
 @_in_both_scopes
 def mini_lb(_mini_start: Start, mini_settings: ByServer) -> Callable[..., LoadBalancer]:
-    """A function that starts a new load balancer in front of some backends: mini_lb("127.0.0.1:8001")."""
-    return lambda *backends: _mini_start("lb", mini_settings, backend=backends)
+    """A function that starts a new load balancer in front of some backends: mini_lb("127.0.0.1:8001").
+
+    Or it takes the lb.toml of your lab, and the ports that this refers to: mini_lb(config="lb.toml", ports={"web-1": 8001}).
+    """
+
+    def start(*backends: str, config: str | Path | None = None, ports: Mapping[str, int] | None = None) -> Any:
+        if config is None:
+            return _mini_start("lb", mini_settings, backend=backends)
+        if backends:
+            pytest.fail("mini_lb takes backends or a config, but not both", pytrace=False)
+        return _mini_start("lb", mini_settings, config=config, ports=ports or {})
+
+    return start
 
 
 # -- clusters ---------------------------------------------------------------------------------------------------------

@@ -2,13 +2,15 @@
 
 import sys
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote
 
 from mini_infra import PARTS
 from mini_infra.fast_settings import FAST_SETTINGS
+from mini_infra.our_packages import our_module
 from mini_infra.testing.clock import ServerWithClock
 from mini_infra.testing.kafka_security import Security, controllers_secret
-from mini_infra.testing.server import Server, Settings
+from mini_infra.testing.server import Server, ServerError, Settings
 
 
 def _quoted(part: object) -> str:
@@ -238,9 +240,34 @@ class RateLimiter(ServerWithClock):
 
 
 class LoadBalancer(Server):
-    """The load balancer.  It needs the setting `backend`, which is a list of host:port."""
+    """The load balancer.  It needs the setting `backend`, which is a list of host:port, or else the setting `config`.
+
+    That is the path of an lb.toml which listens on `{lb.port}`.  The setting `ports` fills in its other references: with
+    {"redis": 6400}, `{redis.port}` is 6400.
+    """
 
     package = "lb"
+
+    def _arguments(self) -> list[str]:
+        if "config" not in self.settings:
+            return super()._arguments()
+        settings: dict[str, Any] = {"drain-seconds": 0, **self._defaults(), **self.settings}
+        file = Path(settings.pop("config")).absolute()
+        ports = {f"{{{name}.port}}": port for name, port in settings.pop("ports", {}).items()}
+        ports["{lb.port}"] = self._own_port()
+        del settings["listen"]
+
+        syntax = our_module("serving.references")
+        written = syntax.references_in(syntax.without_comments(file.read_text(errors="replace")))
+        if "{lb.port}" not in written:
+            raise ServerError(f'{file} must listen on the port of the test: write listen = "{{lb.port}}"')
+        missing = [reference for reference in written if reference not in ports]
+        if missing:
+            raise ServerError(
+                f"{file} has {', '.join(missing)}; give each port by its name, as in ports={{'redis': 6400}}"
+            )
+        references = [f"{reference}={port}" for reference, port in ports.items()]
+        return [str(file), *self._words({"reference": references, **settings})]
 
     def _given_address(self) -> str:
         return str(self.settings.get("listen", ""))

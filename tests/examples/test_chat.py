@@ -10,8 +10,8 @@ from fastapi.testclient import TestClient
 from redis.asyncio import Redis
 from starlette.testclient import WebSocketDenialResponse
 
-from examples.chat import accounts, inboxes
-from examples.chat.app import create_app
+from examples.chat.chat import accounts, inboxes
+from examples.chat.chat.app import create_app
 
 pytestmark = pytest.mark.slow
 

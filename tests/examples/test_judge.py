@@ -6,7 +6,7 @@ import pika
 import pytest
 from fastapi.testclient import TestClient
 
-from examples.judge import broker, web, worker
+from examples.judge.judge import broker, web, worker
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow

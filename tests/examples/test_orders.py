@@ -13,8 +13,8 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 from kafka import KafkaConsumer, KafkaProducer
 
-from examples.orders import orders, payments, process, stock, view
-from examples.orders.messages import Message, Order
+from examples.orders.orders import orders, payments, process, stock, view
+from examples.orders.orders.messages import Message, Order
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -157,7 +157,7 @@ def test_on_the_loop_of_a_service_aiokafka_recognises_a_lost_connection(kafka_bo
             runner.run(send_after_the_loss())
 
     monkeypatch.setattr(uvicorn, "run", run)
-    for name, value in {"KAFKA_SERVERS": kafka_bootstrap, "DATA_DIR": str(tmp_path), "PORT": "0"}.items():
+    for name, value in {"KAFKA_BOOTSTRAP_SERVERS": kafka_bootstrap, "MINI_DATA": str(tmp_path), "PORT": "0"}.items():
         monkeypatch.setenv(name, value)
     process.serve(lambda *_: FastAPI())
     assert errors == [KafkaConnectionError]

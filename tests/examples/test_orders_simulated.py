@@ -10,7 +10,7 @@ import uvicorn
 from aiokafka import AIOKafkaConsumer
 from aiokafka.consumer.fetcher import Fetcher
 
-from examples.orders import orders, payments, stock, view
+from examples.orders.orders import orders, payments, stock, view
 from mini_infra.testing import simulated
 from tests.effort import THOROUGH
 

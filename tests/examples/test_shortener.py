@@ -7,9 +7,9 @@ from itertools import count
 import pytest
 from fastapi.testclient import TestClient
 
-from examples.shortener.app import create_app
-from examples.shortener.ids import RANGE_SIZE, Ranges, Snowflake, base62
-from examples.shortener.links import Links
+from examples.shortener.shortener.app import create_app
+from examples.shortener.shortener.ids import RANGE_SIZE, Ranges, Snowflake, base62
+from examples.shortener.shortener.links import Links
 
 LONG = "https://example.org/a/long/address?with=query"
 
@@ -35,8 +35,8 @@ def test_a_link_comes_from_the_store_and_then_from_the_cache(browser, redis_clie
 
 @pytest.mark.slow
 async def test_a_burst_waits_for_the_cache_and_spares_the_store(redis_url, redis_client, monkeypatch):
-    monkeypatch.setattr("examples.shortener.links.CACHE_TIMEOUT_SECONDS", 60)
-    monkeypatch.setattr("examples.shortener.links.POOL_WAIT_SECONDS", 60)
+    monkeypatch.setattr("examples.shortener.shortener.links.CACHE_TIMEOUT_SECONDS", 60)
+    monkeypatch.setattr("examples.shortener.shortener.links.POOL_WAIT_SECONDS", 60)
     redis_client.set("link:1000000", LONG)
     async with aclosing(Links(redis_url, kv_urls=[])) as links:
         assert set(await asyncio.gather(*(links.find("1000000") for _ in range(300)))) == {(LONG, "cache")}

@@ -41,8 +41,6 @@ FIXTURES = {
     "supervisor.py": ("mini_infra.testing.chaos.supervisor", "uvloop"),
 }
 """The modules for each program of the fixtures."""
-EXAMPLES = ("chat.", "judge.", "orders.", "shortener.")
-LIBRARIES_OF_EXAMPLES = ("fastapi", "uvicorn", "uvloop", "httptools", "redis.asyncio", "aio_pika", "aiokafka", "httpx")
 
 READ_AT_START = re.compile(r"PYTHON(?!PATH|UNBUFFERED)|LANG|LC_|TZ|SSL_|TMPDIR|HOME")
 """How the names of the variables begin that Python or a library reads only once."""
@@ -58,8 +56,6 @@ def modules_for(words):
             return COMMANDS.get(words[words.index("cli.main") + 1], ())
         case "-m", "lab.processes.forker":
             return WHOLE_LAB
-        case "-m", module if module.startswith(EXAMPLES):
-            return LIBRARIES_OF_EXAMPLES
         case script, _, package, *preloaded if script.endswith("/mini_infra/testing/launcher.py"):
             return *FIXTURES["launcher.py"], f"{package}.main", *preloaded, *IMPORTED_LATE.get(package, ())
         case script, *_ if "/mini_infra/testing/" in script:
@@ -70,8 +66,6 @@ def modules_for(words):
 def connection_for(modules, environment):
     """Return the socket of the fork server for these modules, and start that if it does not run yet."""
     path = server.path_of(environment)
-    if modules == LIBRARIES_OF_EXAMPLES:
-        path = path[1:]  # each test has its own copy of the example, so only the fork gets that folder
     variables = {name: value for name, value in environment.items() if READ_AT_START.match(name)}
     umask_and_ignored_signals = re.findall(r"(?m)^(?:Umask|SigIgn):.*", Path("/proc/self/status").read_text())
     key = modules, path, frozenset(variables.items()), *umask_and_ignored_signals, Path("/proc/self/limits").read_text()

@@ -6,7 +6,7 @@ import subprocess
 from contextlib import closing, contextmanager
 
 from lab.processes.child import environment, our_program
-from lab.processes.examples import all_examples
+from lab.up.examples import servers_of
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 
@@ -27,11 +27,10 @@ def example_page(name, folder):
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    example = all_examples()[name]
-    servers = [*example.needs, *(service.name for service in example.services), example.balancer, "page"]
+    servers = [*(server.name for server in servers_of(name)), "page"]
     try:
         mini("example", name, "-d", "--no-browser", *(f"--port={server}=0" for server in servers))
-        (address,) = (row["address"] for row in json.loads(mini("ps", "--json")) if row["name"] == example.balancer)
+        (address,) = (row["address"] for row in json.loads(mini("ps", "--json")) if row["name"] == f"{name}-lb")
         with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
             page, errors = browser.new_context().new_page(), []
             page.on("pageerror", lambda error: errors.append(error))

@@ -7,23 +7,23 @@ The application has no switch for chaos tests.  So the harness runs a copy of it
 """
 
 import shutil
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from importlib import import_module
 from pathlib import Path
 from typing import NamedTuple
 
 from lab.faults import timeline
 from lab.faults.frame import wait_until
 from lab.faults.real import RealNodes, tell
-from lab.processes.child import Child, free_ports, kept_for_a_server
-from lab.processes.examples import NEEDS, SOURCES, Example, service_answers
-from lab.processes.lb import accepts
-from mini_infra.servers import TABLE
+from lab.processes.lb import http_status
+from lab.up.examples import SOURCES, require_libraries, servers_of
+from lab.up.log_files import new_logger
+from lab.up.members import Lab, Member
+from lab.up.starting import Start
+from lab.up.variables import variables_of
 
 START_S = 60.0
-ROWS = {row.name: row for row in TABLE}
 DIE = '__import__("lab.faults.examples.points", fromlist=["die_at"]).die_at({point!r})'
 
 
@@ -51,80 +51,33 @@ def point(name: str, file: str, statement: str, condition: str = "True") -> Edit
     return Edit(file, statement, f"if {condition}: {DIE.format(point=name)}\n{statement}")
 
 
-def edited_copy(example: Example, edits: Sequence[Edit], sources: Path) -> None:
+def edited_copy(example: str, edits: Sequence[Edit], sources: Path) -> None:
     """Copy the folder of an application into `sources`, and change the copy.  Raises LookupError."""
-    shutil.copytree(SOURCES / example.name, sources / example.name, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(SOURCES / example, sources / example, ignore=shutil.ignore_patterns("__pycache__", "data"))
     for edit in edits:
-        path = sources / example.name / edit.file
+        path = sources / example / example / edit.file
         path.write_text(edit.applied_to(path.read_text()))
 
 
 class Stage(RealNodes[str]):
-    """The processes of one application, by the names that they have in the lab.
+    """The processes of one application, in a lab that has started them.
 
     address     of the application's balancer
     ports       of each process
-    addresses   of the servers that it needs, as its services get them
+    variables   those of `mini env`
     data        the folder of the services' files
     """
 
-    def __init__(self, example: Example, folder: Path, edits: Sequence[Edit], cluster_nodes: int) -> None:
-        super().__init__({})
-        self._folder = folder
-        self.data = folder / f"{example.name}-data"
-        self.ports: dict[str, int] = {}
-        self.promised: set[int] = set()
-        self._answers: dict[str, Callable[[int], bool]] = {}
-        self.addresses = {name: NEEDS[name].value(self._add_server(name, cluster_nodes)) for name in example.needs}
-        self.servers = list(self.children)
-
-        edited_copy(example, edits, sources := folder / "source")
-        for service in example.services:
-            for node in service.names():
-                port = self._free(1)
-                command = example.service_command(service, node, port, folder, self.addresses, sources)
-                self._add(node, port, command, service_answers)
-        self.services = [name for name in self.children if name not in self.servers]
-
-        ports = {service.name: [self.ports[node] for node in service.names()] for service in example.services}
-        port = self._free(1)
-        self._add(example.balancer, port, example.balancer_command(port, self._free(1), folder, ports), accepts)
-        self.address = "127.0.0.1", port
-
-    def _free(self, count: int) -> int:
-        """Return the first of `count` free neighbouring ports that no other process of the harness will take."""
-        while True:
-            first = free_ports(0, count)
-            if self.promised.isdisjoint(ports := range(first, first + count)):
-                self.promised.update(ports)
-                return first
-
-    def _add(self, name: str, port: int, command: Sequence[str], answers: Callable[[int], bool]) -> None:
-        self.children[name] = Child(name, command, self._folder / f"{name}.log")
-        self.ports[name] = port
-        self._answers[name] = answers
-
-    def _add_server(self, name: str, cluster_nodes: int) -> list[int]:
-        """Add the nodes of a server as `mini up` would run them without relays, and return their ports."""
-        row = ROWS[name]
-        word = name.replace("-", "_")
-        processes = vars(import_module(f"lab.processes.{word}"))
-        nodes = cluster_nodes if row.linked else 1
-        first = {"port": self._free(nodes * row.ports_each)} | {each: self._free(nodes) for each, _ in row.further}
-
-        def dial(number: int, port_name: str) -> int:
-            purpose, _, step = port_name.partition("+")
-            stride = row.ports_each if purpose == "port" else 1
-            return first[purpose] + (number - 1) * stride + int(step or 0) if number <= nodes else 0
-
-        further = {each: first[each] for each, _ in row.further}
-        for number in range(1, nodes + 1):
-            node = f"{name.removesuffix('-cluster')}-{number}" if row.linked else name
-            (directory := self._folder / node).mkdir()
-            make = partial(processes[f"{word}_command"], first["port"], directory, **further)
-            command = make(number, nodes=nodes, dial=dial) if row.linked else make()
-            self._add(node, dial(number, "port"), command, processes[f"{word}_answers"])
-        return [dial(number, "port") for number in range(1, nodes + 1)]
+    def __init__(self, example: str, lab: Lab) -> None:
+        members = lab.members
+        super().__init__({name: member.child for name, member in members.items()})
+        self._lab = lab
+        self.data = lab.data / f"{example}-data"
+        self.ports = {name: member.port for name, member in members.items()}
+        self.variables = variables_of(lab.rows())
+        self.servers = [name for name, member in members.items() if not member.server.is_application]
+        self.services = [name for name, member in members.items() if member.server.program]
+        self.address = "127.0.0.1", self.ports[f"{example}-lb"]
 
     async def started(self, *names: str) -> None:
         """Start processes, and return when they answer.  Raises ChildError."""
@@ -135,12 +88,12 @@ class Stage(RealNodes[str]):
     async def ready(self, *names: str) -> None:
         """Wait until processes answer.  Raises ChildError."""
         for name in names:
-            await self.children[name].until_ready(partial(self._answers[name], self.ports[name]), START_S)
+            await self.children[name].until_ready(partial(_answers, self._lab.members[name]), START_S)
 
     async def killed_at(self, point_name: str, seconds: float = 30.0) -> str:
         """Let the next service that reaches a named point die there, and return its name.  Raises Violated."""
         alive = [name for name in self.services if self.running(name)]
-        (self.data / f"die-at-{point_name}").touch()
+        (self._lab.data / f"die-at-{point_name}").touch()
         await wait_until(f"a process at the point {point_name}", lambda: not all(map(self.running, alive)), seconds)
         dead = next(name for name in alive if not self.running(name))
         tell("killed", dead, f"which has reached the point {point_name}")
@@ -152,21 +105,32 @@ class Stage(RealNodes[str]):
         return [f"{name} has logged an exception{text[:2000]}" for name, text in found.items() if text]
 
 
+def _answers(member: Member) -> bool:
+    """Return whether a process serves.  A service may listen before it has reached its broker."""
+    if member.server.program:
+        return http_status(member.port, "/health") == 200
+    return member.server.answers(member.port)
+
+
 @asynccontextmanager
-async def staged(example: Example, folder: Path, edits: Sequence[Edit], cluster_nodes: int = 3) -> AsyncIterator[Stage]:
-    """Run an application for the length of a block.  Raises PeerMissing and ChildError."""
-    example.require_libraries()
-    stage = Stage(example, folder, edits, cluster_nodes)
-    try:
-        with kept_for_a_server(stage.promised):
-            await stage.started(*stage.servers)
-            await stage.started(*stage.services)
-            await stage.started(example.balancer)
+async def staged(example: str, folder: Path, edits: Sequence[Edit], cluster_nodes: int = 3) -> AsyncIterator[Stage]:
+    """Run an application for the length of a block, as `mini up` would.  Raises PeerMissing and ChildError."""
+    require_libraries(example)
+    edited_copy(example, edits, folder / "source")
+    servers = servers_of(example, sources=folder / "source")
+    servers = [server.resized(cluster_nodes) if server.linked else server for server in servers]
+    lab = Lab(folder.absolute(), lambda _: None, new_logger(), on_offer=tuple)
+    start = Start(lab, lab.say, ports={server.name: 0 for server in servers}, relays=False)
+    with lab.kept_ports:
+        try:
+            await start.servers(servers)
+            stage = Stage(example, lab)
+            await stage.ready(*stage.services)
             timeline.step("the application and its servers are up")
             yield stage
-    finally:
-        for child in stage.children.values():
-            child.kill()
+        finally:
+            for member in lab.members.values():
+                member.child.kill()
 
 
 def taken_out(pattern: str | None, patterns: Mapping[str, Sequence[Edit]]) -> Sequence[Edit]:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from lab.processes.redis_queries import ask
 from lab.up.members import Lab
-from serving.references import LOCAL_PORT, REFERENCE
 from lab.up.variables import variables_of
+from serving.references import LOCAL_PORT, REFERENCE
 
 if TYPE_CHECKING:  # most runs have no compose file, and need not import its readers
     from lab.up.compose import Application

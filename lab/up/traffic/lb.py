@@ -42,7 +42,7 @@ class LoadBalancer(Client):
         """Ask for the front page, and now and then for one of a few pages that the lab's balancer keeps in its cache."""
         is_cached = number % CACHED_EVERY == 0
         path = f"/cached/{number // CACHED_EVERY % CACHED_PAGES}" if is_cached else "/"
-        allowed: tuple[int, ...] = (429, 404) if is_cached else (429,)  # the user's own backends have no such pages
+        allowed: tuple[int, ...] = (429, 404)  # the user's own backends may have no such pages
         request = f"GET {path}?{self.name}"
         if self.position(RETRIES) == "off":
             request = f"POST /{self.name}"

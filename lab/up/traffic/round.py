@@ -98,6 +98,8 @@ class Round:
         """Go through the phases, and return the result.  Raises Spoiled, or any error of a client."""
         stage = self._stage
         flow = self._flow
+        if self.loop.check:
+            await self.loop.check(stage)
         if why := await flow.remove():
             raise Spoiled(f"the data of the last round cannot be deleted ({why})")
         sending = asyncio.create_task(flow.run())

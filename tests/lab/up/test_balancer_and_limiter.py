@@ -178,9 +178,9 @@ def test_a_deleted_lb_toml_comes_back_with_the_settings():
     assert started_with('mode = "tcp"') == ("tcp", "round_robin", 0)
 
 
-@pytest.mark.parametrize(("settings", "message"), [('mode = "udp"', "http or tcp"), ('check = "/up"', "in lb.toml")])
-def test_a_setting_that_cannot_work_stops_only_the_balancer(settings, message):
-    with pytest.raises(ChildError, match=message):
+@pytest.mark.parametrize(("settings", "message"), [('mode = "udp"', "http or tcp"), ('backend = [":1"]', "config = ")])
+def test_a_setting_that_cannot_work_is_refused_when_mini_toml_is_read(settings, message):
+    with pytest.raises(ProjectError, match=message):
         started_with(settings)
 
 

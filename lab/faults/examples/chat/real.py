@@ -18,7 +18,6 @@ from lab.faults.examples.stage import Edit, Stage, point, staged, taken_out
 from lab.faults.frame import Drill, Note, Violated, cancel, counted, wait_until
 from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
-from lab.processes.examples.chat import EXAMPLE
 
 STORE = "await inboxes.send(await user_of(socket)"
 ACKNOWLEDGE = 'await socket.send_json({"acknowledged"'
@@ -162,7 +161,7 @@ async def play(
     """Play `rounds` faults, or as many as `plan` says, until the first violation.  The kinds take turns."""
     report = Report()
     edits = [*QUICKER, *taken_out(without, PATTERNS), *(point(name, *place) for name, place in POINTS.items())]
-    async with staged(EXAMPLE, folder, edits) as stage:
+    async with staged("chat", folder, edits) as stage:
         users = [User(name, stage.address) for name in NAMES]
         await asyncio.gather(*(user.log_in() for user in users))
         await users[0].ask("/groups", {"group": "group", "members": GROUP})

@@ -18,7 +18,6 @@ from lab.faults.examples.stage import Edit, Stage, point, staged, taken_out
 from lab.faults.frame import Drill, Note, Violated, cancel, counted, wait_until
 from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
-from lab.processes.examples.judge import EXAMPLE
 from lab.processes.kv import http
 
 POINTS = {
@@ -110,7 +109,7 @@ async def until_all_have_ended(stage: Stage, report: Report) -> None:
     now = asyncio.get_running_loop().time
     aio_pika = import_module("aio_pika")
     deadline = now() + PATIENCE_S / 2
-    async with await aio_pika.connect(stage.addresses["rabbit-cluster"].split(",")[0]) as connection:
+    async with await aio_pika.connect(stage.variables["AMQP_URL"]) as connection:
         dead = await (await connection.channel()).get_queue("dead")
         while (open_ids := report.confirmed - report.verdicts.keys() - report.dead) and now() < deadline:
             await asyncio.sleep(0.5)
@@ -136,7 +135,7 @@ async def play(
     """Play `rounds` faults, or as many as `plan` says.  The kinds take turns."""
     report = Report()
     edits = [*QUICKER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged(EXAMPLE, folder, edits) as stage:
+    async with staged("judge", folder, edits) as stage:
         user = asyncio.create_task(submit(stage, report, frame.fork(random)))
         try:
             for number in timeline.rounds_of(plan, rounds, seconds):

@@ -20,7 +20,6 @@ from lab.faults.examples.stage import Edit, Stage, point, staged, taken_out
 from lab.faults.frame import Drill, Note, Violated, counted, wait_until
 from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
-from lab.processes.examples.orders import EXAMPLE
 from lab.processes.kv import http
 
 # Two points wait for a payment of ada's, so that a repeated message would move money or stock.
@@ -183,7 +182,7 @@ async def play(
         faults.remove("refund-not-committed")
     stop = asyncio.Event()
     edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged(EXAMPLE, folder, edits, brokers) as stage:
+    async with staged("orders", folder, edits, brokers) as stage:
         before = checker.books(stage.data)
         users = [asyncio.create_task(use(stage, report, f"user-{n}", frame.fork(random), stop)) for n in range(USERS)]
         try:

@@ -17,7 +17,6 @@ from lab.faults.examples.stage import Edit, Stage, point, staged, taken_out
 from lab.faults.frame import Drill, Note, Violated, cancel, counted, wait_until
 from lab.faults.losses import Harm, Losses
 from lab.faults.real import by_name
-from lab.processes.examples.shortener import EXAMPLE
 from lab.processes.kv import http
 
 POINTS = {
@@ -118,7 +117,7 @@ async def play(
     report = Report()
     faults = random.sample(FAULTS, len(FAULTS))
     edits = [*HARSHER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged(EXAMPLE, folder, edits) as stage:
+    async with staged("shortener", folder, edits) as stage:
         users = [asyncio.create_task(use(stage, report, f"user-{each}", frame.fork(random))) for each in range(USERS)]
         try:
             for number in timeline.rounds_of(plan, rounds, seconds):

@@ -28,10 +28,10 @@ export function nodeButtons() {
   const name = nodes.map((node) => node.name).join(" ") || "NODE";
   const all = (test) => nodes.length > 0 && nodes.every(test);
   const alive = all((node) => node.state !== "stopped");
-  const linked = all((node) => nodesOf(node.server).length > 1); // a server of one node has no links
+  const linked = all((node) => node.role !== "command" && nodesOf(node.server).length > 1); // only a cluster has links
   const button = (word, enabled, more) => commandButton(word, { do: word.toLowerCase(), name, ...more }, enabled);
   const details = nodes.length > 1 ? nodes.map((node) => conditionOf(node).words).join(", ")
-    : nodes.length ? `${conditionOf(nodes[0]).words} · port ${nodes[0].port}` : "Shift adds another";
+    : nodes.length ? conditionOf(nodes[0]).words + (nodes[0].port ? ` · port ${nodes[0].port}` : "") : "Shift adds another";
   return h("div.buttons", { role: "group", "aria-label": "Selected nodes" },
     h("p", {}, h("b", {}, nodes.length ? name : "Select a node"), h("span.quiet", {}, details)),
     button("Kill", alive),

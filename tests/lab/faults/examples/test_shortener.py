@@ -1,13 +1,13 @@
 """The shortener's chaos test."""
 
-from lab.faults.examples.shortener.real import DRILLS, EXAMPLE, PATTERNS
+from lab.faults.examples.shortener.real import DRILLS, PATTERNS
 from tests.lab.faults.examples.chaos_tests import failing, fitting, passing
 
 DRILL = DRILLS["example-shortener"]
 VERDICTS = dict.fromkeys(PATTERNS, "given twice") | {"store": "does not lead"}
 
 test_it_keeps_its_promises = passing(DRILL, rounds=2)
-test_each_pattern_can_be_taken_out = fitting(EXAMPLE, PATTERNS)
+test_each_pattern_can_be_taken_out = fitting("shortener", PATTERNS)
 test_it_fails_without_a_pattern = failing(DRILL, sorted(PATTERNS.keys() - {"store"}), VERDICTS, rounds=2)
 # The second round kills Redis.  Without the store too, no link can be made, and the round would wait for its timeout.
 test_it_fails_without_its_store = failing(DRILL, ["store"], VERDICTS, rounds=1)

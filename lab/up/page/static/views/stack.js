@@ -5,6 +5,7 @@ import { lab, nodesOf } from "../lab.js";
 import { drawLinks, drawNode, placesOnCircle } from "../nodes.js";
 import { HEIGHT, WIDTH, at, box, label, wire } from "../shapes.js";
 import { flowTo } from "../traffic.js";
+import * as lb from "./lb.js";
 
 export const title = "Stack";
 export const idea = "Each circle is a real process on this machine. Select one, and break it.";
@@ -15,8 +16,9 @@ const SINGLES = { y: 258, height: HEIGHT - 262 };
 const CLIENTS_Y = 242;
 const COLUMN_WIDTH = 340;
 const NARROW_WIDTH = 200;
+const OUTSIDE_MAX = 4;
 
-const isCluster = (panel) => panel.nodes.length + panel.behind.length > 1;
+const isCluster = (panel) => panel.nodes.length + panel.behind.length + panel.outside.length > 1;
 
 export function draw(views) {
   const panels = panelsOf(views);
@@ -36,19 +38,21 @@ export function column(views) {
 }
 
 function panelsOf(views) {
-  // Some servers, such as the demo backends, are drawn in the panel of another.  A server needs no view to be drawn.
+  // The backends of a balancer are drawn in its panel.  A server needs no view to be drawn.
   const servers = [...new Set([...lab.hello.views, ...lab.nodes.map((node) => node.server)])];
-  const hosts = servers.filter((server) => nodesOf(server).length).map((server) => {
-    const view = views[server] ?? viewOfExample(server, servers) ?? { title: server };
-    return { server, view, nodes: nodesOf(server), behind: (view.beside ?? []).flatMap(nodesOf) };
+  const balancers = servers.filter((server) => nodesOf(server)[0]?.role === "lb");
+  const backends = balancers.flatMap((server) => lb.behind(server));
+  const panels = servers.map((server) => {
+    const isBalancer = balancers.includes(server);
+    return {
+      server,
+      view: views[server] ?? { title: server },
+      nodes: nodesOf(server).filter((node) => isBalancer || !backends.includes(node)),
+      behind: isBalancer ? lb.behind(server) : [],
+      outside: isBalancer ? lb.outside(server) : [],
+    };
   });
-  return hosts.filter(({ nodes }) => !hosts.some(({ behind }) => behind.includes(nodes[0])));
-}
-
-/** Let the balancer of an application, NAME-lb, have the application's services in its panel. */
-function viewOfExample(server, servers) {
-  const title = server.match(/^(.+)-lb$/)?.[1];
-  return title && { title, beside: servers.filter((each) => each !== server && `${each}-`.startsWith(`${title}-`)) };
+  return panels.filter(({ nodes }) => nodes.length);
 }
 
 /** Give the panels of a row their places. */
@@ -96,8 +100,10 @@ function singlePanel(panel) {
 }
 
 function clusterPanel(panel) {
-  const nodes = [...panel.nodes, ...panel.behind], draw = panel.behind.length ? fan : cluster;
-  const hasRoom = panel.width >= (panel.behind.length > 3 ? 310 : 256);
+  const nodes = [...panel.nodes, ...panel.behind], backends = panel.behind.length + panel.outside.length;
+  const draw = backends ? (all, roleOf) => fan(all, panel.outside, roleOf) : cluster;
+  const hasLinks = nodes[0].role !== "command";
+  const hasRoom = hasLinks && panel.width >= (backends > 3 ? 310 : 256);
   return at(panel.x, panel.y, { key: panel.server },
     frame(panel, 38),
     hasRoom ? at(panel.width / 2, 132, { key: "graph" }, draw(nodes, roles(panel))) : list(nodes, roles(panel), panel.width < NARROW_WIDTH));
@@ -125,13 +131,15 @@ export function cluster(nodes, roleOf = () => ({})) {
   ];
 }
 
-/** Draw the first node before all the others, as a balancer stands before its backends. */
-function fan([front, ...others], roleOf) {
-  const step = others.length > 3 ? 132 / (others.length - 1) : 52;
-  const places = others.map((_, index) => [25, (index - (others.length - 1) / 2) * step]);
+/** Draw the first node before all the others, as a balancer stands before its backends.  Those `outside` the lab are addresses. */
+function fan([front, ...others], outside, roleOf) {
+  const texts = outside.length > OUTSIDE_MAX ? [...outside.slice(0, OUTSIDE_MAX - 1), "and more"] : outside;
+  const count = others.length + texts.length, step = count > 3 ? 132 / (count - 1) : 52;
+  const places = Array.from({ length: count }, (_, index) => [25, (index - (count - 1) / 2) * step]);
   const styleOf = (node) => (node.state !== "running" || node.cut || front.state !== "running" ? "dead" : flowTo(front.server));
   return [
     others.map((node, index) => wire([-75, 0], places[index], styleOf(node))),
+    places.slice(others.length).map(([x, y], index) => [wire([-75, 0], [x - 20, y]), label(x - 15, y + 4, texts[index], "mono small", 17)]),
     drawNode(front, -75, 0),
     others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right" })),
   ];

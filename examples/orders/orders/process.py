@@ -73,7 +73,9 @@ def app_with(database: sqlite3.Connection, *jobs: Job) -> FastAPI:
 def serve(create_app: Callable[[str, Path], FastAPI]) -> None:
     """Run a service with the settings in its environment."""
     logging.basicConfig(format="%(asctime)s %(name)s: %(message)s")
-    app = create_app(os.environ["KAFKA_SERVERS"], Path(os.environ["DATA_DIR"]))
+    folder = Path(os.environ["MINI_DATA"], "orders-data")
+    folder.mkdir(0o700, exist_ok=True)
+    app = create_app(os.environ["KAFKA_BOOTSTRAP_SERVERS"], folder)
     # uvicorn prefers uvloop, where a write to a connection that was just reset raises a RuntimeError.  aiokafka does not
     # expect that error: its task that refreshes the metadata dies silently, and the client may then wait forever.
     uvicorn.run(app, port=int(os.environ["PORT"]), access_log=False, loop="asyncio")

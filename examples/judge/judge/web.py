@@ -118,4 +118,6 @@ def create_app(amqp_urls: Sequence[str], data: Path) -> FastAPI:
 
 if __name__ == "__main__":
     env = os.environ
-    uvicorn.run(create_app(env["AMQP_URLS"].split(","), Path(env["DATA_DIR"])), port=int(env["PORT"]), access_log=False)
+    folder = Path(env["MINI_DATA"], "judge-data")
+    folder.mkdir(0o700, exist_ok=True)
+    uvicorn.run(create_app(env["AMQP_URLS"].split(","), folder), port=int(env["PORT"]), access_log=False)

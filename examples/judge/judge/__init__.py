@@ -1,0 +1,1 @@
+"""The source of the application.  mini.toml says how it is run."""
