@@ -1,4 +1,4 @@
-"""The applications in examples/.  Each folder is a project with its own mini.toml, which `mini example` brings into any lab."""
+"""The applications in examples/.  Each folder is a project with a mini.toml, which `mini example` brings into any lab."""
 
 import sys
 import tomllib

@@ -104,7 +104,7 @@ def has_ended(process):
         ('command = "a localhost:6379"\n[redis]', "write {redis.port}"),
         ('command = "a"\nnodes = 2\n[web-2]\nkind = "redis"', "choose another name"),
         ('command = "a"\n[kafka-2]\nkind = "command"\ncommand = "a"', "choose another name"),
-        ('command = "a"\n["../x"]\nkind = "command"\ncommand = "a"', "choose another name"),
+        ('command = "a"\n["a/b"]\nkind = "command"\ncommand = "a"', "choose another name"),
     ],
 )
 def test_a_wrong_command_is_refused_with_its_line(tmp_path, table, message):
