@@ -35,8 +35,9 @@ def _words(value: Any) -> tuple[str, ...]:
     words = one_or_more(text)(value)
     if isinstance(value, str):
         words = tuple(shlex.split(value))
-        for word in filter(SHELL_SYNTAX.fullmatch, shlex.split(value, posix=False)):  # a quoted word keeps its quotes
-            raise ValueError(f'no shell runs it, so `{word}` has no meaning; write ["sh", "-c", "..."]')
+        unquoted = set(words) & set(value.split())
+        if operators := sorted(filter(SHELL_SYNTAX.fullmatch, unquoted)):
+            raise ValueError(f'no shell runs it, so `{operators[0]}` has no meaning; write ["sh", "-c", "..."]')
     if not words or not words[0]:
         raise ValueError("expected a program and its arguments")
     if any("\0" in word for word in words):

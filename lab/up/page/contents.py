@@ -9,6 +9,7 @@ FIRST_PAGE = "learn/README.md"
 SERVERS = ("miniredis", "ratelimit", "lb", "kvstore", "minirabbit", "raft", "minikafka")
 BUILDS = [f"learn/builds/{name}.md" for name in ("README", "lb", "redis", "kv", "raft", "kafka")]
 APPLICATION = [
+    "docs/guides/your-service.md",
     "docs/guides/fixtures.md",
     "docs/testing.md",
     "docs/guides/any-project.md",
