@@ -293,7 +293,8 @@ def test_a_run_and_a_trace_start_the_same_file(tmp_path, verb):
     client = ["sh", "-c", 'mini kill web-1 && curl -s --noproxy "*" "$LB_URL"']
     words = our_program("cli.main", *verb.split(), "--port=redis=0", "--port=lb=0", "--", *client)
     ran = subprocess.run(words, cwd=tmp_path, env=environment(), capture_output=True, text=True, timeout=120)
-    assert '"MINI_NODE": "web-2"' in ran.stdout, ran.stderr
+    assert ran.returncode == 0, ran.stderr
+    assert '"MINI_NODE": "web-2"' in ran.stdout
 
 
 @pytest.mark.slow
