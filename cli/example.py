@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from cli._other_lab import check_data_variable
 from cli.open import open_in_browser
 from cli.up import done, on_offer, parsed, say, start_detached, supervise
 from cli.words import Choice
@@ -47,6 +48,7 @@ def address_options(function: Callable[..., None]) -> Callable[..., None]:
     "--data",
     type=click.Path(file_okay=False, path_type=Path),
     envvar="MINI_DATA",
+    callback=check_data_variable,
     help="The folder of the lab, as for `mini up`.",
 )
 @click.option("--port", "ports", multiple=True, metavar="NAME=PORT", help="As for `mini up`; 0 lets the kernel choose.")

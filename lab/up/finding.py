@@ -15,6 +15,8 @@ DATA = "data"
 PROJECT_FILE = "mini.toml"
 LABS = (DATA, f"{DATA}/kafka-cluster", f"{DATA}/kv-cluster")
 """The folders of `mini up`, `mini kafka cluster` and `mini kv cluster` in a project."""
+MARKS = (PROJECT_FILE, *(f"{lab}/{control.LOCK}" for lab in LABS))
+"""Each of these files makes its folder a project."""
 PATIENCE_S = 3.0
 
 
@@ -22,7 +24,7 @@ def project_folder() -> Path:
     """Return the nearest project, or the current folder if there is none."""
     here = Path.cwd()
     for folder in (here, *here.parents):
-        for mark in (PROJECT_FILE, *(f"{lab}/{control.LOCK}" for lab in LABS)):
+        for mark in MARKS:
             with suppress(OSError):
                 if (folder / mark).stat().st_uid == os.getuid() or folder == here:
                     return folder

@@ -36,6 +36,14 @@ def test_book_names_the_map_for_a_topic_that_has_no_page():
     assert result.output.endswith("book learn/map.md` leads from each topic to its code.\n")
 
 
+def test_book_opens_a_file_at_the_line_that_an_event_names(monkeypatch):
+    async def serve(*_):
+        pass
+
+    monkeypatch.setattr("cli.book.Book.serve", serve)
+    assert "/read/lb/pool.py#L359\n" in said("book", "lb/pool.py:359", "--no-browser", "--port", "0").output
+
+
 def test_help_lists_every_command_and_examples():
     result = said("--help")
     assert result.exit_code == 0
