@@ -253,7 +253,7 @@ def _completed(
     login = login_of(kind, given)
     as_settings = {key: [value] for key, value in zip(RABBIT_LOGIN, login, strict=True)}
     entries = [
-        seeding.Entry(key, _read_entry(reading, place, entry, keys), reading.where(place), table)
+        seeding.Entry(key, _read_entry(reading, place, entry, keys), reading.where(place), table, server.name)
         for table, keys in CREATED.get(kind, {}).items()
         for key, entry in found.get(table, {}).items()
         if (place := (server.name, table, key))

@@ -101,7 +101,7 @@ class _Reading(Reading):
     def no_effect(self, place: Place, reason: str) -> None:
         self.warnings.append((place, f"has no effect, since {reason}"))
 
-    def hint(self, key: str) -> str:
+    def hint(self, key: str, known: Iterable[str]) -> str:
         return _section_hint(key)
 
     # From the top to the bottom of a file
