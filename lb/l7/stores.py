@@ -18,6 +18,9 @@ from serving.resolver import create_connection
 
 from ..config.listeners import Idempotency
 
+WITHOUT_THE_STORE = "limit_on_failure decides, or on_failure in limit_rules; by default, this balancer counts by itself"
+"""What the log says about rate limits while the Redis is down, in the words of lb.toml."""
+
 
 class Stores:
     """The two stores of one balancer.  `url` is "memory" or the URL of a Redis."""
@@ -32,6 +35,7 @@ class Stores:
             link = RedisLink(url, timeout_ms=timeout_ms, random=random, dial=create_connection)
             breaker = store_breaker(timeout_ms)
             self.limits = GuardedStore(RedisStore(link), timeout_ms=timeout_ms, breaker=breaker, now_ms=now_ms)
+            self.limits.outage.meanwhile = WITHOUT_THE_STORE
             self._keys = KeysInRedis(link)
         self._random = random
         self._handlers: dict[Idempotency, Handler] = {}

@@ -54,6 +54,13 @@ def _loop_time_ms() -> int:
     return int(asyncio.get_running_loop().time() * 1000)
 
 
+def _log_replay(request: Request, response: Answer) -> None:
+    """Log a replay as an event.  The key and the query are left out, because they may be secret."""
+    path = path_of(request.target.decode("latin-1"))
+    text = "%s %.200s repeats an idempotency key, so it gets the stored response %d and is not executed"
+    logger.info(text, request.method, path, response.status, extra={"event": "replayed"})
+
+
 class Handler:
     """The idempotency handler of one application.
 
@@ -163,7 +170,10 @@ class Handler:
             await execution.fail()
             return self.problem(answers.UNAVAILABLE, retry_after_s=1)
         if outcome.verdict != Verdict.ACQUIRED:
-            return self.duplicate(outcome)
+            response = self.duplicate(outcome)
+            if answers.REPLAYED in response.headers:
+                _log_replay(request, response)
+            return response
         self.counts["executed" if outcome.attempt == 1 else "executed again"] += 1
         self._unrecorded.add(execution)  # we hold the key, so a worker that stops also waits for `complete` or `fail`
         execution.acquired(outcome)

@@ -39,7 +39,7 @@ class Outage:
         self.decided = 0
         self.last_call_failed = False
         self._logger = logger
-        self._meanwhile = meanwhile
+        self.meanwhile = meanwhile
         self._now_ms = now_ms
         self._failed_at_ms = 0
         self.answers = 0
@@ -63,7 +63,7 @@ class Outage:
         last_logged_ms = self._logged_ms.get(text)
         if last_logged_ms is None or self._now_ms() - last_logged_ms >= OVERLOAD_LOG_MS:
             self._logged_ms[text] = self._now_ms()
-            self._logger.warning(text, str(error) or "no answer in time", self._meanwhile)
+            self._logger.warning(text, str(error) or "no answer in time", self.meanwhile)
         return False
 
     def failed(self, error: BaseException) -> None:
@@ -75,7 +75,7 @@ class Outage:
             self.decided = 0
             reason = str(error) or "no answer in time"
             text = "The store does not answer: %s.  Until it does, %s."
-            self._logger.warning(text, reason, self._meanwhile, extra={"event": "store lost"})
+            self._logger.warning(text, reason, self.meanwhile, extra={"event": "store lost"})
 
     def answered(self) -> None:
         """Note that the store answered.  This call is needed only while `lasts` is true."""

@@ -259,3 +259,24 @@ async def test_a_limit_without_its_redis_does_what_limit_on_failure_says(rig, on
     setting = f'limit_on_failure = "{on_failure}"' if on_failure else ""
     await rig.start(f'limit = "1/hour"\n{setting}', store="redis://127.0.0.1:1")
     assert await statuses_at(rig, rig.port) == statuses
+
+
+def events_in(caplog, kind):
+    return [record.getMessage() for record in caplog.records if getattr(record, "event", "") == kind]
+
+
+def test_the_event_of_a_lost_store_names_the_key_of_lb_toml(caplog):
+    Stores("redis://127.0.0.1:1", 50, lambda: 0, Random(1)).limits.outage.failed(TimeoutError())
+    (event,) = events_in(caplog, "store lost")
+    assert "Until it does, limit_on_failure decides" in event
+
+
+@simulated
+async def test_only_a_replay_is_an_event_and_that_has_no_secret(rig, caplog):
+    caplog.set_level("INFO")
+    await rig.origin()
+    await rig.start(KEYS)
+    for body in (b"pay", b"pay", b"another"):
+        await rig.ask("POST", "/orders?token=t", KEY, body)
+    sentence = "POST /orders repeats an idempotency key, so it gets the stored response 200 and is not executed"
+    assert events_in(caplog, "replayed") == [sentence]
