@@ -30,4 +30,5 @@ def test_a_leader_that_is_isolated_is_replaced_and_then_drops_its_extra_record(c
     assert all(
         kind in story for kind in ("unfenced", "fenced", "leader elected", "out of sync", "truncated", "in sync")
     )
-    assert kinds.count("truncated") == 1
+    (truncated,) = [record.getMessage() for record in caplog.records if getattr(record, "event", "") == "truncated"]
+    assert "(1 record from offset " in truncated
