@@ -12,6 +12,9 @@ from mini_infra.testing.kafka_security import Security
 from mini_infra.testing.server import ServerError, Settings
 from mini_infra.testing.servers import Kafka, KeyValueStore, Rabbit
 
+NEW_TOPIC_S = 5.0
+"""How long `leader_of` waits for a topic that a healthy cluster does not have.  A client may just be creating it."""
+
 
 class KafkaCluster(Cluster[Kafka]):
     """Brokers that are also controllers.  A partition has three replicas, and acks=all needs two of them."""
@@ -41,13 +44,22 @@ class KafkaCluster(Cluster[Kafka]):
         """Return the broker that leads a partition.  Raises ServerError if there is none after `timeout_s`.
 
         If the leader is dead, paused or isolated from the majority, wait until another one is elected.
+        If all brokers answer and the topic does not exist, the error comes after a few seconds.
         """
+        must_exist_at = time.monotonic() + NEW_TOPIC_S
 
         def leader() -> Kafka | None:
+            nonlocal must_exist_at
             sides = self._owner._ask_network("sides")
             with suppress(ConnectionError):
                 status = self.status(topic=topic, limit=partition + 1)
                 answering = {broker["id"] for broker in status["brokers"] if broker["answers"]}
+                is_healthy = len(answering) == len(self.nodes) and status["controller"] is not None
+                if status["topics"] or not is_healthy:
+                    must_exist_at = time.monotonic() + NEW_TOPIC_S
+                elif time.monotonic() >= must_exist_at:
+                    names = ", ".join(each["name"] for each in self.status()["topics"]) or "none"
+                    raise ServerError(f"{self.name}: the topic {topic!r} does not exist; the topics are: {names}")
                 for row in status["partitions"]:
                     if row["index"] == partition and row["leader"] in answering:
                         node: Kafka = self.nodes[row["leader"] - 1]

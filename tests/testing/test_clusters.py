@@ -27,7 +27,7 @@ def mini_settings():
     }
 
 
-async def test_kafka_replaces_an_isolated_leader_or_paused(mini_kafka_cluster):
+async def test_kafka_replaces_an_isolated_leader_or_paused(mini_kafka_cluster, monkeypatch):
     """This is a coroutine, because `leader_of` must also work while the test's event loop runs."""
     kafka = mini_kafka_cluster
     assert [node.name for node in kafka.nodes] == ["kafka-1", "kafka-2", "kafka-3"]
@@ -46,6 +46,9 @@ async def test_kafka_replaces_an_isolated_leader_or_paused(mini_kafka_cluster):
 
     with pytest.raises(ServerError, match="partition 7 of 'topic' does not exist"):
         kafka.leader_of("topic", 7, timeout_s=0)
+    monkeypatch.setattr("mini_infra.testing.clusters.NEW_TOPIC_S", 0)
+    with pytest.raises(ServerError, match=r"the topic 'topci' does not exist; the topics are: topic$"):
+        kafka.leader_of("topci")
     with pytest.raises(ValueError, match="'kafka-4' is no node of this cluster"):
         kafka.kill("kafka-1", "kafka-4")
     assert all(node.pid for node in kafka.nodes)
