@@ -12,13 +12,13 @@ from lab.plurals import count_of
 from lab.up.events import BY_PORT, NODE_ID
 
 from ...sequence import Arrow, Banner, Group, Note, Row, Tone
-from ..connections import CLIENT, ELSEWHERE, Connection, Message
-from ..names import client_lanes
+from ..connections import CLIENT, ELSEWHERE, Message
 from ..recording import Step
 from ..sections import Section
 from ..story import DISK, Entry, involves_client
 from ..trace import Trace
 from ..values import encoded
+from .lanes import Lanes
 
 PATH_ROWS_MAX = 1500
 BACKGROUND_ROWS_MAX = 1000
@@ -38,23 +38,21 @@ class Diagram:
         self.entries: dict[str, Entry] = {}
         self.left_out = 0
         self._waiting = _long_polls(trace.story.entries)
-        lanes = client_lanes(trace.story.messages)
-        self._client_lanes = {each: trace.mask.text([lane], LABEL_BYTES_MAX) for each, lane in lanes.items()}
+        lanes = Lanes(trace)
+        self.lanes = lanes.shown
+        self.idle_lanes = lanes.idle
+        self.lane_of = lanes.lane_of
 
-        sections = trace.sections[:SECTIONS_MAX]
+        in_lanes = (Section(each.kind, list(filter(lanes.shows, each.entries))) for each in trace.sections)
+        all_sections = [section for section in in_lanes if section.entries]
+        sections = all_sections[:SECTIONS_MAX]
         self._path_quota = _quota(
             [sum(each.is_on_path for each in section.entries) for section in sections], PATH_ROWS_MAX
         )
         folds = [run for section in sections for run in _runs(self._kept(section)) if not run[0].is_on_path]
         self._fold_quota = _quota([len(run) for run in folds], BACKGROUND_ROWS_MAX)
         self.rows = [self._section(section) for section in sections]
-        self.rows += self._gap(sum(len(section.entries) for section in trace.sections[SECTIONS_MAX:]))
-
-        of_clients = [each.message for each in self.entries.values() if each.message and involves_client(each.message)]
-        clients = sorted({self.lane_of(CLIENT, message.connection) for message in of_clients}) or [CLIENT]
-        self.lanes = [*clients, *_in_order_of_use(trace)]
-        if any(connection.listener.owner == ELSEWHERE for connection in trace.story.connections):
-            self.lanes.append(ELSEWHERE)
+        self.rows += self._gap(sum(len(section.entries) for section in all_sections[SECTIONS_MAX:]))
 
     # Groups of rows
 
@@ -145,12 +143,6 @@ class Diagram:
             return Note(node, f"{self.lane_of(effect.text, entry.closed)} has closed a connection", tone="quiet")
         return self._start_of_turn(entry.step)
 
-    def lane_of(self, owner: str, connection: Connection | None) -> str:
-        """Return the lane of one end of a connection."""
-        if owner == CLIENT and connection in self._client_lanes:
-            return self._client_lanes[connection]
-        return owner
-
     def _start_of_turn(self, step: Step) -> Note:
         """Return the note of a turn that no message has caused.  A new one names the function that decides."""
         decisions = self.trace.story.decisions
@@ -187,7 +179,7 @@ class Diagram:
         recording = self.trace.recording
         states: dict[str, str] = {}
         for _, state in recording.effects("state"):
-            if state.time > entry.time and state.text in recording.nodes:
+            if state.time > entry.time and state.text in self.lanes:
                 states.setdefault(state.text, state.data.decode())
         tone: Tone = "good" if entry.effect.text.startswith(("Started", "Healed", "Resumed")) else "bad"
         return Banner(entry.effect.text, states, time=self._time_of(entry), tone=tone)
@@ -229,9 +221,3 @@ def _long_polls(entries: list[Entry]) -> set[Message]:
         if request and any(chunk.step.turn is entry.step.turn for chunk in request.received):
             fetches.discard(request)
     return fetches
-
-
-def _in_order_of_use(trace: Trace) -> list[str]:
-    """Return the nodes by their names, but the server that the client asks comes before those behind it."""
-    asked = {message.target.partition("-")[0] for message in trace.story.messages if message.source == CLIENT}
-    return sorted(trace.recording.nodes, key=lambda node: node.partition("-")[0] not in asked)

@@ -109,6 +109,8 @@ class Page:
         """Return the whole page.  Its policy lets the browser run our script, and no other."""
         script = _read(HERE / "page.js")
         notes = list(self.trace.notes())
+        if self.diagram.idle_lanes:
+            notes.append(f"Idle, and so left out with their routine rows: {', '.join(self.diagram.idle_lanes)}.")
         if self.diagram.left_out:
             notes.append(f"{count_of(self.diagram.left_out, 'rows are')} left out. The diagram says where.")
         data = {
@@ -122,6 +124,7 @@ class Page:
             title=escape(self.trace.title),
             introduction=escape(self.trace.introduction),
             summary=self.summary(),
+            lane_count=len(self.diagram.lanes),
             warnings=escape(" ".join(self.trace.warnings())),
             notes="".join(f"<li>{escape(note)}</li>" for note in notes),
             diagram=sequence.draw(self.diagram.lanes, self.diagram.rows, "ms"),
