@@ -1,5 +1,9 @@
 """The built-in traces.  Each chapter has an ordinary request, then its mechanisms, and a failure.  clients/ plays them."""
 
+import json
+import sys
+from collections.abc import Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 
@@ -11,6 +15,7 @@ class BuiltIn(NamedTuple):
     introduction: str  # stands above the diagram
     toml: str = ""  # the lines of the server's table in mini.toml
     subject: str = ""  # the function at which the page opens
+    beside: Mapping[str, str] | None = None  # the other tables of mini.toml, if not DEPENDENCIES
 
 
 WITHOUT_AOF = 'settings = { appendonly = "no" }'
@@ -35,6 +40,21 @@ who = "ip"
 limit = "2 per 4 seconds"
 algorithm = "token_bucket"
 """
+BALANCER_WITH_KEYS = """
+[server]
+store = "memory"
+
+[[listeners]]
+listen = "{lb.port}"
+pool = "shop"
+idempotency.who = "header:X-User"
+
+[pools.shop]
+backends = ["127.0.0.1:{shop.port}"]
+"""
+FILES = {"bucket.toml": BUCKET_RULES, "keys.toml": BALANCER_WITH_KEYS}
+"""The files beside mini.toml."""
+SHOP_COMMAND = [sys.executable, "-I", str(Path(__file__).parent / "clients/shop.py"), "{port}"]
 
 TRACES = (
     BuiltIn(
@@ -101,6 +121,15 @@ TRACES = (
         "A backend is killed, and the health checks do not know it yet. The request that is sent there is tried again "
         "on another backend, so the client sees no error.",
         subject="RoundRobin.choose",
+    ),
+    BuiltIn(
+        "lb-idempotency", 3, "lb", "a retried POST is charged once",
+        "The shop charges a card for each POST, and is slow to respond. The client gives up, and retries with the same "
+        "Idempotency-Key. Look at begin in each POST: the first acquires the key, the second gets 409 because the first "
+        "still runs, and the last gets the stored response. Only one of them reaches the shop.",
+        'config = "keys.toml"',
+        subject="begin",
+        beside={"shop": f'kind = "command"\ncommand = {json.dumps(SHOP_COMMAND, ensure_ascii=False)}'},
     ),
     BuiltIn(
         "kv", 4, "kv", "a PUT waits for two of three replicas",

@@ -64,6 +64,7 @@ class End:
 class Connection:
     dialler: End
     listener: End
+    command_node: str = ""  # its name, if the client that has dialled is one
 
     def directions(self) -> list[tuple[End, End]]:
         """Return the sending and the receiving end of both directions."""
@@ -135,7 +136,7 @@ def _pair(recording: Recording, opened: list[tuple[Effect, End]]) -> list[Connec
             if connection and not _was_refused(connection.dialler, effect.time):
                 connection.listener = end
             else:
-                connections.append(Connection(End(CLIENT), end))
+                connections.append(Connection(End(CLIENT), end, effect.text))
         elif relayed_ports in dialling:
             dialling[ports] = dialling.pop(relayed_ports)
         else:

@@ -37,6 +37,7 @@ DECIDING = {
     "FixedWindow.take":           "",
     "SlidingWindowLog.take":      "if cost <= free",
     "SlidingWindowCounter.take":  "if left >= 0",
+    "begin":                      "return",
     "least_busy":                 "min(loads)",
     "RoundRobin.choose":          "",
     "WeightedRoundRobin.choose":  "",

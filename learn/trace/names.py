@@ -55,7 +55,7 @@ def client_lanes(messages: Sequence[Message]) -> dict[Connection, bytes]:
     client_ids: dict[Connection, bytes] = {}
     consumers: list[Connection] = []
     for message in messages:
-        if message.source != CLIENT:
+        if message.source != CLIENT or message.connection.command_node:
             continue
         for client_id in message.decoded.values_of("client_id"):
             client_ids[message.connection] = client_id

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgpack
 
-from .record.folder import ARMED, BEGAN, ENDED, FULL
+from .record.folder import ARMED, BEGAN, ENDED, FULL, sessions_in
 from .record.records import SUPERVISOR, Call, Effect, StepRecord, Trigger
 
 
@@ -71,6 +71,7 @@ class Recording:
         self.is_full = FULL in files
         self.node_at = {port: effect.text for _, effect in self.effects("ports") for port in effect.numbers if port}
         self.nodes = sorted({step.node for step in self.steps} - {SUPERVISOR})
+        self.command_nodes = set(sessions_in(files).values())  # the user's own programs, which have no steps
 
     def effects(self, *kinds: str) -> Iterator[tuple[Step, Effect]]:
         """Yield the effects of these kinds, each with its step."""

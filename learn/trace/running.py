@@ -10,7 +10,7 @@ from typing import NamedTuple
 from lab.processes.child import our_program, python_path
 from lab.up.run.command import run, say
 
-from .catalogue import BUCKET_RULES, DEPENDENCIES, BuiltIn
+from .catalogue import DEPENDENCIES, FILES, BuiltIn
 from .record.folder import Folder
 
 INTERRUPTED = 128 + signal.SIGINT
@@ -48,12 +48,13 @@ def record(wanted: Mapping[str, object], command: Sequence[str], is_built_in: bo
 
 def record_built_in(trace: BuiltIn) -> Recorded:
     """Run a built-in trace.  It ignores the user's mini.toml, and lets the kernel choose all ports."""
-    tables = {**DEPENDENCIES, trace.server: trace.toml}
+    tables = {**(trace.beside or DEPENDENCIES), trace.server: trace.toml}
     command = ["env", f"PYTHONPATH={python_path()}", *our_program(f"{__package__}.clients", trace.server, trace.name)]
     with tempfile.TemporaryDirectory() as folder:
         project = Path(folder, "mini.toml")
         project.write_text("".join(f"[{name}]\nport = 0\n{lines}\n" for name, lines in tables.items()))
-        Path(folder, "bucket.toml").write_text(BUCKET_RULES)
+        for name, content in FILES.items():
+            Path(folder, name).write_text(content)
         recorded = record({"names": [trace.server], "files": [str(project)]}, command, is_built_in=True)
     if recorded.exit_code == INTERRUPTED:  # half of the story would not show what its introduction says
         return Recorded(INTERRUPTED, {})

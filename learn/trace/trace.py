@@ -90,6 +90,11 @@ class Trace:
             "Cookies, and HTTP fields such as X-User, are masked in their fields. Elsewhere, such a value is masked only if "
             "its name is that of a credential, and it is no short word, URL, path or e-mail address."
         )
+        if self.recording.command_nodes:
+            yield (
+                "Of your own nodes, only the messages to and from the servers are recorded. A connection that such a node "
+                "has closed before the server accepts it is shown as that of a client."
+            )
         if self.names.actors:
             yield "The actors of vector clocks are random numbers. The first 26 are shown as letters."
         for change in sorted({effect.text for _, effect in self.recording.effects("changed setting")}):

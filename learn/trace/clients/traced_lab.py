@@ -20,20 +20,20 @@ class Lab:
     """The servers of the run.  It learns their state from their files, because a request would appear in the trace."""
 
     def __init__(self) -> None:
-        self._folder = Path(os.environ[MARK])
-        self.ports = {row["name"]: row["port"] for row in control.ask(self._folder, "ps")["servers"]}
-        self._logs = Logs(self._folder / "logs")
+        self.folder = Path(os.environ[MARK])
+        self.ports = {row["name"]: row["port"] for row in control.ask(self.folder, "ps")["servers"]}
+        self._logs = Logs(self.folder / "logs")
         self._events: list[Event] = []
 
     def begin(self) -> None:
         """Begin what the trace shows."""
-        Folder(self._folder).begin()
+        Folder(self.folder).begin()
 
     def do(self, action: str, node: str) -> None:
         """Do what a command such as `mini kill NODE` does, and forget the events so far."""
         self._logs.new_events()
         self._events.clear()
-        answer = control.ask(self._folder, action, node)
+        answer = control.ask(self.folder, action, node)
         if not answer["ok"]:
             sys.exit(answer["text"])
 
@@ -51,7 +51,7 @@ class Lab:
         """Wait until a file of the run, whose path fits the pattern, has these words."""
 
         def is_written() -> bool:
-            return any(words in file.read_bytes() for file in self._folder.glob(pattern))
+            return any(words in file.read_bytes() for file in self.folder.glob(pattern))
 
         await wait_until(f"{words!r} in {pattern}", is_written, DEADLINE_S)
 

@@ -14,6 +14,9 @@ from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from durable.real_disk import RealDisk, RealFile
 
+from .calls import untraced
+from .diallers import command_node_at
+from .folder import Folder
 from .steps import Recorder
 
 WRITTEN_BYTES_MAX = 512
@@ -60,10 +63,10 @@ class Sockets:
         """Note the connections that this process opens."""
         wrap(socket.socket, "connect", self._connect)
 
-    def watch_all(self) -> None:
+    def watch_all(self, folder: Folder) -> None:
         """Note all connections, and all bytes that pass through them."""
         self.watch_dials()
-        after(socket.socket, "accept", self._accepted)
+        after(socket.socket, "accept", partial(self._accepted, folder))
         wrap(socket.socket, "send", self._send)
         wrap(socket.socket, "sendmsg", self._send_pieces)
         wrap(os, "writev", self._send_pieces)
@@ -93,9 +96,10 @@ class Sockets:
                 ports = [_port_of(sock.getsockname()), _port_of(address), *relayed_ports.get()]
                 self._note("dial", numbers=[self._register(sock), *ports], at=began)
 
-    def _accepted(self, accepted: tuple[socket.socket, object], listener: socket.socket) -> None:
+    def _accepted(self, folder: Folder, accepted: tuple[socket.socket, object], listener: socket.socket) -> None:
         sock, address = accepted
-        self._note("accept", numbers=[self._register(sock), _port_of(address), _port_of(listener.getsockname())])
+        dialler = untraced(command_node_at, sock, folder.sessions())
+        self._note("accept", str(dialler), [self._register(sock), _port_of(address), _port_of(listener.getsockname())])
 
     def _send(self, send: Callable[..., int], sock: socket.socket, data: bytes, *flags: int) -> int:
         began = time.monotonic()

@@ -9,6 +9,7 @@ lines and messages are routine.  The folder is inside that of `mini run`, which 
 
 import os
 import time
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,6 +20,7 @@ BEGAN = "began"
 ENDED = "ended"
 FULL = "full"  # set together with ENDED, by the process that has reached its limit
 BUILT_IN = "built-in"  # set before the servers of a built-in trace start
+SESSION = ".session"  # ends the name of an empty file for each start of a command node: web-1.4711.session
 
 SETTLE_S = 0.5
 IDLE_S = 1.5
@@ -53,6 +55,22 @@ class Folder:
 
     def has(self, mark: str) -> bool:
         return os.access(f"{self.path}/{mark}", os.F_OK)
+
+    def add_session(self, node: str, session: int) -> None:
+        """Tell the servers the id of a command node's session."""
+        (self.path / f"{node}.{session}{SESSION}").touch()
+
+    def sessions(self) -> dict[int, str]:
+        """Return the command nodes by the ids of their sessions."""
+        with suppress(FileNotFoundError):  # the command has removed the run's folder
+            return sessions_in(os.listdir(self.path))
+        return {}
+
+
+def sessions_in(file_names: Iterable[str]) -> dict[int, str]:
+    """Return the command nodes that the files of a recording name, by the ids of their sessions."""
+    parts = (name.rsplit(".", 2) for name in file_names if name.endswith(SESSION))
+    return {int(session): node for node, session, _ in parts}
 
 
 class Output:

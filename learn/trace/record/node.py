@@ -33,7 +33,7 @@ def main(run_folder: str, node: str, module: str, *words: str) -> None:
     wrap(uvloop, "run", run)
     wrap(Table, "load", partial(load_settings, recorder))
     wrap(sys.modules["importlib._bootstrap"], "_find_and_load", untraced)  # a late import is no part of a request
-    Sockets(recorder).watch_all()
+    Sockets(recorder).watch_all(folder)
     watch_disk(recorder)
     watch_log(recorder, "event")
     os.register_at_fork(after_in_child=lambda: sys.settrace(None))  # Redis forks to write a snapshot

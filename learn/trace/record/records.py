@@ -17,7 +17,8 @@ class Effect(NamedTuple):
     """Something that a process did, apart from computing.
 
     kind              text                       numbers                                             data
-    dial, accept                                 socket, the dialler's port, the listener's port
+    dial                                         socket, the dialler's port, the listener's port
+    accept            a command node that dials  as for dial
     send, receive                                socket                                              the bytes
     closed                                       socket
     refused                                      the listener's port

@@ -69,6 +69,8 @@ def start_recorded(run_folder: Path, start: Callable[[Member], None], member: Me
     if not member.server.program and node.__name__ not in usual:  # after a restart, it is there already
         member.child.command = our_program(node.__name__, str(run_folder), member.name, *usual[len(PYTHON) :])
     start(member)
+    if member.server.program and member.child.pid:  # the program is the leader of its session
+        Folder(run_folder).add_session(member.name, member.child.pid)
 
 
 def watch_lab(recorder: Recorder) -> None:

@@ -12,7 +12,7 @@ from lab.plurals import count_of
 from lab.up.events import BY_PORT, NODE_ID
 
 from ...sequence import Arrow, Banner, Group, Note, Row, Tone
-from ..connections import CLIENT, ELSEWHERE, Message
+from ..connections import CLIENT, Message
 from ..recording import Step
 from ..sections import Section
 from ..story import DISK, Entry, involves_client
@@ -161,7 +161,7 @@ class Diagram:
         if len(detail) > LABEL_MAX:
             detail = detail[:LABEL_MAX] + "…"
         read_at = message.received[0].effect.time if message.received else self.trace.recording.ended
-        is_late = read_at - message.time > LATE_S and message.target not in (CLIENT, ELSEWHERE)
+        is_late = read_at - message.time > LATE_S and message.target in self.trace.recording.nodes
         is_lost = is_late and not message.received
         if is_lost:
             detail += " (never read)"

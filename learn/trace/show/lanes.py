@@ -22,7 +22,7 @@ class Lanes:
         self._consumers = {each: trace.mask.text([lane], NAME_BYTES_MAX) for each, lane in consumers.items()}
 
         entries = trace.story.entries
-        everyone = self._touched_by(entries) | set(trace.recording.nodes)
+        everyone = self._touched_by(entries) | {*trace.recording.nodes, *trace.recording.command_nodes}
         busy = self._touched_by(entry for entry in entries if entry.is_on_path) | self._hit_by_faults()
         in_order = self._in_order(everyone | busy)
         self.shown = [
@@ -34,7 +34,7 @@ class Lanes:
         """Return the lane of one end of a connection."""
         if owner != CLIENT or connection is None:
             return owner
-        return self._consumers.get(connection, CLIENT)
+        return connection.command_node or self._consumers.get(connection, CLIENT)
 
     def shows(self, entry: Entry) -> bool:
         """Return whether the diagram has all lanes that the row of an entry needs."""
@@ -55,11 +55,14 @@ class Lanes:
         return {state.text for state in states if state.data != b"healthy"}
 
     def _in_order(self, lanes: set[str]) -> list[str]:
-        """Return the clients, then the servers that they ask, and then those behind them."""
-        clients = {CLIENT, *self._consumers.values()}
+        """Return the lanes in the order in which a request passes them."""
         asked = {message.target.partition("-")[0] for message in self._trace.story.messages if message.source == CLIENT}
-
-        def place(lane: str) -> tuple[bool, bool, bool, str]:
-            return lane not in clients, lane == ELSEWHERE, lane.partition("-")[0] not in asked, lane
-
-        return sorted(lanes, key=place)
+        groups = [
+            {CLIENT, *self._consumers.values()},
+            {"lb"},
+            self._trace.recording.command_nodes,
+            {lane for lane in lanes if lane.partition("-")[0] in asked},
+            lanes - {ELSEWHERE},
+            lanes,
+        ]
+        return list(dict.fromkeys(lane for group in groups for lane in sorted(group & lanes)))

@@ -24,7 +24,7 @@ from tests.waiting import until
 pytestmark = pytest.mark.slow
 
 ORDINARY = [trace for trace in TRACES if "-" not in trace.name]
-USUAL = [*ORDINARY, *map(find, ["raft-election", "ratelimit-bucket", "rabbit-routing"])]
+USUAL = [*ORDINARY, *map(find, ["raft-election", "ratelimit-bucket", "rabbit-routing", "lb-idempotency"])]
 NAMES = [trace.name for trace in (TRACES if THOROUGH else USUAL)]
 SHOWS = {
     "redis": ["SET greeting hello", "write", "fsync starts", "fsync done", "OK"],
@@ -37,6 +37,7 @@ SHOWS = {
     "lb": ["GET /hello", "GET /hello", "200 OK", "200 OK"],
     "lb-tcp": ["GET /stays-open", "200 OK", "GET /second", "200 OK", "GET /third", "200 OK"],
     "lb-retry": ["Killed demo-1", "demo-1 refuses the connection", "GET /hello", "200 OK"],
+    "lb-idempotency": ["POST", "POST", "409", "201", "POST", "gets the stored response 201", "201", "charges: 1"],
     "kv": ["Paused", "PUT", "put", "write", "ok", "204 No Content", "Resumed", "write"],
     "kv-siblings": ["PUT", "made siblings", "GET", "300 Multiple Choices", "PUT", "204 No Content"],
     "kv-gossip": ["Killed kv-3", "ping-req", "suspects kv-3", "declares kv-3 dead"],
@@ -72,6 +73,7 @@ DECIDES = {
     "lb": ["RoundRobin.choose"],
     "lb-tcp": ["least_busy"],
     "lb-retry": ["RoundRobin.choose"],
+    "lb-idempotency": ["begin"],
     "kv": ["Operation.is_met"],
     "kv-siblings": ["write"],
     "kv-gossip": ["Gossip._probe", "Membership.next_round"],
