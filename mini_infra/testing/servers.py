@@ -181,7 +181,6 @@ class Rabbit(ServerWithClock):
             "management-port": self._port("management"),
             "prometheus.tcp.port": self._port("metrics"),
             "dir": self.folder,
-            **({} if self.real else {"ready-file-strict": True}),
         }
 
 
@@ -208,7 +207,6 @@ class KeyValueStore(Server):
             "resp": self._port("resp"),
             "peer": self._port("peer"),
             "dir": self.folder,
-            "ready-file-strict": True,
             **FAST_SETTINGS["kv"],
         }
 
@@ -276,4 +274,4 @@ class LoadBalancer(Server):
         return {"listen": f"{self.host}:{port}"}
 
     def _defaults(self) -> Settings:
-        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0, "ready-file-strict": True}
+        return {"listen": f"{self.host}:{self._port('clients')}", "admin-port": 0}

@@ -78,11 +78,11 @@ class Recovery:
         folder: str,
         queues: Collection[int],
         progress: Callable[[str], None],
-        owners: Mapping[int, int] | None = None,
-        durable_up_to: int = 0,
+        owners: Mapping[int, int],
+        durable_up_to: int,
         *,
         only_check: bool = False,
-        identity: int = 0,
+        identity: int,
     ) -> None:
         """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
 
@@ -90,7 +90,7 @@ class Recovery:
         durable_up_to  the log is corrupt if it ends before this batch
         only_check     change no segment
         """
-        self._owners = owners or {}
+        self._owners = owners
         self.identity = identity
         self._disk = disk
         self._folder = folder
