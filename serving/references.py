@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 
 REFERENCE = re.compile(r"\{([\w.-]+)\.(?:(\w+)_)?port\}")
-"""Its groups are the name of a process, and the name of one of its further ports or None."""
+"""The groups are the name of a process, and the name of one of its further ports or None."""
 LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|\[::1\]):(\d{1,5})")
 """An address on this machine that has a number in place of a reference."""
 _TEXT_OR_COMMENT = re.compile(r"""(?P<text>"(?:\\.|[^"\\\n])*"|'[^'\n]*')|#.*""")
