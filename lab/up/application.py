@@ -32,7 +32,7 @@ SHELL_SYNTAX = re.compile(r"&&?|\|\|?|;|\d?>>?|<|2>&1")
 
 def _words(value: Any) -> tuple[str, ...]:
     """Return the words of a command, which is a list or a text."""
-    words = one_or_more(text)(value)
+    words: tuple[str, ...] = one_or_more(text)(value)
     if isinstance(value, str):
         words = tuple(shlex.split(value))
         unquoted = set(words) & set(value.split())
