@@ -14,7 +14,7 @@ def row(name, port, state, role, cluster):
 
 def test_a_running_node_stands_in_for_the_first_one_of_its_cluster():
     rows = [row("kv-1", 1, "stopped", "kv", "kv"), row("kv-2", 2, "running", "kv", "kv")]
-    assert variables_of(rows) == {"KV_URL": "//127.0.0.1:2"}
+    assert variables_of(rows) == {"KV_URL": "//127.0.0.1:2", "KV_URLS": "//127.0.0.1:1,//127.0.0.1:2"}
 
 
 def test_a_redis_with_other_data_does_not_stand_in():
