@@ -302,6 +302,8 @@ def mini_lb(_mini_start: Start, mini_settings: ByServer) -> Callable[..., LoadBa
     """
 
     def start(*backends: str, config: str | Path | None = None, ports: Mapping[str, int] | None = None) -> Any:
+        if any(isinstance(backend, list | tuple | set) for backend in backends):
+            pytest.fail("mini_lb takes each backend as a separate argument: write mini_lb(*backends)", pytrace=False)
         if config is None:
             return _mini_start("lb", mini_settings, backend=backends)
         if backends:

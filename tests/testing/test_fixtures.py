@@ -109,6 +109,11 @@ def test_the_balancer_avoids_a_dead_backend(mini_lb, mini_kv, mini_ratelimit):
     assert [http(url, "GET", "/ping") for _ in range(3)] == [(200, b"OK")] * 3
 
 
+def test_a_list_of_backends_is_refused_with_advice(mini_lb):
+    with pytest.raises(pytest.fail.Exception, match="each backend as a separate argument"):
+        mini_lb(["127.0.0.1:9001"])
+
+
 def test_each_call_starts_another_balancer(mini_lb, mini_kv, mini_ratelimit):
     balancers = mini_lb(mini_kv.address), mini_lb(mini_ratelimit.address)
     assert [http(each.url, "GET", "/auth")[0] for each in balancers] == [404, 200]

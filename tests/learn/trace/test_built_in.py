@@ -37,7 +37,7 @@ SHOWS = {
     "lb": ["GET /hello", "GET /hello", "200 OK", "200 OK"],
     "lb-tcp": ["GET /stays-open", "200 OK", "GET /second", "200 OK", "GET /third", "200 OK"],
     "lb-retry": ["Killed demo-1", "demo-1 refuses the connection", "GET /hello", "200 OK"],
-    "lb-idempotency": ["POST", "POST", "409", "201", "POST", "gets the stored response 201", "201", "charges: 1"],
+    "lb-idempotency": ["POST", "POST", "409", "201", "POST", "gets the stored response 201", "201", "GET /charges"],
     "kv": ["Paused", "PUT", "put", "write", "ok", "204 No Content", "Resumed", "write"],
     "kv-siblings": ["PUT", "made siblings", "GET", "300 Multiple Choices", "PUT", "204 No Content"],
     "kv-gossip": ["Killed kv-3", "ping-req", "suspects kv-3", "declares kv-3 dead"],
@@ -205,6 +205,12 @@ def test_ctrl_c_ends_a_trace_quietly_and_leaves_no_page(tmp_path):
         assert trace.stderr.read() == ""
     assert trace.returncode == 130
     assert list(tmp_path.glob("*.html")) == []
+
+
+def test_of_the_retried_posts_only_one_reaches_the_shop():
+    page = page_of("lb-idempotency")
+    assert page.diagram.lanes == ["client", "lb", "shop"]
+    assert [node for node, label in rows_of(page) if label == "POST /charges"].count("lb") == 1
 
 
 def test_a_route_names_its_queues():
