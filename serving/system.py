@@ -23,8 +23,12 @@ import termios
 import time
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    import psutil
 
 LINUX = sys.platform == "linux"
 
@@ -325,3 +329,24 @@ def has_socket(pid: int, inode: int) -> bool:
                 if os.readlink(descriptor) == f"socket:[{inode}]":
                     return True
     return False
+
+
+def connection_checks(source_port: int, target_port: int) -> list[Callable[["psutil.Process"], bool]]:
+    """Return the ways to check whether a process has the connection between these ports.  The likeliest comes first.
+
+    On Linux, psutil reads every socket of the machine for each process, and thousands may be in TIME_WAIT.  The caller's
+    event loop stands still meanwhile.  So psutil is asked only if the kernel does not name the socket.
+    """
+    import psutil
+
+    inode = socket_inode(source_port, target_port)
+    if inode is not None:
+        return [lambda process: has_socket(process.pid, inode)]
+
+    def lists_it(kind: str, process: psutil.Process) -> bool:
+        with suppress(psutil.Error):
+            ends = [(each.laddr.port, each.raddr.port) for each in process.net_connections(kind) if each.raddr]
+            return (source_port, target_port) in ends
+        return False
+
+    return [partial(lists_it, "tcp4"), partial(lists_it, "tcp6")]

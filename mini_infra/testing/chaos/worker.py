@@ -4,15 +4,14 @@ import os
 import signal
 import subprocess
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from itertools import product
 
 import psutil
 
 from lab.processes.lifeline import Lifeline
-from serving.system import has_socket, socket_inode
+from serving.system import connection_checks
 
 TAIL_BYTES = 2048
 TAIL_LINES = 8
@@ -111,7 +110,9 @@ class Worker:
     def owner_of(self, source_port: int, target_port: int) -> psutil.Process | None:
         """Return the process that has opened the TCP connection between these ports, or None if it is none of ours."""
         processes = self.processes()
-        for has_it, process in product(_checks_for(source_port, target_port), reversed(processes)):  # the young first
+        for has_it, process in product(
+            connection_checks(source_port, target_port), reversed(processes)
+        ):  # the young first
             if has_it(process):
                 with suppress(psutil.Error):  # a fork may have inherited it
                     while (parent := process.parent()) and parent in processes and has_it(parent):
@@ -154,25 +155,6 @@ class Worker:
         assert self.process
         with suppress(ProcessLookupError, PermissionError):  # macOS raises the second for a group of zombies
             os.killpg(self.process.pid, number)
-
-
-def _checks_for(source_port: int, target_port: int) -> list[Callable[[psutil.Process], bool]]:
-    """Return the ways to check whether a process has the connection between these ports.  The likeliest comes first.
-
-    All relays stand still during a check.  On Linux, psutil reads every socket of the machine for each process, and
-    earlier tests may have left thousands in TIME_WAIT.  So psutil is asked only if the kernel does not name the socket.
-    """
-    inode = socket_inode(source_port, target_port)
-    if inode is not None:
-        return [lambda process: has_socket(process.pid, inode)]
-
-    def lists_it(kind: str, process: psutil.Process) -> bool:
-        with suppress(psutil.Error):
-            ends = [(each.laddr.port, each.raddr.port) for each in process.net_connections(kind) if each.raddr]
-            return (source_port, target_port) in ends
-        return False
-
-    return [partial(lists_it, "tcp4"), partial(lists_it, "tcp6")]
 
 
 def is_alive(process: psutil.Process) -> bool:

@@ -52,7 +52,7 @@ def test_a_command_node_has_its_own_lane_before_the_servers():
 @pytest.mark.parametrize("asks_kernel", [True, False], ids=["sock_diag", "psutil"])
 def test_a_connection_is_traced_back_to_a_child_of_its_command_node(monkeypatch, asks_kernel):
     if not asks_kernel:
-        monkeypatch.setattr(diallers, "_inode_of", lambda *_: None)
+        monkeypatch.setattr("serving.system.socket_inode", lambda *_: None)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         listener.settimeout(60)
         host, port = listener.getsockname()

@@ -59,7 +59,7 @@ def test_another_client_costs_no_list_of_the_machines_sockets_even_if_it_has_giv
 
 
 def test_psutil_finds_the_owner_if_the_kernel_does_not_name_the_socket(listener, monkeypatch):
-    monkeypatch.setattr("mini_infra.testing.chaos.worker.socket_inode", lambda *_: None)
+    monkeypatch.setattr("serving.system.socket_inode", lambda *_: None)
     with connected_worker(listener) as (worker, ports):
         assert worker.owner_of(*ports).pid == worker.process.pid
 
