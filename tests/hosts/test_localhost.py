@@ -32,5 +32,9 @@ def test_a_server_starts_on_a_name_with_a_repeated_and_an_absent_address(network
     host = network.add_host("host1", 1)
     host.run("printf '127.0.0.1 box\\n127.0.0.1 box\\n192.0.2.99 box\\n' >> /etc/hosts")
     host.start(f"{command} --ready-file ready || touch failed")
-    until(lambda: (host.folder / "ready").exists() or (host.folder / "failed").exists())
-    assert (host.folder / "ready").exists()
+
+    def has_started():  # a lone member has reserved its port when it begins to wait for the others
+        return (host.folder / "ready").exists() or "a waits for" in host.log.read_text()
+
+    until(lambda: has_started() or (host.folder / "failed").exists())
+    assert has_started()
