@@ -9,6 +9,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
+from lab.processes.child import python_path
 from lab.processes.peer import PeerMissing, how_to_get
 from lab.up.finding import PROJECT_FILE
 from lab.up.project import project_of
@@ -56,6 +57,7 @@ def servers_of(name: str, elsewhere: Mapping[str, str] | None = None, sources: P
     project = project_of(tomllib.loads(file.read_text("utf-8")), file)  # it is a part of mini, whoever has installed it
     outside = {server: address for server, address in (elsewhere or {}).items() if server in project.chosen}
     variables = {ADDRESS_VARIABLES[server]: address for server, address in outside.items()}
+    variables["PYTHONPATH"] = python_path()  # they import our ratelimit, even if another package has that name
 
     def adapted(server: Server) -> Server:
         if server.config:

@@ -37,7 +37,7 @@ def state_of(folder, **options):
 
 
 def test_each_module_that_a_fork_server_imports_exists():
-    lists = [plugin.LIBRARIES_OF_EXAMPLES, *plugin.COMMANDS.values(), *plugin.FIXTURES.values()]
+    lists = [*plugin.COMMANDS.values(), *plugin.FIXTURES.values()]
     names = {name for modules in lists for name in modules}
     assert [name for name in names if not find_spec(name)] == []
 

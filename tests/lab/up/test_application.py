@@ -146,7 +146,7 @@ def test_the_file_of_another_user_runs_no_command(mini, tmp_path, monkeypatch):
 def test_an_example_on_a_server_of_the_users_starts_none_and_gets_no_address_as_an_argument():
     (chat,) = (server for server in application_of("chat", {"redis": "redis://:secret@host"}) if server.program)
     assert chat.beside == ()
-    assert chat.program.variables == {"REDIS_URL": "redis://:secret@host"}
+    assert chat.program.variables["REDIS_URL"] == "redis://:secret@host"
     assert "secret" not in " ".join(chat.program.words)
 
 
