@@ -287,7 +287,7 @@ def test_a_start_and_a_reload_refuse_idempotency_until_a_store_is_named(tmp_path
 
     def loader_with(environment):
         settings = load(PROGRAM, Arguments(str(path), False, []), environment)
-        return _loader(SimpleNamespace(settings=settings, config_file=str(path)))
+        return _loader(SimpleNamespace(settings=settings, config_file=str(path)), {})
 
     assert loader_with({"MINI_LB_STORE": "memory"})()
     read = loader_with({})
