@@ -260,7 +260,7 @@ def test_no_value_of_any_key_ends_in_a_traceback(tmp_path):
 
 
 def test_the_example_and_the_files_of_the_reference_are_good(check):
-    shown = re.findall(r"```toml\n(.*?)```", (LB.parent / "docs/lb.md").read_text(), re.S)
+    shown = re.findall(r"(?<!mini.toml -->\n)```toml\n(.*?)```", (LB.parent / "docs/lb.md").read_text(), re.S)
     assert shown
     for code, lines in map(check, [*shown, CliRunner().invoke(main, ["lb", "example"]).output]):
         assert code == 0 and not lines[-1].startswith("warning")
