@@ -25,9 +25,8 @@ class Lanes:
         everyone = self._touched_by(entries) | {*trace.recording.nodes, *trace.recording.command_nodes}
         busy = self._touched_by(entry for entry in entries if entry.is_on_path) | self._hit_by_faults()
         in_order = self._in_order(everyone | busy)
-        self.shown = [
-            lane for lane in in_order if lane in busy
-        ] or in_order  # if all are idle, the routine is the story
+        # If all are idle, the routine is the story.
+        self.shown = [lane for lane in in_order if lane in busy] or in_order
         self.idle = [lane for lane in in_order if lane not in self.shown]
 
     def lane_of(self, owner: str, connection: Connection | None) -> str:

@@ -110,9 +110,8 @@ class Worker:
     def owner_of(self, source_port: int, target_port: int) -> psutil.Process | None:
         """Return the process that has opened the TCP connection between these ports, or None if it is none of ours."""
         processes = self.processes()
-        for has_it, process in product(
-            connection_checks(source_port, target_port), reversed(processes)
-        ):  # the young first
+        checks = connection_checks(source_port, target_port)
+        for has_it, process in product(checks, reversed(processes)):  # the young first
             if has_it(process):
                 with suppress(psutil.Error):  # a fork may have inherited it
                     while (parent := process.parent()) and parent in processes and has_it(parent):

@@ -31,8 +31,6 @@ class Loop:
     pace: Pace = field(default_factory=Pace)
     also: tuple[str, str] | None = None  # a second measure and its unit, which show the price of the second value
     nodes_min: Mapping[str, int] = field(default_factory=dict)  # how many nodes of a server the fault needs
-    check: Callable[[Stage], Awaitable[None]] | None = (
-        None  # raises Spoiled if the lab does not fit; nothing is sent then
-    )
+    check: Callable[[Stage], Awaitable[None]] | None = None  # raises Spoiled if the lab does not fit
     holders: Holders | None = None  # reads who has which order, for a snapshot
     legend: str = ""  # says what the snapshots show, and which orders are red
