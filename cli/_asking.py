@@ -11,7 +11,7 @@ import click
 
 from cli._reporting import Change, say_after_interrupt, say_failure
 from cli.addresses import failure_of, no_answer
-from lab.terminal import live, printable
+from tooling.terminal import live, printable
 
 ABORTED = 1
 """The exit code of these commands after Ctrl-C, which is also click's."""

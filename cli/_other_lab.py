@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 from click.core import ParameterSource
 
-from lab.up import control, finding
-from lab.up.run.folder import MARK
+from lab import control, finding
+from lab.run.folder import MARK
 
 READING_COMMANDS = {
     "": ("ps", "port", "wait", "logs", "events", "dashboard"),

@@ -16,7 +16,7 @@ COUNT = click.IntRange(min=1)
 SECONDS = click.FloatRange(min=0.1)
 NO_AIMS = "bench.no_aims"  # a key of the data that click shares among nested commands
 ONLY = "Only these, separated by commas: "
-SCALED = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")  # each has a file in lab/bench/scaling
+SCALED = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")  # each has a file in bench/scaling
 ROUGH = "Measure each row once for a second.  The figures are rough."
 json_option = click.option(
     "--json", "json_file", type=click.Path(dir_okay=False, path_type=Path), help="Write all figures to this file."
@@ -31,9 +31,9 @@ class Benchmarks(Group):
     """A group that turns the failure of a server or of a tool into a message without a traceback."""
 
     def invoke(self, ctx: click.Context) -> Any:
-        from lab.processes.child import ChildError
-        from lab.processes.peer import PeerMissing, how_to_get
         from mini_infra.testing import ServerError
+        from tooling.processes.child import ChildError
+        from tooling.processes.peer import PeerMissing, how_to_get
 
         try:
             return super().invoke(ctx)
@@ -52,7 +52,7 @@ def note(text: str) -> None:
 
 def show(lines: Iterable[str]) -> None:
     """Print a report."""
-    from lab.bench.printer import without_aims
+    from bench.printer import without_aims
 
     context = click.get_current_context(silent=True)
     if context and context.meta.get(NO_AIMS):
@@ -88,14 +88,14 @@ def redis(
     quick: bool, rounds: int | None, json_file: Path | None, only_jobs: bool = False, settings: bool = False
 ) -> None:
     """Measure miniredis, redis-server, fakeredis and a baseline: throughput, CPU, scripts, bulk load and memory."""
-    from lab.bench.redis import rows as benchmark
+    from bench.redis import rows as benchmark
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds, load_rounds=rounds) if rounds else size
     if settings and only_jobs:
         raise click.UsageError("--settings and --only-jobs are different reports; choose one")
     if settings:
-        from lab.bench.redis import settings as costs
+        from bench.redis import settings as costs
 
         show_and_save(costs, costs.run(size, note), json_file)
     else:
@@ -118,8 +118,8 @@ def redis_commands(
     rounds: int, cells: str, all_cells: bool, seed: int, scale: float, other_mini: str | None, json_file: Path | None
 ) -> None:
     """Measure the CPU time of each data command in miniredis and redis-server, and compare their replies."""
-    from lab.bench.redis.commands import report, sweep
-    from lab.bench.redis.commands.cells import CELLS
+    from bench.redis.commands import report, sweep
+    from bench.redis.commands.cells import CELLS
 
     try:
         pattern = re.compile(cells)
@@ -139,7 +139,7 @@ def redis_commands(
 @click.option("--requests", default=1000, show_default=True, type=COUNT, help="The SETs of each client in a round.")
 def redis_fsync(rounds: int, requests: int) -> None:
     """Measure the SETs of miniredis and redis-server if both sync their append-only file before each reply."""
-    from lab.bench.redis import fsync as benchmark
+    from bench.redis import fsync as benchmark
 
     show(benchmark.run(rounds, requests, note))
 
@@ -150,7 +150,7 @@ def redis_fsync(rounds: int, requests: int) -> None:
 @click.option("--keys", default=1_000_000, type=COUNT, help="The keys that are copied, and loaded at a start.")
 def redis_replication(rounds: int, requests: int, keys: int) -> None:
     """Measure what a replica costs miniredis and redis-server, and time a full resync and a start."""
-    from lab.bench.redis import replication as benchmark
+    from bench.redis import replication as benchmark
 
     show(benchmark.run(rounds, requests, keys, note))
 
@@ -160,7 +160,7 @@ def redis_replication(rounds: int, requests: int, keys: int) -> None:
 @click.option("--rows", default="", help=ONLY + "json,sessions,hashes,lists,sets,sorted-sets,stream,migrate.")
 def redis_data(rounds: int, rows: str) -> None:
     """Measure miniredis and redis-server on an application's data: writes, a start from them, and MIGRATE."""
-    from lab.bench.redis import stored_data as benchmark
+    from bench.redis import stored_data as benchmark
 
     show(benchmark.run(named(rows, {name: name for name in benchmark.ROWS}, "--rows"), rounds, note))
 
@@ -172,7 +172,7 @@ def redis_data(rounds: int, rows: str) -> None:
 )
 def redis_cluster(rounds: int, requests: int) -> None:
     """Measure what cluster mode costs miniredis and redis-server, and run redis-benchmark on a cluster of each."""
-    from lab.bench.redis import cluster as benchmark
+    from bench.redis import cluster as benchmark
 
     show(benchmark.run(rounds, requests, note))
 
@@ -192,8 +192,8 @@ def kafka(tls: bool = False, **options: Any) -> None:
 
     A cluster has up to three brokers.
     """
-    from lab.bench.kafka import rows as benchmark
-    from lab.bench.kafka import tls as tls_benchmark
+    from bench.kafka import rows as benchmark
+    from bench.kafka import tls as tls_benchmark
 
     measure_brokers(tls_benchmark if tls else benchmark, **options)
 
@@ -203,7 +203,7 @@ def kafka(tls: bool = False, **options: Any) -> None:
 @click.option("--seconds", default=2.0, type=SECONDS, help="How long a row is measured (2).")
 def kafka_transactions(rounds: int, seconds: float) -> None:
     """Measure transactions and compaction in minikafka and Apache Kafka."""
-    from lab.bench.kafka import transactions
+    from bench.kafka import transactions
 
     show(transactions.run(rounds, seconds, note))
 
@@ -218,8 +218,8 @@ def kafka_transactions(rounds: int, seconds: float) -> None:
 @json_option
 def rabbit(tls: bool = False, **options: Any) -> None:
     """Measure minirabbit, RabbitMQ and a baseline: throughput, CPU, latency, connections, startup, memory and restart."""
-    from lab.bench.rabbit import rows as benchmark
-    from lab.bench.rabbit import tls as tls_benchmark
+    from bench.rabbit import rows as benchmark
+    from bench.rabbit import tls as tls_benchmark
 
     measure_brokers(tls_benchmark if tls else benchmark, **options)
 
@@ -230,7 +230,7 @@ def rabbit(tls: bool = False, **options: Any) -> None:
 @click.option("--servers", default="", help=ONLY + "RabbitMQ,mini,floor.")
 def rabbit_cluster(rounds: int, seconds: float, servers: str) -> None:
     """Measure three nodes of minirabbit and of RabbitMQ with a quorum queue; also idle queues and a full backlog."""
-    from lab.bench.rabbit import cluster as benchmark
+    from bench.rabbit import cluster as benchmark
 
     names = named(servers, {name: name for name in benchmark.CONTESTANTS}, "--servers")
     show(benchmark.run(benchmark.Size(rounds, seconds), names, note))
@@ -255,8 +255,8 @@ def measure_brokers(
 @json_option
 def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | None, settings: bool = False) -> None:
     """Measure our limiters, limits, throttled-py and pyrate-limiter: in process, over Redis and under attack."""
-    from lab.bench.ratelimit import rows as benchmark
-    from lab.bench.ratelimit import shared_store
+    from bench.ratelimit import rows as benchmark
+    from bench.ratelimit import shared_store
 
     size = benchmark.QUICK if quick else benchmark.FULL
     size = replace(size, rounds=rounds or size.rounds)
@@ -273,7 +273,7 @@ def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | 
 @click.option("--trials", default=5, show_default=True, type=COUNT, help="How often each failure is caused.")
 def failover(trials: int) -> None:
     """Measure how many hits of a rate limiter Redis forgets in a failover."""
-    from lab.bench.ratelimit import failover as benchmark
+    from bench.ratelimit import failover as benchmark
 
     show(benchmark.run(trials, note))
 
@@ -284,7 +284,7 @@ def failover(trials: int) -> None:
 )
 def slices(wall: bool) -> None:
     """Measure the longest callbacks of a Kafka broker with 1,000 partitions and large snapshots."""
-    from lab.bench.kafka import slices as benchmark
+    from bench.kafka import slices as benchmark
 
     show(benchmark.measure(wall))
 
@@ -293,7 +293,7 @@ def slices(wall: bool) -> None:
 @rounds_option(5)
 def raft(rounds: int) -> None:
     """Measure what a proposal costs three Raft nodes, alone and in a batch."""
-    from lab.bench import raft as benchmark
+    from bench import raft as benchmark
 
     show(benchmark.run(rounds, note))
 
@@ -303,7 +303,7 @@ def raft(rounds: int) -> None:
 @click.option("--seconds", default=3.0, type=SECONDS, help="How long a load runs (3).")
 def up(rounds: int, seconds: float) -> None:
     """Measure `mini up` with and without relays: its start and stop, memory, and CPU when idle and under load."""
-    from lab.bench import up as benchmark
+    from bench import up as benchmark
 
     show(benchmark.run(rounds, seconds, note))
 
@@ -315,7 +315,7 @@ def up(rounds: int, seconds: float) -> None:
 @click.option("--settings", is_flag=True, help="Measure only what TLS costs each proxy.")
 def lb(rounds: int, seconds: int, rows: str, settings: bool = False) -> None:
     """Measure the load balancer, haproxy, nginx and a baseline, also with a slow backend and with many connections."""
-    from lab.bench.lb import rows as benchmark
+    from bench.lb import rows as benchmark
 
     if settings:
         show(benchmark.cost_of_tls(rounds, seconds, note))
@@ -330,7 +330,7 @@ def lb(rounds: int, seconds: int, rows: str, settings: bool = False) -> None:
 @click.option("--settings", is_flag=True, help="Measure only what an fsync before each reply costs.")
 def kv(rounds: int, seconds: float, keys: int, settings: bool = False) -> None:
     """Measure the key-value store, miniredis and a baseline, also with a frozen node; and time a start."""
-    from lab.bench.kv import rows as benchmark
+    from bench.kv import rows as benchmark
 
     if settings:
         show(benchmark.cost_of_syncing(rounds, seconds, note))
@@ -342,7 +342,7 @@ def kv(rounds: int, seconds: float, keys: int, settings: bool = False) -> None:
 @rounds_option(5)
 def start(rounds: int) -> None:
     """Measure how long our servers, their fixtures and the real servers take to start."""
-    from lab.bench import start as benchmark
+    from bench import start as benchmark
 
     show(benchmark.run(rounds, note))
 
@@ -353,7 +353,7 @@ def start(rounds: int) -> None:
 @click.option("--servers", default="", help=ONLY + "miniredis,minirabbit,RabbitMQ,lb ...")
 def fairness(rounds: int, seconds: float, servers: str) -> None:
     """Measure how long other clients wait while one client floods a server."""
-    from lab.bench import fairness as benchmark
+    from bench import fairness as benchmark
 
     show(benchmark.run(named(servers, {name: name for name in benchmark.FLOODED}, "--servers"), rounds, seconds, note))
 
@@ -363,7 +363,7 @@ def fairness(rounds: int, seconds: float, servers: str) -> None:
 @click.option("--only", "--rows", default="", metavar="ROW", help=ONLY + "keys,connections ...")
 def scaling(server: str | None, only: str) -> None:
     """Measure how CPU time, memory and the wait of other clients grow when a job is ten times as large."""
-    from lab.bench.scaling import report
+    from bench.scaling import report
 
     servers = [server] if server else SCALED
     tables = {name: report.dimensions_of(name) for name in servers}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from cli.words import Choice
-from lab.terminal import WIDTH, drawable, mini, table
+from tooling.terminal import WIDTH, drawable, mini, table
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.builds import SOLUTIONS, checker, run, starter, tasks

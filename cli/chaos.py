@@ -1,4 +1,4 @@
-"""`mini chaos NAME` runs a server chaos test with real processes.  The tests are in the folders of lab/faults."""
+"""`mini chaos NAME` runs a server chaos test with real processes.  The tests are in the folders of chaos."""
 
 import math
 import sys
@@ -10,18 +10,18 @@ from typing import Any
 
 import click
 
+from chaos import printing, real
+from chaos.frame import Drill, Note, Report, quiet
+from chaos.hangup import HungUp
+from chaos.planted import bugs_of
 from cli import chaos_worker
 from cli.fault_commands import WHICH_TO_TAKE, FaultCommands, check_plantable, right_command, who_plants
 from cli.words import Choice
-from lab.faults import printing, real
-from lab.faults.examples.stage import UnknownPattern
-from lab.faults.frame import Drill, Note, Report, quiet
-from lab.faults.hangup import HungUp
-from lab.faults.planted import bugs_of
-from lab.processes.child import ChildError
-from lab.processes.peer import PeerMissing
-from lab.terminal import mini
-from lab.up.report import outcome_of, run_and_report
+from lab.example_chaos.stage import UnknownPattern
+from lab.report import outcome_of, run_and_report
+from tooling.processes.child import ChildError
+from tooling.processes.peer import PeerMissing
+from tooling.terminal import mini
 
 DRILLS_BY_SERVER = real.drills_by_server()
 ALL_DRILLS = real.all_drills()

@@ -12,7 +12,6 @@ from typing import Any
 import click
 
 from cli.words import Choice
-from lab.terminal import mini
 from mini_infra import testing
 from mini_infra.testing.chaos.chaos import (
     EVENTUALLY_S,
@@ -26,6 +25,7 @@ from mini_infra.testing.chaos.chaos import (
 from mini_infra.testing.chaos.exploring.trials import Guarantee
 from mini_infra.testing.chaos.faults import KINDS
 from mini_infra.testing.chaos.worker import Worker
+from tooling.terminal import mini
 
 SERVERS: dict[str, tuple[Any, str]] = {
     # name: the class, the variable with its URL

@@ -13,15 +13,15 @@ from cli._other_lab import check_data_variable
 from cli.open import open_in_browser
 from cli.up import done, on_offer, parsed, say, start_detached, supervise
 from cli.words import Choice
-from lab.processes.peer import PeerMissing
-from lab.terminal import TYPED_AS, mini, table
-from lab.up import control, finding
-from lab.up.examples import EXAMPLES, SOURCES, application_of, require_libraries
-from lab.up.overview import data_flag
-from lab.up.page.address import announcement
-from lab.up.project import ProjectError, read_project
-from lab.up.servers import with_dependencies
-from lab.up.supervisor import Supervisor
+from lab import control, finding
+from lab.dashboard.address import announcement
+from lab.examples import EXAMPLES, SOURCES, application_of, require_libraries
+from lab.overview import data_flag
+from lab.project import ProjectError, read_project
+from lab.servers import with_dependencies
+from lab.supervisor import Supervisor
+from tooling.processes.peer import PeerMissing
+from tooling.terminal import TYPED_AS, mini, table
 
 OPTIONS = {"redis": "redis", "kafka": "kafka", "rabbit": "rabbit-cluster", "kv": "kv"}
 """For each option that gives an address, the lab's server that is not started then."""

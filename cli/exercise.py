@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cli.words import Group, suggestion
-from lab.terminal import WIDTH, mini, table
+from tooling.terminal import WIDTH, mini, table
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.exercises import CHAPTERS, FOLDER_OF, ROWS_OF, files, load

@@ -5,14 +5,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from chaos.promises import PROMISES
 from cli.words import Group
-from lab.faults.promises import PROMISES
 from lab.mechanisms import mechanism_called
 from lab.synonyms import synonym
-from lab.terminal import mini
+from tooling.terminal import mini
 
 if TYPE_CHECKING:
-    from lab.faults.planted import Bug
+    from chaos.planted import Bug
 
 WHICH_TO_TAKE = """
 \b
@@ -27,8 +27,8 @@ KINDS = {"chaos": "a chaos test", "simulate": "a simulation", "experiment": "an 
 
 def names_of(command: str) -> Collection[str]:
     """Return the names that one of the three commands takes.  The imports are slow, and only a refusal needs them."""
-    from lab.faults.real import all_drills
-    from lab.up.traffic.catalog import all_loops
+    from chaos.real import all_drills
+    from lab.traffic.catalog import all_loops
 
     names: dict[str, Collection[str]] = {"chaos": all_drills(), "simulate": PROMISES, "experiment": all_loops()}
     return names[command]
@@ -52,7 +52,7 @@ def right_command(name: str, typed: str) -> str:
 
 def who_plants(bug: str, typed_name: str) -> str:
     """Return a sentence with the simulation that has this bug, or "" if none has.  That of `typed_name` comes first."""
-    from lab.faults.planted import bugs_of  # it imports the simulator, for which `mini traffic` need not wait
+    from chaos.planted import bugs_of  # it imports the simulator, for which `mini traffic` need not wait
 
     for name in sorted(PROMISES, key=lambda name: name != typed_name):
         if bug in bugs_of(name):

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import click
 
 from lab.synonyms import is_among, meant, synonym
-from lab.terminal import mini
+from tooling.terminal import mini
 
 TO_DELETE_DATA = "To delete all data, type `mini down`, and then remove the folder `data`."
 REDIS_CLIENT = "Use a Redis client. In a lab, type `redis-cli -p $(mini port redis)`."

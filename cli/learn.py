@@ -13,7 +13,7 @@ import click
 
 from cli.words import Group, suggestion
 from lab.mechanisms import where_to_look_up, where_to_watch
-from lab.terminal import drawable, mini
+from tooling.terminal import drawable, mini
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.lessons import CHAPTERS, LESSONS, draw

@@ -10,9 +10,9 @@ from pathlib import Path
 import click
 
 from cli.up import ALL_NAMES, data_option, names_argument, require_known
-from lab.up import control
-from lab.up.events import new_lines, time_of
-from lab.up.servers import ALL_SERVERS
+from lab import control
+from lab.events import new_lines, time_of
+from lab.servers import ALL_SERVERS
 
 FOLLOW_POLL_S = 0.1
 NODE_NUMBERS = range(1, 33)

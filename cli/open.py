@@ -14,9 +14,9 @@ from urllib.request import ProxyHandler, build_opener
 import click
 
 from cli.up import data_option
-from lab.terminal import mini
-from lab.up import control
-from lab.up.page.address import address_of
+from lab import control
+from lab.dashboard.address import address_of
+from tooling.terminal import mini
 
 TICKET_TIMEOUT_S = 30
 

@@ -60,8 +60,8 @@ def sentinel(argv: tuple[str, ...]) -> None:
 @json_option
 def status(port: str, password: str, as_json: bool, user: str = "") -> None:
     """Show a few figures of a running server, its master, and the nodes and slots of its cluster."""
-    from lab.processes.redis_queries import info_of, node_at
-    from lab.status.redis import read
+    from tooling.processes.redis_queries import info_of, node_at
+    from tooling.status.redis import read
 
     if port.isdecimal():
         address = f"127.0.0.1:{port}"
@@ -86,7 +86,7 @@ def status(port: str, password: str, as_json: bool, user: str = "") -> None:
 
 def _tables(status: dict[str, Any]) -> list[str]:
     """Return the table of figures, and that of a cluster's nodes or of a sentinel's masters."""
-    from lab.terminal import table
+    from tooling.terminal import table
 
     if "masters" in status:
         known = [(name, value) for name, value in status.items() if name != "masters" and value is not None]

@@ -1,6 +1,6 @@
 """The `redis-server` of `mini run --redis-server`: miniredis, for test suites that start their own Redis.
 
-Only here `daemonize yes` has an effect, because only here somebody ends the daemon: the run does (lab/up/run/folder.py).
+Only here `daemonize yes` has an effect, because only here somebody ends the daemon: the run does (lab/run/folder.py).
 """
 
 import os

@@ -1,11 +1,11 @@
-"""`mini run` runs a command beside empty servers.  lab/up/run does the work."""
+"""`mini run` runs a command beside empty servers.  lab/run does the work."""
 
 import sys
 from typing import Any
 
 import click
 
-from lab.up.run import command as running
+from lab.run import command as running
 
 
 class WithCommand(click.Command):
@@ -81,8 +81,8 @@ def run(ctx: click.Context, /, dry_run: bool, **wanted: Any) -> None:
       mini run redis kafka -- go test ./...
     """
     if dry_run:
-        from lab.up.project import ProjectError  # only now: a run reads its project in the supervisor's process
-        from lab.up.run.plan import Wanted, plan_of
+        from lab.project import ProjectError  # only now: a run reads its project in the supervisor's process
+        from lab.run.plan import Wanted, plan_of
 
         try:
             return click.echo(plan_of(Wanted(**wanted), running.say).toml.rstrip("\n"))

@@ -1,4 +1,4 @@
-"""`mini simulate`: one command for each folder in lab/faults/.  The table of the commands is at the end."""
+"""`mini simulate`: one command for each folder in chaos/.  The table of the commands is at the end."""
 
 import sys
 from collections.abc import Callable, Coroutine
@@ -9,25 +9,25 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from chaos import campaign
+from chaos.cache import simulated as simulated_cache
+from chaos.discovery import simulated as simulated_discovery
+from chaos.idempotency import simulated as simulated_idempotency
+from chaos.kafka import simulated as simulated_kafka
+from chaos.kv import simulated as simulated_kv
+from chaos.lb import simulated as simulated_lb
+from chaos.planted import bugs_of
+from chaos.rabbit import simulated as simulated_rabbit
+from chaos.rabbit_cluster import simulated as simulated_rabbit_cluster
+from chaos.raft import simulated as simulated_raft
+from chaos.ratelimit import simulated as simulated_ratelimit
+from chaos.redis import simulated as simulated_redis
+from chaos.redis.shapes import STRESSES
+from chaos.redis_cluster import simulated as simulated_redis_cluster
+from chaos.redis_ha import simulated as simulated_redis_ha
 from cli.fault_commands import WHICH_TO_TAKE, FaultCommands, check_plantable, who_plants
 from cli.words import suggestion
-from lab.faults import campaign
-from lab.faults.cache import simulated as simulated_cache
-from lab.faults.discovery import simulated as simulated_discovery
-from lab.faults.idempotency import simulated as simulated_idempotency
-from lab.faults.kafka import simulated as simulated_kafka
-from lab.faults.kv import simulated as simulated_kv
-from lab.faults.lb import simulated as simulated_lb
-from lab.faults.planted import bugs_of
-from lab.faults.rabbit import simulated as simulated_rabbit
-from lab.faults.rabbit_cluster import simulated as simulated_rabbit_cluster
-from lab.faults.raft import simulated as simulated_raft
-from lab.faults.ratelimit import simulated as simulated_ratelimit
-from lab.faults.redis import simulated as simulated_redis
-from lab.faults.redis.shapes import STRESSES
-from lab.faults.redis_cluster import simulated as simulated_redis_cluster
-from lab.faults.redis_ha import simulated as simulated_redis_ha
-from lab.terminal import table
+from tooling.terminal import table
 
 F = TypeVar("F", bound=Callable[..., Any])
 Judge = Callable[..., Coroutine[Any, Any, object]]

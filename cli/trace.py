@@ -14,8 +14,8 @@ import click
 from cli.run import WithCommand, parsed_ports
 from cli.words import suggestion
 from lab.mechanisms import mechanism_called, where_to_look_up, where_to_watch
-from lab.terminal import mini, table
-from lab.up.run.command import say
+from lab.run.command import say
+from tooling.terminal import mini, table
 
 if TYPE_CHECKING:  # an installed mini has learn/ only as `mini_infra.learn`
     from learn.trace import catalogue, running
@@ -114,7 +114,7 @@ def is_a_term(words: Sequence[str]) -> bool:
 
 
 def is_a_server(name: str) -> bool:
-    from lab.up.servers import ALL_SERVERS  # only now: a built-in trace need not wait for it
+    from lab.servers import ALL_SERVERS  # only now: a built-in trace need not wait for it
 
     return any(server.name == name for server in ALL_SERVERS)
 

@@ -1,4 +1,4 @@
-"""`mini traffic` and `mini experiment`: the dashboard's traffic and experiments, for a terminal (lab/up/traffic)."""
+"""`mini traffic` and `mini experiment`: the dashboard's traffic and experiments, for a terminal (lab/traffic)."""
 
 import json
 import sys
@@ -14,8 +14,8 @@ from cli.addresses import json_option
 from cli.fault_commands import WHICH_TO_TAKE, right_command
 from cli.up import asked, data_option
 from cli.words import Group
-from lab import terminal
-from lab.terminal import mini
+from tooling import terminal
+from tooling.terminal import mini
 
 EPILOG = """
 \b
@@ -211,8 +211,8 @@ def unknown_experiment(name: str, known: Iterable[str]) -> str:
 
 def experiments_without_a_lab(obstacle: str) -> dict[str, dict[str, Any]]:
     """Return the experiments by name, as a lab describes them before their first round."""
-    from lab.up.traffic.catalog import all_loops
-    from lab.up.traffic.status import loop_status
+    from lab.traffic.catalog import all_loops
+    from lab.traffic.status import loop_status
 
     return {name: loop_status(loop, results={}, unfinished={}, obstacle=obstacle) for name, loop in all_loops().items()}
 

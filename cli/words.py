@@ -95,7 +95,7 @@ class Group(click.Group):
         """Return a sentence that says what to type instead of the unknown `word`, or "" if there is no good guess."""
         from lab.mechanisms import mechanism_called, where_to_watch
         from lab.synonyms import synonym
-        from lab.terminal import mini
+        from tooling.terminal import mini
 
         known = self.list_commands(ctx)
         if self.name in SERVERS and not synonym(word, known):

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from lab.up.page.reading import DIAGRAMS, diagram_of, markdown, readable_files
+from lab.dashboard.reading import DIAGRAMS, diagram_of, markdown, readable_files
 
 ROOT = Path(__file__).parent.parent
 MERMAID = "@mermaid-js/mermaid-cli@12.2.0"

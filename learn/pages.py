@@ -11,7 +11,7 @@ An author writes only marks, and this program fills in what follows them:
     [text](../lb/pool.py "Pool.choose: words")                      a link to its first line with these words
 
 The line numbers that it writes into links are for GitHub, and they may be stale.  The served book finds the lines again
-by the title of each link (lab/up/page/reading.py), so the captions get titles too.
+by the title of each link (lab/dashboard/reading.py), so the captions get titles too.
 
 `python -m learn.pages` renews all pages.  With pages as arguments, it renews only those.
 """
@@ -23,8 +23,8 @@ from pathlib import Path
 from textwrap import dedent
 from typing import NamedTuple
 
-from lab.faults.planted import Change, bugs_of
-from lab.up.page.definitions import find_lines
+from chaos.planted import Change, bugs_of
+from lab.dashboard.definitions import find_lines
 
 from . import exercises
 from .exercises.files import blank_of, file_of

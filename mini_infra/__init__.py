@@ -38,7 +38,7 @@ meant for the real server, so the fixtures and `mini up` do not pass them on."""
 
 def main(arguments: list[str] | None = None) -> None:
     """Run the command `mini` with these arguments, or else with those of the process."""
-    # Our hints name the program as it was started (lab/terminal.py).  After `python -m`, they should name the script.
+    # Our hints name the program as it was started (tooling/terminal.py).  After `python -m`, they should name the script.
     if sys.argv[0].endswith("__main__.py"):
         script = Path(sys.executable).with_name("mini")
         if script.exists():

@@ -13,8 +13,8 @@ from typing import Any
 from mini_infra import PARTS
 
 NAMES = (
-    "cli", "durable", "hashring", "kvstore", "lab", "lb", "minikafka", "minirabbit", "miniredis", "raft", "ratelimit",
-    "serving", "simulation",
+    "bench", "chaos", "cli", "durable", "hashring", "kvstore", "lab", "lb", "minikafka", "minirabbit", "miniredis", "raft",
+    "ratelimit", "serving", "simulation", "tooling",
 )  # fmt: skip
 
 _hidden: dict[str, ModuleType] = {}

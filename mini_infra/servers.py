@@ -12,7 +12,7 @@ from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbi
 
 @dataclass(frozen=True)
 class Row:
-    """One server.  `mini up` runs it with `NAME_command` and `NAME_answers` of lab/processes/NAME.py."""
+    """One server.  `mini up` runs it with `NAME_command` and `NAME_answers` of tooling/processes/NAME.py."""
 
     name: str
     doc: str
@@ -99,7 +99,7 @@ TABLE = (
         connect="curl localhost:{port}",
         nodes=3,
         plays_faults=True,
-        modules=("cli.lb", "lab.processes.demo_backend"),
+        modules=("cli.lb", "tooling.processes.demo_backend"),
     ),
     Row(
         "lb",

@@ -51,10 +51,10 @@ if file_limits()[0] < 1024:  # as on macOS; some tests open hundreds of connecti
     allow_many_files()
 
 LONG_FILE = re.compile(
-    r"tests/(contracts/|lab/faults/|lab/up/|oracles/|released/|simulation/replay/|test_(guides|installed|layers|tours))"
+    r"tests/(contracts/|chaos/|lab/|oracles/|released/|simulation/replay/|test_(guides|installed|layers|tours))"
     r"|.*/test_(algorithms|cluster|data_folder|fuzz|golden|identity|kafka|kio|memory|redis|server)\.py"
 )
-LONGEST_FILE = "tests/lab/faults/test_planted_bugs.py"
+LONGEST_FILE = "tests/chaos/test_planted_bugs.py"
 
 
 def pytest_addoption(parser):

@@ -20,7 +20,7 @@ from random import Random
 
 ROOT = Path(__file__).parent.parent
 TIMEOUT_S = 600
-SEEDS = "tests/lab/faults/test_seeds.py::test_a_seed_violates_no_guarantee"
+SEEDS = "tests/chaos/test_seeds.py::test_a_seed_violates_no_guarantee"
 REDIS_SEEDS = [f"{SEEDS}[redis-ha-{seed}]" for seed in range(5, 9)]
 RABBIT_SEEDS = [f"{SEEDS}[rabbit-cluster-{seed}]" for seed in range(1, 6)]
 
@@ -30,7 +30,7 @@ NEAREST_TESTS = {
     "minirabbit/cluster/*.py": ["tests/minirabbit/cluster", *RABBIT_SEEDS],
     "lb/forward_proxy/*.py": ["tests/lb/forward_proxy"],
     "minikafka/security/*.py": ["tests/minikafka/security", "tests/contracts/test_trust.py"],
-    "lab/up/traffic/ledger.py lab/up/traffic/flow.py": ["tests/lab/up/traffic", "-m", "not slow"],
+    "lab/traffic/ledger.py lab/traffic/flow.py": ["tests/lab/traffic", "-m", "not slow"],
 }
 NEIGHBOURS = [(ast.Lt, ast.LtE), (ast.Gt, ast.GtE), (ast.Eq, ast.NotEq), (ast.Is, ast.IsNot), (ast.In, ast.NotIn)]
 WRONG_OPERATOR = dict(NEIGHBOURS) | {other: one for one, other in NEIGHBOURS} | {ast.Add: ast.Sub, ast.Sub: ast.Add}

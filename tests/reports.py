@@ -17,8 +17,8 @@ from pathlib import Path
 
 import click
 
-from lab.bench.kafka.warm_up import WARM
-from lab.bench.printer import paragraph
+from bench.kafka.warm_up import WARM
+from bench.printer import paragraph
 
 ROOT = Path(__file__).parent.parent
 PAGES = [*sorted(ROOT.glob("docs/benchmarks/*.md")), ROOT / "ratelimit/idempotency/README.md"]

@@ -25,11 +25,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.redis import redis_server
-from lab.up import control
+from lab import control
 from tests.test_readmes import FENCE, PAGES, ROOT, name_of
 from tests.test_tours import DEADLINE_S, SHELL_LINE, Learner, pattern_of, steps_of
 from tests.waiting import until
+from tooling.processes.redis import redis_server
 
 GUIDES = sorted(ROOT.glob("docs/guides/*.md"))
 FOLLOWED = [page for page in PAGES if page in GUIDES or "<!-- run: guide -->" in page.read_text()]

@@ -19,6 +19,8 @@ import pytest
 
 ROOT = Path(__file__).parent.parent
 PACKAGES = (
+    "bench",
+    "chaos",
     "cli",
     "durable",
     "examples",
@@ -35,13 +37,14 @@ PACKAGES = (
     "ratelimit",
     "serving",
     "simulation",
+    "tooling",
 )
 
 LAYER_BY_PREFIX = {package: package for package in PACKAGES} | {
     "mini_infra": "packaging",
-    "lab.processes": "process control",
-    "lab.status": "process control",
-    "lab.terminal": "process control",
+    "tooling.processes": "process control",
+    "tooling.status": "process control",
+    "tooling.terminal": "process control",
     "mini_infra.servers": "fixtures",
     "mini_infra.testing": "fixtures",
     "mini_infra.testing.simulating.decorator": "fixtures",
@@ -253,7 +256,7 @@ def test_a_layer_imports_only_lower_layers(package):
         assert imported - MAY_IMPORT[layer] - {layer} == ({"cli"} if file == ENTRY_POINT else set()), file
 
 
-MAY_IMPORT_PRIVATE_NAMES = ("lab/faults/*/planted_bugs.py", "learn/exercises/*")
+MAY_IMPORT_PRIVATE_NAMES = ("chaos/*/planted_bugs.py", "learn/exercises/*")
 """Planted bugs and exercises replace private functions."""
 
 
@@ -319,7 +322,7 @@ LAYERS_OF_THE_LAB = {
     "bench": {"faults", "processes"},
 }
 """For each folder of the lab, the other folders that it may import."""
-RUNS_A_LAB = "lab/faults/examples/stage.py"
+RUNS_A_LAB = "lab/example_chaos/stage.py"
 """This harness starts an example from its mini.toml, so it stands above `up`, which never imports it."""
 
 
@@ -337,14 +340,14 @@ def test_a_folder_of_the_lab_imports_only_lower_folders(folder):
 
 
 SEES_THE_SERVER = ("simulated", "host", "invariants", "planted", "shop")
-"""How the names of those files in lab/faults begin that may import the code under test."""
+"""How the names of those files in chaos begin that may import the code under test."""
 UNDER_TEST = {"durable", "hashring", "kvstore", "lb", "minikafka", "minirabbit", "miniredis", "raft", "ratelimit"}
 
 
 def test_clients_and_checkers_share_no_code_with_a_server():
     wrong = [
         f"{name_of(path)} imports {module}"
-        for path in sources("lab/faults")
+        for path in sources("chaos")
         for module, _ in imports(path)
         if module.partition(".")[0] in UNDER_TEST and not path.name.startswith(SEES_THE_SERVER)
     ]

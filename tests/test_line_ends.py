@@ -8,7 +8,7 @@ import pytest
 
 from tests.test_layers import ROOT
 
-SAMPLES = ("lab/create-venv", "lab/install", ".ci/run", "Makefile", "tests/golden/kafka/schemas.txt")
+SAMPLES = ("tooling/create-venv", "tooling/install", ".ci/run", "Makefile", "tests/golden/kafka/schemas.txt")
 APPEND_ONLY_FILE = b"*1\r\n$4\r\nPING\r\n"
 
 

@@ -5,8 +5,8 @@ import re
 import pytest
 from click.testing import CliRunner
 
-from lab.bench.kafka.warm_up import WARM
-from lab.bench.printer import heading, table
+from bench.kafka.warm_up import WARM
+from bench.printer import heading, table
 from tests import reports
 from tests.reports import PAGES, REPORT, STAMP
 

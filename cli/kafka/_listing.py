@@ -4,13 +4,13 @@ from contextlib import suppress
 
 from cli._reporting import say_missing
 from cli.kafka.client import text_of
-from lab.plurals import count_of
 from minikafka.client import admin
 from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Cluster
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.groups import ListGroupsResponse
 from minikafka.wire.messages.metadata import DescribeClusterRequest
+from tooling.plurals import count_of
 
 FAILOVER_S = 15.0
 """How long the groups of a broker that fails may take to get new coordinators.  Apache Kafka fences it after 9 s."""

@@ -15,12 +15,12 @@ from cli.kafka._listing import fenced_brokers, listed_groups
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.status import print_json
 from cli.words import Group
-from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Address, Cluster
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import DescribeConfigsResponse
+from tooling.terminal import printable
 
 Command = TypeVar("Command", bound=Callable[..., None])
 

@@ -8,11 +8,11 @@ from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.kafka.topics import known_topics
 from cli.status import limit_option, more, print_json
-from lab.terminal import table
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.offsets import TopicPartition
 from minikafka.wire.errors import ErrorCode
+from tooling.terminal import table
 
 
 @click.command()

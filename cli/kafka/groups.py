@@ -18,7 +18,6 @@ from cli.kafka._listing import listed_groups
 from cli.kafka.client import bootstrap_option, text_of, with_cluster
 from cli.status import print_json
 from cli.words import Group
-from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.group_member import PROTOCOL_TYPE, decode_share
@@ -27,6 +26,7 @@ from minikafka.client.reset_offsets import Target, check_inactive, check_shiftab
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import DescribeGroupsResponse
 from serving.clock import SystemClock
+from tooling.terminal import printable
 
 NUMBER = r"(?:\d+(?:\.\d*)?|\.\d+)"
 DURATION = re.compile(rf"P(?=.*\d)({NUMBER}D)*(T({NUMBER}[HMS])*)?")

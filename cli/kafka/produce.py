@@ -15,13 +15,13 @@ from cli._input import pieces
 from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
 from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
 from cli.kafka.client import PATIENCE_S, bootstrap_option, setting, text_of, with_cluster
-from lab.plurals import count_of
 from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.producer import RECORD_OVERHEAD, Producer, ProducerSettings, Promise
 from minikafka.records.compression import Codec
 from minikafka.wire.errors import KafkaError
 from serving.clock import SystemClock
+from tooling.plurals import count_of
 
 PROGRESS_RECORDS = 1000  # progress is shown only after a multiple of this many records
 PROGRESS_S = 1.0  # and at most once in this time

@@ -17,13 +17,13 @@ from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
 from cli.kafka.status import words
 from cli.status import limit_option, more, print_json
-from lab.plurals import count_of
-from lab.terminal import live, table
 from minikafka.client import reassignment
 from minikafka.client.cluster import Address, Cluster, PartitionInfo
 from minikafka.client.offsets import TopicPartition
 from minikafka.client.rebalance_plan import Assignment, CannotPlan, plan
 from minikafka.wire.errors import KafkaError
+from tooling.plurals import count_of
+from tooling.terminal import live, table
 
 POLL_S = 0.5
 LAGGING_POLLS = 10

@@ -11,12 +11,12 @@ from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, setting, with_cluster
 from cli.status import print_json
 from cli.words import Group
-from lab.plurals import count_of
-from lab.terminal import printable
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster, PartitionInfo, Topic
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.types import uuid_text
+from tooling.plurals import count_of
+from tooling.terminal import printable
 
 TOPIC_CONFIG = 1  # the `config_source` of a value that is set for the topic itself
 DEFAULT_CONFIG = 5

@@ -3,8 +3,8 @@
 from contextlib import suppress
 from typing import Any
 
-from lab.up.control import NotRunning
-from lab.up.finding import nodes_of, running_lab
+from lab.control import NotRunning
+from lab.finding import nodes_of, running_lab
 
 
 def lab_nodes() -> list[dict[str, Any]]:

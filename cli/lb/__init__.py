@@ -104,6 +104,6 @@ def demo(ports: tuple[int, ...], name: str | None, delay: float, faults: Path | 
 
     After POST /fail, a backend answers with 500 until POST /recover.  Its /health still passes.
     """
-    from lab.processes import demo_backend
+    from tooling.processes import demo_backend
 
     sys.exit(demo_backend.run(ports, name, delay, faults))

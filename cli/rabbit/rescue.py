@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 import click
 
 from durable.real_disk import PRIVATE_FOLDER, RealDisk
-from lab.terminal import mini, table
 from minirabbit.cluster.rescue import CannotRescue, Rescued, rescue
 from minirabbit.starting import MEMBER_FILE
 from serving.clock import SystemClock
+from tooling.terminal import mini, table
 
 
 @click.command("rescue")

@@ -14,7 +14,7 @@ import click
 
 from cli._reporting import say_missing
 from cli.ratelimit.service import asked, url_option
-from lab.terminal import table
+from tooling.terminal import table
 
 
 @click.command()

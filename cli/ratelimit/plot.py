@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from lab.plurals import count_of
-from lab.terminal import drawable
+from tooling.plurals import count_of
+from tooling.terminal import drawable
 
 if TYPE_CHECKING:
     from ratelimit.limit import Limit

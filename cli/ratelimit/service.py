@@ -11,8 +11,8 @@ from cli._asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
 from cli._reporting import Change, changing, waiting_for
 from cli.addresses import Command, address_option, failure_of, json_option
 from cli.status import PATIENCE_S, limit_option, more, report
-from lab.status import json_api, ratelimit
-from lab.terminal import table
+from tooling.status import json_api, ratelimit
+from tooling.terminal import table
 
 DEFAULT_URL = "http://127.0.0.1:8429"
 ANSWER_S = 5.0

@@ -9,8 +9,8 @@ import click
 from cli._asking import follow
 from cli.addresses import json_option
 from cli.ratelimit.service import asked, url_option
-from lab.plurals import count_of
-from lab.terminal import table
+from tooling.plurals import count_of
+from tooling.terminal import table
 
 CLEAR = "\x1b[H\x1b[2J"
 BAR = 16

@@ -10,7 +10,7 @@ from random import Random
 from time import monotonic
 from typing import Any, NamedTuple, Self, TypeVar
 
-from lab.processes.child import reserved_port
+from tooling.processes.child import reserved_port
 
 from .failure import Failure, NoReply, Retriable
 from .log import Log

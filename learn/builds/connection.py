@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from lab.faults.redis.wire import Streams
-from lab.processes.relays import reset
+from chaos.redis.wire import Streams
+from tooling.processes.relays import reset
 
 from .cluster import Cluster
 from .failure import Failure, NoReply, TimedOut

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 
-from lab.faults.kafka.wire import batch_of, records_of
+from chaos.kafka.wire import batch_of, records_of
 
 from ..nano.nano_kafka import Message
 from .cluster import SIZES, Cluster, together

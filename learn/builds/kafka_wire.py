@@ -7,8 +7,8 @@ from contextlib import closing
 from io import BytesIO
 from typing import Any
 
-from lab.faults.kafka.wire import string
-from lab.faults.redis.wire import Streams
+from chaos.kafka.wire import string
+from chaos.redis.wire import Streams
 from minikafka.wire.errors import ErrorCode
 
 from ..nano.nano_kafka import APIS, INTEGERS, Message, Schema, encode, parse_schema

@@ -9,9 +9,9 @@ from itertools import product
 from time import monotonic
 from typing import Any, NamedTuple
 
-from lab.faults.lb import wire
-from lab.faults.redis.wire import Streams
-from lab.processes.kv import Response
+from chaos.lb import wire
+from chaos.redis.wire import Streams
+from tooling.processes.kv import Response
 
 from .cluster import Cluster, together
 from .connection import Connection, Reply, as_text, first_difference

@@ -6,7 +6,7 @@ Node 0 is the learner's balancer, and the checker plays the other nodes.  Stages
 import asyncio
 from contextlib import suppress
 
-from lab.faults.redis.wire import Streams
+from chaos.redis.wire import Streams
 
 from . import lb_faults as faults
 from .cluster import LARGEST_BYTES, QUICK_REPLY_S, SIZES, Cluster, Stage, together

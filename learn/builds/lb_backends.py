@@ -10,7 +10,7 @@ from enum import StrEnum
 from http import HTTPStatus
 from itertools import repeat
 
-from lab.processes.relays import reset
+from tooling.processes.relays import reset
 
 from .cluster import Cluster
 from .lb_http import Message, read_request

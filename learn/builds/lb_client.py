@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import replace
 
-from lab.faults.redis.wire import Streams
+from chaos.redis.wire import Streams
 
 from .cluster import STARTS, Cluster
 from .connection import Connection, Reply, as_text, first_difference

@@ -5,7 +5,7 @@ from asyncio import StreamReader
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from lab.faults.lb import wire
+from chaos.lb import wire
 
 from .connection import as_text
 

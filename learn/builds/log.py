@@ -7,7 +7,7 @@ from itertools import chain, takewhile
 from time import monotonic
 from typing import Literal
 
-from lab.terminal import printable
+from tooling.terminal import printable
 
 Kind = Literal["rule", "fault", "request", "output", "traceback", "failure"]
 ENTRIES_MAX = 20_000  # of each kind, for each node; so a node that floods its output displaces nothing else

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from itertools import permutations
 
-from lab.processes.relays import Relay
+from tooling.processes.relays import Relay
 
 
 class Network:

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import psutil
 
-from lab.processes.lifeline import Lifeline
 from serving.taken_ports import is_answered
+from tooling.processes.lifeline import Lifeline
 
 from .failure import Failure
 from .output import Output

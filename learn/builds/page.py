@@ -3,7 +3,7 @@
 from html import escape
 from pathlib import Path
 
-from lab.terminal import printable
+from tooling.terminal import printable
 
 from .run import Evidence
 

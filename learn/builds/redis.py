@@ -5,8 +5,8 @@ from contextlib import closing
 from functools import partial
 from time import monotonic
 
-from lab.faults.redis import wire
-from lab.plurals import count_of
+from chaos.redis import wire
+from tooling.plurals import count_of
 
 from .cluster import QUICK_REPLY_S, SIZES, Cluster, Load, Stage, together
 from .connection import as_text

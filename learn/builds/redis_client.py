@@ -8,7 +8,7 @@ from itertools import product
 from time import monotonic
 from typing import Any, NamedTuple
 
-from lab.faults.redis import wire
+from chaos.redis import wire
 
 from .cluster import LARGEST_BYTES, Cluster
 from .connection import Connection, Reply, as_text, first_difference

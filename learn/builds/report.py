@@ -2,7 +2,7 @@
 
 from textwrap import wrap
 
-from lab.terminal import WIDTH, printable
+from tooling.terminal import WIDTH, printable
 
 from .run import Evidence
 

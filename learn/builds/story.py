@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
 
-from lab.plurals import count_of
-from lab.terminal import printable
+from tooling.plurals import count_of
+from tooling.terminal import printable
 
 from ..sequence import Arrow, Banner, Group, Note, Row, Tone, draw
 from .cluster import Cluster, Faults

@@ -5,7 +5,7 @@ from pathlib import Path
 from string import ascii_lowercase
 from textwrap import fill, indent
 
-from lab.terminal import WIDTH
+from tooling.terminal import WIDTH
 
 FOLDER = Path(__file__).parent
 LINK = re.compile(r'\[([^]]+)\]\([^ )]+(?: "[^"]*")?\)')

@@ -40,7 +40,7 @@ class Story:
 class Scene:
     """A short run in the simulator.
 
-    play   raises Violated (lab/faults/frame.py) with one sentence on what a client saw; that is the story's first line
+    play   raises Violated (chaos/frame.py) with one sentence on what a client saw; that is the story's first line
     """
 
     play: Callable[[World, Story], Coroutine[Any, Any, object]]

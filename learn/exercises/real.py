@@ -14,17 +14,17 @@ from typing import Any
 
 import uvloop
 
-from lab.faults.frame import Violated
-from lab.plurals import count_of
-from lab.processes.child import our_program
-from lab.processes.forker import PYTHON
-from lab.terminal import mini
-from lab.up.control import Answer
-from lab.up.overview import as_typed, commands
-from lab.up.page.address import announcement
-from lab.up.project import read_project
-from lab.up.servers import Server, with_dependencies
-from lab.up.supervisor import Supervisor
+from chaos.frame import Violated
+from lab.control import Answer
+from lab.dashboard.address import announcement
+from lab.overview import as_typed, commands
+from lab.project import read_project
+from lab.servers import Server, with_dependencies
+from lab.supervisor import Supervisor
+from tooling.plurals import count_of
+from tooling.processes.child import our_program
+from tooling.processes.forker import PYTHON
+from tooling.terminal import mini
 
 from . import launch, load, module_of
 from .calls import calls_in, folder_beside, mistake_in

@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import Any
 
-from lab.faults.frame import Violated, wait_until
-from lab.up.events import Event, Logs
-from lab.up.supervisor import Supervisor
+from chaos.frame import Violated, wait_until
+from lab.events import Event, Logs
+from lab.supervisor import Supervisor
 
 from .calls import calls_in, folder_beside
 

@@ -12,10 +12,10 @@ from random import Random
 from textwrap import shorten, wrap
 from typing import Any
 
-from lab.faults.frame import Violated
-from lab.plurals import count_of
-from lab.terminal import WIDTH, printable
+from chaos.frame import Violated
 from simulation.world import World
+from tooling.plurals import count_of
+from tooling.terminal import WIDTH, printable
 
 from .exercise import Arguments, Exercise, Function, Scene, Story, Variant
 from .guard import Answer, Guard, Mistake, brief

@@ -23,7 +23,7 @@ from contextlib import suppress
 from itertools import pairwise
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
-from lab.terminal import printable
+from tooling.terminal import printable
 
 from .values import DATA_BYTES_MAX, HIDDEN, SECRET_NAME, Description, encoded
 

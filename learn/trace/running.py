@@ -7,8 +7,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from lab.processes.child import our_program, python_path
-from lab.up.run.command import run, say
+from lab.run.command import run, say
+from tooling.processes.child import our_program, python_path
 
 from .catalogue import DEPENDENCIES, FILES, BuiltIn
 from .record.folder import Folder
@@ -24,7 +24,7 @@ class Recorded(NamedTuple):
 def record(wanted: Mapping[str, object], command: Sequence[str], is_built_in: bool = False) -> Recorded:
     """Run `command`, and return the recording.  Nothing of it is left on the disk.
 
-    wanted        fields of `lab.up.run.plan.Wanted`
+    wanted        fields of `lab.run.plan.Wanted`
     is_built_in   whether the command is one of clients/, which calls `Folder.begin` itself
     """
     files: dict[str, bytes] = {}

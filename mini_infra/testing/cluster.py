@@ -60,10 +60,10 @@ class Cluster(ABC, Generic[Node]):
         return "".join(f"-- {node.name}\n{node.log}" for node in self.nodes)
 
     def status(self, **options: object) -> Any:
-        """Return the state of the cluster as plain data.  `read` in lab/status/NAME.py explains it, and the `options`."""
+        """Return the state of the cluster as plain data.  `read` in tooling/status/NAME.py explains it, and the `options`."""
         from concurrent.futures import ThreadPoolExecutor  # late, because every `mini` command imports this module
 
-        read = our_module(f"lab.status.{self.name.replace('-', '_')}").read
+        read = our_module(f"tooling.status.{self.name.replace('-', '_')}").read
         with ThreadPoolExecutor(1) as thread:  # `read` may run an event loop, and the test may have one already
             return thread.submit(read, [node.address for node in self.nodes], **options).result()
 

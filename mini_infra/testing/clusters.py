@@ -35,7 +35,7 @@ class KafkaCluster(Cluster[Kafka]):
         return {**self.nodes[0].client_settings, "bootstrap.servers": self.url}
 
     def status(self, **options: object) -> Any:
-        """Return the state of the cluster as plain data.  lab/status/kafka.py explains it, and the `options`."""
+        """Return the state of the cluster as plain data.  tooling/status/kafka.py explains it, and the `options`."""
         properties = Security.of(self.settings).of_java()
         given = [our_module("serving.config").Given(name, [value], "") for name, value in properties.items()]
         return super().status(dialler=our_module("minikafka.security.protection").client_dialler(given), **options)
@@ -73,7 +73,7 @@ class KafkaCluster(Cluster[Kafka]):
         return {"port": node._own_port(), "port+1": node._port("controller")}
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
-        lab = our_module("lab.processes.kafka_nodes")
+        lab = our_module("tooling.processes.kafka_nodes")
         size = len(self.nodes)
         settings = lab.properties_of(0, number, size, self.nodes[number - 1].folder) | lab.dialling(number, size, dial)
         del settings["listeners"]  # the lab's are on neighbouring ports
@@ -85,7 +85,7 @@ class KafkaCluster(Cluster[Kafka]):
             with suppress(ConnectionError):
                 return sum(broker["answers"] for broker in self.status()["brokers"]) == len(self.nodes)
             return False
-        brokers_alive = our_module("lab.processes.kafka").brokers_alive
+        brokers_alive = our_module("tooling.processes.kafka").brokers_alive
         return all(brokers_alive(node.port) == len(self.nodes) for node in self.nodes)
 
 
@@ -105,7 +105,7 @@ class KeyValueCluster(Cluster[KeyValueStore]):
         return self._find([node["name"] for node in self._locate(bucket, key)["nodes"] if node["answers"]])[0]
 
     def _locate(self, bucket: str, key: str) -> Any:
-        locate = our_module("lab.status.kv").locate
+        locate = our_module("tooling.status.kv").locate
         addresses = [node.address for node in self.nodes]
         return self._until(lambda: locate(addresses, bucket, key), "no node answers")
 
@@ -114,13 +114,13 @@ class KeyValueCluster(Cluster[KeyValueStore]):
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         settings: dict[str, list[str]] = {"name": [self.nodes[number - 1].name]}
-        for word in our_module("lab.processes.kv").dialling(number, len(self.nodes), dial):
+        for word in our_module("tooling.processes.kv").dialling(number, len(self.nodes), dial):
             name, _, value = word.removeprefix("--").partition("=")
             settings.setdefault(name, []).append(value)
         return settings
 
     def _is_formed(self) -> bool:
-        stats = [our_module("lab.processes.kv").stats_at(node.port) for node in self.nodes]
+        stats = [our_module("tooling.processes.kv").stats_at(node.port) for node in self.nodes]
         return all(each and each["ring_stable"] and len(each["up"]) == len(self.nodes) for each in stats)
 
 
@@ -131,7 +131,7 @@ class RabbitNode(Rabbit):
 
     def _wait_ready(self) -> None:
         super()._wait_ready()
-        answers = our_module("lab.processes.rabbit").rabbit_answers
+        answers = our_module("tooling.processes.rabbit").rabbit_answers
         deadline = time.monotonic() + DEADLINE_S
         while not answers(self._own_port()):
             if not self.pid or time.monotonic() > deadline:
@@ -156,8 +156,8 @@ class RabbitCluster(ClusterWithClock[RabbitNode]):
         super().reset()
 
     def status(self, **options: object) -> Any:
-        """Return the state of the cluster as plain data.  lab/status/rabbit.py explains it, and the `options`."""
-        return our_module("lab.status.rabbit").read([node.management_url for node in self.nodes], **options)
+        """Return the state of the cluster as plain data.  tooling/status/rabbit.py explains it, and the `options`."""
+        return our_module("tooling.status.rabbit").read([node.management_url for node in self.nodes], **options)
 
     def leader_of(self, *, timeout_s: float = DEADLINE_S) -> RabbitNode:
         """Return the leader, which all quorum queues share.  Raises ServerError if there is none after `timeout_s`.
@@ -170,7 +170,7 @@ class RabbitCluster(ClusterWithClock[RabbitNode]):
             sides = [cut_off.get(node.name) for node in self.nodes]
             largest_side = max(sides, key=sides.count)
             sites = [node.management_url for node in self.nodes if cut_off.get(node.name) == largest_side]
-            name: str | None = our_module("lab.processes.rabbit_cluster").agreed_leader(sites, len(self.nodes))
+            name: str | None = our_module("tooling.processes.rabbit_cluster").agreed_leader(sites, len(self.nodes))
             return name
 
         return self._find([self._until(leader, "no majority has a leader", timeout_s)])[0]
@@ -185,7 +185,7 @@ class RabbitCluster(ClusterWithClock[RabbitNode]):
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         """Settings reach a forked node through a pipe, so `ps` does not show the secret."""
-        lab = our_module("lab.processes.rabbit_cluster")
+        lab = our_module("tooling.processes.rabbit_cluster")
         return {**lab.membership(number, len(self.nodes), dial), "cluster_secret": self._secret}
 
     def _is_formed(self) -> bool:

@@ -2,7 +2,7 @@
 
     test process ── remote.py ──▶ launcher ── fork ──▶ server, or each node of a cluster
 
-It is a fork server (lab/processes/forker.py), so each test can have a server that no other test has touched.  On macOS,
+It is a fork server (tooling/processes/forker.py), so each test can have a server that no other test has touched.  On macOS,
 where a fork may crash unless it calls exec, each fork becomes a new Python.
 
 The launcher also cleans up.  When the test process ends, even by SIGKILL, it kills the servers and removes their folders.
@@ -28,12 +28,12 @@ from mini_infra.testing.remote import answer_requests
 
 with our_packages():  # a test's process may import this module too, and may have its own `lab`
     from durable.system import throwaway_data
-    from lab.processes._private_options import as_variables, take_options
-    from lab.processes.forker import fork, preload
-    from lab.processes.lifeline import Lifeline
     from serving.advancing import jumps
     from serving.program import before_waiting_for_peers
     from serving.system import FORKS_ARE_SAFE
+    from tooling.processes._private_options import as_variables, take_options
+    from tooling.processes.forker import fork, preload
+    from tooling.processes.lifeline import Lifeline
 
 DEADLINE_S = 60.0
 POLL_S = 0.001

@@ -1,7 +1,7 @@
 """The process that holds the relays of one server or cluster.  It starts only for tests that ask for relays.
 
     client ──▶ relay ──▶ node ──▶ relay ──▶ another node
-             (link.py)          (lab/processes/links.py)
+             (link.py)          (tooling/processes/links.py)
 
 The relays are not threads of the test, so they go on while it computes, stands in a debugger, or fakes the clock.
 """
@@ -12,9 +12,9 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from lab.processes.links import Links
-from lab.processes.relays import Relay
 from mini_infra.testing.remote import answer_requests
+from tooling.processes.links import Links
+from tooling.processes.relays import Relay
 
 
 class Network:

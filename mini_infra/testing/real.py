@@ -21,12 +21,12 @@ from pathlib import Path
 from typing import NamedTuple, NoReturn
 from unittest import SkipTest
 
-from lab.processes import kafka, rabbit, redis
-from lab.processes.child import POLL_S
-from lab.processes.peer import PeerMissing
 from mini_infra.testing.launcher import Launcher, launch
 from miniredis.settings import options as _redis_options
 from serving import words as _words
+from tooling.processes import kafka, rabbit, redis
+from tooling.processes.child import POLL_S
+from tooling.processes.peer import PeerMissing
 
 Pairs = list[tuple[str, str]]
 """The names and values of settings.  A name may occur several times."""

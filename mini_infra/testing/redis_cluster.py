@@ -27,7 +27,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
         super().reset()
         ports = [{"port": node.port, "bus": node._port("bus")} for node in self.nodes]
         try:
-            our_module("lab.processes.redis_cluster").form(ports, self.replicas, self._password)
+            our_module("tooling.processes.redis_cluster").form(ports, self.replicas, self._password)
         except OSError as error:
             raise ServerError(f"{self.name}: {error}") from None
         self.wait_until_agreed()
@@ -36,7 +36,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
         """Wait until all nodes serve, and agree on all roles and slots.  Raises ServerError after `timeout_s`."""
         addresses = [node.address for node in self._selected([])]
         try:
-            our_module("lab.processes.redis_cluster").until_agreed(addresses, self._password, timeout_s)
+            our_module("tooling.processes.redis_cluster").until_agreed(addresses, self._password, timeout_s)
         except OSError as error:
             raise ServerError(f"{self.name}: {error}") from None
 
@@ -45,7 +45,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
 
         If that master is dead, paused or isolated from most masters, wait until a replica has replaced it.
         """
-        status = our_module("lab.processes.redis_queries")
+        status = our_module("tooling.processes.redis_queries")
         slot = our_module("miniredis.keyspace.slots").key_slot(key.encode() if isinstance(key, str) else key)
 
         def master() -> Redis | None:
@@ -83,7 +83,7 @@ class RedisCluster(ReplicatedRedis[Redis]):
                     f"{other.host}:{port}={other.host}:{dial(other_number, name)}" for name, port in ports.items()
                 ]
         return {
-            **our_module("lab.processes.redis_cluster").SETTINGS,
+            **our_module("tooling.processes.redis_cluster").SETTINGS,
             "cluster-port": node._port("bus"),
             "cluster-announce-port": node.port,  # with `link`, a redirection leads to the relay
             "replica-announce-port": node.port,

@@ -55,7 +55,7 @@ class ReplicatedRedis(ClusterWithClock[AnyRedis]):
         """Only a master removes expired keys.  So wait until the replicas that it reaches have its removals."""
         super()._move_clock(jump_ms)
         sides = self._owner._ask_network("sides")
-        read = our_module("lab.status.redis_ha").read
+        read = our_module("tooling.status.redis_ha").read
         side_of = {node.address: sides.get(node.name) for node in self._timed_nodes() if node._ask("is_awake")}
 
         def rows() -> list[dict[str, Any]]:
@@ -129,7 +129,7 @@ class RedisWithSentinels(ReplicatedRedis[Node]):
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         """Also write the node's file.  What a failover changes must be there, because an argument would win over it."""
         node = self.nodes[number - 1]
-        lab = our_module("lab.processes.redis_ha")
+        lab = our_module("tooling.processes.redis_ha")
         ports = [each.port for each in self.nodes if not isinstance(each, Sentinel)]
         password = json.dumps(self._password, ensure_ascii=False)
         if isinstance(node, Sentinel):

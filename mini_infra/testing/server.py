@@ -219,7 +219,7 @@ class Server(ABC):
         port is only held back for a minute.
         """
         if purpose not in self._reserved and sys.platform != "linux":
-            self._reserved[purpose] = our_module("lab.processes.child").free_port(0, self.host)
+            self._reserved[purpose] = our_module("tooling.processes.child").free_port(0, self.host)
         if purpose not in self._reserved:
             reserved = socket.socket()
             reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -8,10 +8,10 @@ from click.testing import CliRunner
 
 from cli.logs import new_lines
 from cli.main import main
-from lab.processes.child import our_program
-from lab.processes.redis import redis_answers
-from lab.up.overview import table
-from lab.up.servers import SERVERS
+from lab.overview import table
+from lab.servers import SERVERS
+from tooling.processes.child import our_program
+from tooling.processes.redis import redis_answers
 
 
 @pytest.fixture

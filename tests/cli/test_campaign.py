@@ -1,6 +1,6 @@
 """An interrupted run of many seeds can be resumed."""
 
-from lab.faults.campaign import Campaign
+from chaos.campaign import Campaign
 from simulation.runner import SeedResult
 
 

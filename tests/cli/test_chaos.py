@@ -9,15 +9,15 @@ from typing import get_type_hints
 import pytest
 from click.testing import CliRunner
 
+from chaos import frame, real, timeline
+from chaos.losses import Harm, Losses, percent
+from chaos.mechanisms import hint_at_tests
+from chaos.summary import Summary
+from chaos.timeline import Moment
+from chaos.violations import Gravity, with_story
 from cli import chaos
 from cli.main import main
-from lab.faults import frame, real, timeline
-from lab.faults.losses import Harm, Losses, percent
-from lab.faults.mechanisms import hint_at_tests
-from lab.faults.summary import Summary
-from lab.faults.timeline import Moment
-from lab.faults.violations import Gravity, with_story
-from lab.processes.child import ChildError, our_program
+from tooling.processes.child import ChildError, our_program
 
 BROKEN, INCONCLUSIVE = "BROKEN: see the violation above", "INCONCLUSIVE: let the chaos test run for longer"
 
@@ -87,7 +87,7 @@ def test_the_help_begins_with_the_servers():
 
 def test_a_chaos_test_says_what_to_install_before_it_starts_anything(monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    monkeypatch.delattr("lab.processes.child.Child.start")
+    monkeypatch.delattr("tooling.processes.child.Child.start")
     result = CliRunner().invoke(main, ["chaos", "kafka-exactly-once"])
     assert (result.exit_code, "`make setup` installs it" in result.output) == (3, True)
 
@@ -212,7 +212,7 @@ def test_a_bug_is_shown_and_launched_and_a_miss_is_admitted(ends_with):
     output = mini_chaos("kafka --bug ack-before-replication").output
     assert "  + if False:\n" in output
     assert "has not caught the bug" in output
-    assert report.command[3:] == ["lab.faults.launcher", "kafka", "ack-before-replication", "cli.main"]
+    assert report.command[3:] == ["chaos.launcher", "kafka", "ack-before-replication", "cli.main"]
     assert our_program("cli.main")[3:] == ["cli.main"]
 
 

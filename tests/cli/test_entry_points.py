@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from cli.main import main
-from lab.terminal import mini
+from tooling.terminal import mini
 
 SERVERS = {
     "miniredis": "redis",
@@ -58,7 +58,7 @@ def test_a_start_beside_the_labs_stopped_node_names_that_node_only_on_a_terminal
 
     def said(*words, state="stopped", is_terminal=True):
         rows = [{"name": f"{server}-2", "server": server, "state": state}]
-        monkeypatch.setattr("lab.up.control.ask", Mock(return_value={"servers": rows}))
+        monkeypatch.setattr("lab.control.ask", Mock(return_value={"servers": rows}))
         monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
         with pytest.raises(SystemExit, match="started"):
             main([server, "start", *words])
@@ -66,6 +66,6 @@ def test_a_start_beside_the_labs_stopped_node_names_that_node_only_on_a_terminal
 
     monkeypatch.setitem(sys.modules, f"{package}.main", Mock(main=lambda _: "started"))
     monkeypatch.setattr("cli.words.gc", Mock())
-    monkeypatch.setattr("lab.up.control.is_held", lambda _: True)
+    monkeypatch.setattr("lab.control.is_held", lambda _: True)
     assert said().endswith(f"type `mini start {server}-2` instead.\n")
     assert said("--help") == said(state="running") == said(is_terminal=False) == ""

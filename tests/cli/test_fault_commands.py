@@ -5,9 +5,9 @@ import json
 import pytest
 from click.testing import CliRunner
 
+from chaos.planted import Change, bugs_of
 from cli.main import main
-from lab.faults.planted import Change, bugs_of
-from lab.up.traffic.catalog import all_loops
+from lab.traffic.catalog import all_loops
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from click.testing import CliRunner
 from cli import guesses
 from cli.main import main
 from cli.words import SERVERS
+from lab import control
 from lab.synonyms import SYNONYMS, meant
-from lab.up import control
 from mini_infra.servers import FIXTURES, TABLE
 from tests.cli.test_main import commands
 

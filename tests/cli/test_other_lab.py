@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from cli._other_lab import READING_COMMANDS
 from cli.main import main
-from lab.up import control
+from lab import control
 
 CHANGES = ["kill redis", "down", "up -d", "env", "example chat", "traffic start", "kafka topics delete t", "kv del b k"]
 

@@ -9,9 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.up.members import Lab
-from lab.up.servers import SERVERS
-from lab.up.starting import Start
+from lab.members import Lab
+from lab.servers import SERVERS
+from lab.starting import Start
 
 REPORT_AT_EXIT = "import atexit, gc; atexit.register(lambda: print(gc.get_freeze_count() > 10_000, gc.isenabled()))"
 PROGRAMS = {

@@ -12,12 +12,12 @@ import pytest
 from click.testing import CliRunner
 
 from cli.rabbit.messages import consume, get, publish, purge
-from lab.processes.child import ROOT, our_program
-from lab.processes.rabbit import mini_rabbit
 from minirabbit.client import connect
 from minirabbit.client.channel import Channel
 from minirabbit.wire.methods import BasicAck, BasicPublish
 from tests.systems import only_linux
+from tooling.processes.child import ROOT, our_program
+from tooling.processes.rabbit import mini_rabbit
 
 
 @pytest.fixture(scope="module")

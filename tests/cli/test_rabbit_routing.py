@@ -8,8 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from cli.rabbit import WORDS, rabbit
-from lab.processes.child import free_port
-from lab.processes.rabbit import mini_rabbit
+from tooling.processes.child import free_port
+from tooling.processes.rabbit import mini_rabbit
 
 pytestmark = pytest.mark.slow
 

@@ -13,12 +13,12 @@ from click.testing import CliRunner
 from cli.main import main
 from cli.ratelimit import WORDS
 from cli.ratelimit import watch as ratelimit_watch
-from lab.plurals import count_of
 from mini_infra.learn.lessons.ratelimit.played import NAMES, most_within, play
 from mini_infra.learn.lessons.ratelimit.traces import TRACES
 from ratelimit.config.rules_file import read_rules
 from ratelimit.limit import Limit
 from tests.ratelimit.test_server import live_service
+from tooling.plurals import count_of
 
 
 def said(*arguments):

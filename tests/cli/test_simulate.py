@@ -6,13 +6,13 @@ from itertools import count
 import pytest
 from click.testing import CliRunner
 
+from chaos import campaign
+from chaos.frame import Violated
+from chaos.planted import bugs_of
+from chaos.promises import PROMISES
+from chaos.timeline import Moment
+from chaos.violations import Gravity, join_violations, with_story
 from cli.simulate import simulate
-from lab.faults import campaign
-from lab.faults.frame import Violated
-from lab.faults.planted import bugs_of
-from lab.faults.promises import PROMISES
-from lab.faults.timeline import Moment
-from lab.faults.violations import Gravity, join_violations, with_story
 from simulation import runner
 
 BUG = bugs_of("redis")["reply-before-fsync"]

@@ -7,8 +7,8 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.up.page.address import ADDRESS_FILE
-from lab.up.servers import ALL_SERVERS
+from lab.dashboard.address import ADDRESS_FILE
+from lab.servers import ALL_SERVERS
 
 
 @pytest.mark.parametrize("arguments", [["ps"], ["kill", "redis"], ["start", "redis"]])
@@ -50,7 +50,7 @@ def test_up_names_the_mini_toml_that_has_chosen_other_servers(tmp_path, monkeypa
     ("call", "flags", "what"),
     [
         ("asyncio.start_unix_server", [], "a Unix socket"),
-        ("lab.up.control.flock", [], "a lock"),
+        ("lab.control.flock", [], "a lock"),
         ("pathlib.Path.chmod", ["-d"], "a private file"),
     ],
 )
@@ -63,7 +63,7 @@ def test_a_file_system_that_lacks_a_feature_is_named_with_a_remedy(tmp_path, mon
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("call", ["asyncio.start_unix_server", "lab.up.control.flock"])
+@pytest.mark.parametrize("call", ["asyncio.start_unix_server", "lab.control.flock"])
 @pytest.mark.parametrize("server", ["kafka", "kv"])
 def test_a_cluster_command_does_not_advise_the_variable_that_it_ignores(tmp_path, monkeypatch, server, call):
     monkeypatch.setattr(call, Mock(side_effect=OSError(errno.EOPNOTSUPP, "Not supported")))
@@ -75,7 +75,7 @@ def test_a_cluster_command_does_not_advise_the_variable_that_it_ignores(tmp_path
 
 @pytest.mark.parametrize(("free", "remark"), [(0, ", and the disk of {} is full"), (4096, "")])
 def test_a_start_in_the_background_that_fails_names_a_full_disk(tmp_path, monkeypatch, free, remark):
-    monkeypatch.setattr("lab.up.detached.start", Mock(return_value=None))
+    monkeypatch.setattr("lab.detached.start", Mock(return_value=None))
     monkeypatch.setattr("shutil.disk_usage", Mock(return_value=Mock(free=free)))
     result = CliRunner().invoke(main, ["up", "-d", "redis", f"--data={tmp_path}"])
     assert (result.exit_code, result.output) == (1, f"Error: the servers did not start{remark.format(tmp_path)}\n")
@@ -89,7 +89,7 @@ def test_a_letter_that_the_terminal_lacks_is_escaped(tmp_path, encoding, shown):
 
 
 def test_the_dashboard_of_a_lab_that_started_on_a_full_disk_is_not_awaited(tmp_path, monkeypatch):
-    monkeypatch.setattr("lab.up.control.is_held", Mock(return_value=True))
+    monkeypatch.setattr("lab.control.is_held", Mock(return_value=True))
     (tmp_path / ADDRESS_FILE).touch()
     result = CliRunner().invoke(main, ["dashboard", f"--data={tmp_path}"])
     assert result.exit_code == 1

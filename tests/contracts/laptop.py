@@ -12,10 +12,10 @@ from typing import NamedTuple
 import httpx
 import redis
 
-from lab.processes.child import our_program
 from mini_infra.servers import TABLE
 from tests.released import stores
 from tests.waiting import until
+from tooling.processes.child import our_program
 
 FOLDER = "Acme, Inc [a=b] #1 {x} 50% 'y'"
 """The lab pastes this path into settings that have a syntax of their own."""

@@ -5,7 +5,7 @@ import logging
 from contextlib import asynccontextmanager, contextmanager
 from itertools import count
 
-from lab.faults.frame import LOST, Violated
+from chaos.frame import LOST, Violated
 from tests.contracts.cases import Scenario
 from tests.contracts.subject import Refused, play
 

@@ -11,8 +11,8 @@ import signal
 import sys
 from contextlib import contextmanager
 
-from lab.faults.frame import wait_until
-from lab.faults.simulated import stop_request
+from chaos.frame import wait_until
+from chaos.simulated import stop_request
 from serving.program import StartError, StopRefused, start_serving
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions

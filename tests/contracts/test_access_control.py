@@ -15,8 +15,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from lab.faults.planted import Change
-from lab.processes.rabbit_cluster import Cluster
+from chaos.planted import Change
 from lb import listening
 from mini_infra.servers import TABLE
 from mini_infra.testing import Kafka, Rabbit, RateLimiter
@@ -30,8 +29,9 @@ from tests.contracts.access_control.ports import PATHS, Port, from_a_page, ports
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import REQUIRED, ROWS, each_server
 from tests.contracts.settings.tables import options_of
-from tests.lab.up.conftest import mini as mini
+from tests.lab.conftest import mini as mini
 from tests.test_readmes import ROOT
+from tooling.processes.rabbit_cluster import Cluster
 
 ROW = {row.name: row for row in ROWS}
 OPENS_A_PORT = re.compile(r"(.*[.-])?port|listen|listeners(\..*)?|http|resp|peer")

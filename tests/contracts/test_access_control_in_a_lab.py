@@ -16,11 +16,9 @@ import psutil
 import pytest
 import redis
 
-from lab.processes.child import environment, our_program
-from lab.processes.redis_queries import ask
-from lab.up.named import KINDS
-from lab.up.page.readers import READERS
-from lab.up.project import OPTIONS
+from lab.dashboard.readers import READERS
+from lab.named import KINDS
+from lab.project import OPTIONS
 from mini_infra.learn.trace.masking import passwords_in_setting
 from mini_infra.testing import Redis
 from tests.contracts.access_control.cases import CANARY
@@ -29,9 +27,11 @@ from tests.contracts.each_server import ROWS, each_server, started
 from tests.contracts.settings.tables import options_of
 from tests.contracts.test_access_control import files_with
 from tests.contracts.test_access_control import usual_umask as usual_umask
-from tests.lab.up.conftest import mini as mini
+from tests.lab.conftest import mini as mini
 from tests.learn.trace.scripted import leaked
 from tests.test_readmes import ROOT
+from tooling.processes.child import environment, our_program
+from tooling.processes.redis_queries import ask
 
 UP = "up -d --port page=0"
 TIMEOUT_S = 60

@@ -19,7 +19,7 @@ from unittest.mock import patch
 
 import pytest
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from serving.background import FailureLog
 from simulation.world import HostFailure
 from tests.contracts.bystander.cases import ODD, WITHIN_S, Bug, Loop, OddValues, Planted

@@ -11,12 +11,12 @@ import pika
 import pytest
 
 from cli.kafka.groups import print_table
-from lab.terminal import table
-from lab.up.events import event_in, time_of
+from lab.events import event_in, time_of
 from mini_infra.testing import Rabbit
 from serving.admin import Metric
 from serving.logs import LINES_BURST, HumanFormatter, JsonFormatter
 from tests.contracts import web
+from tooling.terminal import table
 
 FORGED = "a\x1b[2J\x9b\r\n2026-03-01 09:30:02.500 notice  raft: Eve leads [elected, raft/driver.py:1]"
 FORGED_JSON = '\udce9\n{"time": "2026-03-01T09:30:00Z", "event": "elected", "message": "", "source": ""}'

@@ -13,7 +13,7 @@ from itertools import cycle
 
 import pytest
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.discovery.registry import Registry
 from ratelimit.stores.failing import store_breaker
 from ratelimit.stores.redis_cluster import Nodes

@@ -15,8 +15,7 @@ from redis.exceptions import RedisClusterException
 from werkzeug.test import Client
 from werkzeug.wrappers import Response
 
-from lab.faults.planted import Change
-from lab.processes.child import ROOT
+from chaos.planted import Change
 from mini_infra.testing import Redis, RedisCluster, RedisWithSentinels
 from ratelimit import Limiter, SyncRedisStore
 from ratelimit.stores.call_queue import CallQueue
@@ -26,6 +25,7 @@ from ratelimit.stores.redis_cluster import SLOTS, slot_of
 from ratelimit.wsgi import RateLimitMiddleware
 from tests.contracts.clients.simulated import DENIED, PASSED, UNAVAILABLE, rules_file
 from tests.waiting import until
+from tooling.processes.child import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from lab.faults.clocks import DRIFT_MAX, NIGHT_S
+from chaos.clocks import DRIFT_MAX, NIGHT_S
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items, within
 

@@ -5,9 +5,9 @@ import sys
 import pika
 import pytest
 
-from lab.processes.child import Child
 from mini_infra.testing import Rabbit
 from tests.waiting import until
+from tooling.processes.child import Child
 
 
 @pytest.mark.slow

@@ -11,7 +11,6 @@ import re
 import pytest
 
 from durable.journal import CorruptJournal
-from lab.processes.child import ROOT
 from raft.ready import NotLeader
 from ratelimit import CostTooHigh, Decision, Limit, RateLimited
 from ratelimit.config.rules_file import RulesError
@@ -20,6 +19,7 @@ from ratelimit.service.questions import BadQuestion
 from ratelimit.stores.redis_link import StoreUnavailable
 from serving.config import SettingError
 from simulation.world import HostFailure
+from tooling.processes.child import ROOT
 
 LIBRARIES = ("durable", "hashring", "mini_infra", "raft", "ratelimit", "serving", "simulation")
 EXCEPTION = re.compile(r"(?m)^class \w+\(.*(Error|Exception|Refused|Unavailable)\):\n( .*\n|\n)+")

@@ -9,8 +9,8 @@ from contextlib import suppress
 
 import pytest
 
-from lab.bench.fairness import amqp_connection, plain_connection
-from lab.faults.rabbit.wire import content, frame, method
+from bench.fairness import amqp_connection, plain_connection
+from chaos.rabbit.wire import content, frame, method
 
 FLOOD = 50_000
 """Requests in the flood.  They fit into the kernel's buffers, and take far longer than a few turns."""

@@ -22,7 +22,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.pool import Pool
 from miniredis.settings import listening
 from tests.contracts.cases import Exempt

@@ -5,8 +5,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from lab.processes.child import Child, reserved_port
 from tests.waiting import until
+from tooling.processes.child import Child, reserved_port
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
-from lab.faults.frame import LOST, wait_until
-from lab.faults.lost_disk import replace_disk
+from chaos.frame import LOST, wait_until
+from chaos.lost_disk import replace_disk
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items
 from tests.contracts.subject import Refused

@@ -18,13 +18,13 @@ from unittest.mock import AsyncMock, Mock
 import psutil
 import pytest
 
-from lab.faults.planted import Change
-from lab.processes._whole_files import write_whole
-from lab.processes.kv import http
-from lab.up import control
-from lab.up.servers import ALL_SERVERS
-from tests.lab.up.conftest import mini as mini
+from chaos.planted import Change
+from lab import control
+from lab.servers import ALL_SERVERS
+from tests.lab.conftest import mini as mini
 from tests.systems import only_linux
+from tooling.processes._whole_files import write_whole
+from tooling.processes.kv import http
 
 NO_SPACE = os.strerror(errno.ENOSPC)
 NO_DASHBOARD = "The lab has no dashboard, because the disk was full."
@@ -75,13 +75,13 @@ def up(mini, monkeypatch):
 
     Its files name the default ports, but nothing listens on them or connects to them.
     """
-    monkeypatch.setattr("lab.up.supervisor.forking", nullcontext)
-    monkeypatch.setattr("lab.up.supervisor.allow_many_files", Mock())
-    monkeypatch.setattr("lab.up.supervisor.Supervisor._watch", AsyncMock())
-    monkeypatch.setattr("lab.up.members.Member.start", Mock())
-    monkeypatch.setattr("lab.up.starting.Start._free", lambda start, name, wanted, size, **_: wanted)
-    monkeypatch.setattr("lab.up.starting.Start.until_ready", AsyncMock())
-    monkeypatch.setattr("lab.up.starting.Start.form", AsyncMock())
+    monkeypatch.setattr("lab.supervisor.forking", nullcontext)
+    monkeypatch.setattr("lab.supervisor.allow_many_files", Mock())
+    monkeypatch.setattr("lab.supervisor.Supervisor._watch", AsyncMock())
+    monkeypatch.setattr("lab.members.Member.start", Mock())
+    monkeypatch.setattr("lab.starting.Start._free", lambda start, name, wanted, size, **_: wanted)
+    monkeypatch.setattr("lab.starting.Start.until_ready", AsyncMock())
+    monkeypatch.setattr("lab.starting.Start.form", AsyncMock())
     return lambda name: mini.run(f"up {name} --port page=0 --no-relays")
 
 
@@ -170,7 +170,7 @@ def answer_on_a_full_disk(up, monkeypatch, writes, action, names, **details):
         played = {file.parent.name for file in Path("data").glob("*/faults.json*")}
         seen.extend([answer["ok"], shown, played, supervisor.lab.log.info.call_count])
 
-    monkeypatch.setattr("lab.up.supervisor.Supervisor._watch", make_request)
+    monkeypatch.setattr("lab.supervisor.Supervisor._watch", make_request)
     assert up("demo").exit_code == 0
     return seen
 

@@ -10,7 +10,7 @@ from importlib import import_module
 
 import pytest
 
-from lab.faults.planted import ROOT, Change
+from chaos.planted import ROOT, Change
 from ratelimit import asgi, routes, wsgi
 from ratelimit.config import rules_file
 from ratelimit.idempotency import Execution, Handler

@@ -13,14 +13,14 @@ from pathlib import Path
 import psutil
 import pytest
 
-from lab.processes.child import environment
 from tests.contracts.access_control.cases import CANARY
 from tests.contracts.each_server import ROWS, each_server
 from tests.contracts.settings.tables import options_of
 from tests.contracts.test_access_control import usual_umask as usual_umask
-from tests.lab.up.conftest import mini as mini
+from tests.lab.conftest import mini as mini
 from tests.released.stores import STORES, ports_of
 from tests.waiting import until
+from tooling.processes.child import environment
 
 LOOK_ALIKES = (
     *("config.new", "db.snapshot", "users.deleted", "notes.swap", "page.cleaned", "build.tmp", "20240105.log"),

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from lab.processes.child import PORT_TAKEN, environment, free_port, our_program
+from tooling.processes.child import PORT_TAKEN, environment, free_port, our_program
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from lab.faults.frame import LOST
+from chaos.frame import LOST
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items, within
 from tests.contracts.subject import Refused

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 from miniredis.cluster.messages import Message, Type, encode
 from tests.contracts.access_control.ports import from_a_page
 from tests.contracts.scenarios import RECOVERY_S, started_with_items

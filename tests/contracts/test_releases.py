@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 
 from kvstore.wire import peer
-from lab.processes.child import ROOT, our_program
 from minikafka.controller.image import APPLY
 from minikafka.records.metadata import NoOpRecord
 from miniredis.persistence import rdb_format
@@ -22,6 +21,7 @@ from tests.contracts.releases.cases import Guard
 from tests.released import kinds
 from tests.released.sources import COMMITS, LAST_RELEASE, Source, released, with_bug
 from tests.waiting import until
+from tooling.processes.child import ROOT, our_program
 
 COMMIT = COMMITS[LAST_RELEASE]
 

@@ -11,9 +11,9 @@ from importlib import import_module
 import pytest
 from click.testing import CliRunner
 
+from chaos.planted import Change
 from cli.main import main
 from kvstore.api.buckets import set_properties
-from lab.faults.planted import Change
 from mini_infra.servers import FIXTURES
 from mini_infra.testing import ServerError
 from minirabbit.settings.listening import tls_of

@@ -11,14 +11,14 @@ from functools import partial
 
 import pytest
 
-from lab.faults.planted import Change
-from lab.processes import forker
-from lab.processes.child import ROOT
+from chaos.planted import Change
 from tests.contracts import laptop
 from tests.contracts.each_server import each_case
 from tests.contracts.scenarios import failed_scenarios, started_with_items, within
 from tests.released.sources import Source, with_bug
 from tests.systems import only_linux
+from tooling.processes import forker
+from tooling.processes.child import ROOT
 
 LAG_S = 1.0
 BEFORE_S = 0.3  # the peers lag for so long before the signal

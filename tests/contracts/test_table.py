@@ -14,9 +14,9 @@ def test_a_server_has_a_command_a_fixture_a_scenario_and_a_benchmark(row):
     assert row.name in WORDS
     assert row.fixture.package in NAMES
     assert hasattr(plugin, f"mini_{row.name}")
-    assert (PARTS / "lab/faults" / row.name / "scenario.py").exists()
-    assert (PARTS / "lab/bench" / row.name / "rows.py").exists()
-    assert (PARTS / "lab/faults" / row.name / "simulated.py").exists()
+    assert (PARTS / "chaos" / row.name / "scenario.py").exists()
+    assert (PARTS / "bench" / row.name / "rows.py").exists()
+    assert (PARTS / "chaos" / row.name / "simulated.py").exists()
 
 
 @each_server

@@ -16,8 +16,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import NoEncryption, load_pem_private_key, pkcs12
 
-from lab.faults.rabbit import wire as amqp
-from lab.faults.redis import wire as resp
+from chaos.rabbit import wire as amqp
+from chaos.redis import wire as resp
 from lb.config.reading import read_configuration
 from lb.machine import files_in
 from minirabbit.settings import listening as rabbit_listening

@@ -24,8 +24,8 @@ SERVERS = {row.name: (*row.modules, *IMPORTED_LATE.get(row.fixture and row.fixtu
 COMMANDS_OF_A_LAB = ("cli.up", "psutil", "rich.table")
 WHOLE_LAB = (
     *COMMANDS_OF_A_LAB,
-    "lab.up.supervisor",
-    "lab.up.page.routes",
+    "lab.supervisor",
+    "lab.dashboard.routes",
     *dict.fromkeys(module for modules in SERVERS.values() for module in modules),
 )
 COMMANDS = {
@@ -54,7 +54,7 @@ def modules_for(words):
     match words:
         case [*_] if "cli.main" in words[:-1]:  # also behind the program that plants a bug or checks a release
             return COMMANDS.get(words[words.index("cli.main") + 1], ())
-        case "-m", "lab.processes.forker":
+        case "-m", "tooling.processes.forker":
             return WHOLE_LAB
         case script, _, package, *preloaded if script.endswith("/mini_infra/testing/launcher.py"):
             return *FIXTURES["launcher.py"], f"{package}.main", *preloaded, *IMPORTED_LATE.get(package, ())

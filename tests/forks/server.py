@@ -29,7 +29,7 @@ PR_SET_CHILD_SUBREAPER = 36
 FORK_EXEC = subprocess._fork_exec
 """The function with which `Popen` starts a new program."""
 LAB = ["-m", "cli.main", "up"], ["-m", "cli.main", "example"]
-LABS_FORKER = ["-m", "lab.processes.forker"]
+LABS_FORKER = ["-m", "tooling.processes.forker"]
 LIBC = ctypes.CDLL(None)
 
 

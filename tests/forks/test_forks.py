@@ -10,11 +10,11 @@ from importlib.util import find_spec
 import psutil
 import pytest
 
-from lab.processes.child import Child
 from tests.forks import plugin
 from tests.released.sources import Source
 from tests.systems import only_linux
 from tests.waiting import until
+from tooling.processes.child import Child
 
 STATE = """
 import json, os, sys

@@ -15,7 +15,6 @@ from argparse import ArgumentParser
 from collections.abc import Callable
 from random import Random
 
-from lab.processes.kafka import kafka_cluster, mini_kafka_cluster
 from minikafka.wire.messages.groups import DeleteGroupsRequest
 from minikafka.wire.messages.topics import CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest
 from minikafka.wire.types import Struct
@@ -26,6 +25,7 @@ from tests.golden.stories.fetch import end_of, fetch, offsets_at
 from tests.golden.stories.groups import RANGE, ROBIN, beat, describe, entered, join, sync
 from tests.golden.stories.offsets import commit, forget
 from tests.golden.stories.offsets import fetch as committed
+from tooling.processes.kafka import kafka_cluster, mini_kafka_cluster
 
 Asked = tuple[Struct, int]
 """A request and its version."""

@@ -1,13 +1,13 @@
 """The first half of `make record-kafka`: what Apache Kafka's jars say of messages, records, errors and settings.
 
-lab/processes/apache_kafka/Describe.java reads them; here they get a heading, and the table of offered versions is taken
+tooling/processes/apache_kafka/Describe.java reads them; here they get a heading, and the table of offered versions is taken
 from the recorded
 answer to ApiVersions.
 """
 
-from lab.processes.child import ROOT
-from lab.processes.kafka import tool
 from tests.golden.files import FOLDER, read, reply
+from tooling.processes.child import ROOT
+from tooling.processes.kafka import tool
 
 HEADINGS = {
     "schemas.txt": (
@@ -22,7 +22,7 @@ HEADINGS = {
 
 
 def main() -> None:
-    tool(str(ROOT / "lab/processes/apache_kafka/Describe.java"), str(FOLDER))
+    tool(str(ROOT / "tooling/processes/apache_kafka/Describe.java"), str(FOLDER))
     for name, heading in HEADINGS.items():
         path = FOLDER / name
         path.write_text(f"{heading}\n{path.read_text()}")

@@ -9,10 +9,10 @@ A theme has a fresh broker of its own, or three, so a file can be made again by 
 import sys
 import time
 
-from lab.processes.kafka import kafka_cluster
 from tests.golden.files import FOLDER, write
 from tests.golden.play import Theme
 from tests.golden.stories import THEMES
+from tooling.processes.kafka import kafka_cluster
 
 
 def record(theme: Theme) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from lab.processes.kafka import kafka_broker
+from tooling.processes.kafka import kafka_broker
 
 TARGET = Path(__file__).parent / "kafka" / "log"
 TOPIC = "golden"

@@ -17,12 +17,12 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Any, NamedTuple
 
-from lab.processes.kafka import kafka_cluster, mini_kafka_cluster
 from minikafka.wire.apis import API_VERSIONS, APIS
 from tests.golden import files
 from tests.golden.canonical import Difference, Names, differences
 from tests.golden.play import Scene, Step, Theme
 from tests.golden.stories import THEMES
+from tooling.processes.kafka import kafka_cluster, mini_kafka_cluster
 
 LISTED = files.FOLDER.parent / "differences.tsv"
 

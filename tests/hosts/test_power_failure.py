@@ -12,13 +12,13 @@ import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from lab.processes.kafka import brokers_alive
-from lab.processes.kv import is_member
-from lab.processes.rabbit import rabbit_answers
-from lab.processes.redis import redis_answers
 from tests.hosts.conftest import skip_unless_required
 from tests.hosts.disk import BLOCK_BYTES
 from tests.waiting import until
+from tooling.processes.kafka import brokers_alive
+from tooling.processes.kv import is_member
+from tooling.processes.rabbit import rabbit_answers
+from tooling.processes.redis import redis_answers
 
 PROJECT = """
 [redis]

@@ -15,7 +15,7 @@ from itertools import count
 
 import pytest
 
-from lab.processes.kafka import Kafka, kafka_cluster, mini_kafka_cluster
+from tooling.processes.kafka import Kafka, kafka_cluster, mini_kafka_cluster
 
 SETTINGS = ("group.initial.rebalance.delay.ms=0", "num.partitions=3", "log.segment.bytes=1048576")
 

@@ -3,7 +3,7 @@
 Each runs to its end and returns the lines it printed.  Raises ChildError when a program fails.
 """
 
-from lab.processes.kafka import Kafka, tool
+from tooling.processes.kafka import Kafka, tool
 
 TIMEOUT_S = 120.0
 TOOLS = "org.apache.kafka.tools"

@@ -3,8 +3,8 @@
 import subprocess
 from pathlib import Path
 
-from lab.processes.rabbit import mini_rabbit
 from tests.java.programs import TIMEOUT_S
+from tooling.processes.rabbit import mini_rabbit
 
 PROGRAM = str(Path(__file__).parent / "amqplib" / "clients.js")
 STORIES = ["work", "confirms", "errors"]

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.kafka import Kafka
 
 SOURCE = str(Path(__file__).with_name("Clients.java"))
 

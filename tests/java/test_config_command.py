@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.processes.child import ChildError
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.child import ChildError
+from tooling.processes.kafka import Kafka
 
 
 def test_a_topics_settings_are_altered_and_described(kafka: Kafka, topic: str):

@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from lab.processes.child import ChildError
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.child import ChildError
+from tooling.processes.kafka import Kafka
 
 
 def test_the_sizes_of_partitions_are_told_by_folder(kafka: Kafka, topic: str):

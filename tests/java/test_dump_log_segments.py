@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.child import ChildError
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.child import ChildError
+from tooling.processes.kafka import Kafka
 
 RECORDS = 6_000  # of 1,000 bytes, in segments of a megabyte
 FAULTS = re.compile(

@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.kafka import Kafka
 
 
 @pytest.mark.parametrize(

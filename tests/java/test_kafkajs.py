@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.kafka import Kafka
 from tests.java.programs import TIMEOUT_S
+from tooling.processes.kafka import Kafka
 
 PROGRAM = str(Path(__file__).parent / "kafkajs" / "clients.js")
 STORIES = ["produce-none", "produce-gzip", "produce-snappy", "idempotent", "group", "admin", "transactions"]

@@ -1,7 +1,7 @@
 """kafka-leader-election.sh"""
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.kafka import Kafka
 
 
 def leaders(kafka: Kafka, topic: str) -> list[str]:

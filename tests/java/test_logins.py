@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from lab.processes.kafka import tool
 from mini_infra.testing import Kafka, ServerError
 from mini_infra.testing.kafka_security import MODULES, PASSWORD, USER, Security, certificates
 from tests.java.programs import TIMEOUT_S, TOOLS
+from tooling.processes.kafka import tool
 
 SETTINGS = {"security.protocol": "SASL_SSL", "listener.name.sasl_ssl.ssl.client.auth": "required"}
 

@@ -3,11 +3,11 @@
 import shlex
 from contextlib import closing
 
-from lab.processes.child import Child
-from lab.processes.kafka import java_command, kafka_broker
-from lab.processes.rabbit import RABBITMQ_4, START_DEADLINE_S, rabbitmq_server
 from tests.test_guides import GuideReader, follow
 from tests.test_readmes import ROOT
+from tooling.processes.child import Child
+from tooling.processes.kafka import java_command, kafka_broker
+from tooling.processes.rabbit import RABBITMQ_4, START_DEADLINE_S, rabbitmq_server
 
 GUIDE = ROOT / "docs/guides/real-servers.md"
 MIRROR_MAKER = "org.apache.kafka.connect.mirror.MirrorMaker"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.processes.rabbit import RABBITMQ_4, rabbitmq_server
 from tests.golden.rabbit.queue_scripts import first_difference
+from tooling.processes.rabbit import RABBITMQ_4, rabbitmq_server
 
 
 @pytest.fixture(scope="module")

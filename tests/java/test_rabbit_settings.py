@@ -2,8 +2,8 @@
 
 import re
 
-from lab.processes.rabbit import RABBITMQ_4
 from minirabbit.settings.options import OPTIONS
+from tooling.processes.rabbit import RABBITMQ_4
 
 SCHEMAS = "lib/rabbitmq/plugins/*/priv/schema/*.schema"
 """This leaves out cuttlefish's schema for Erlang's VM.  RabbitMQ itself refuses its `nodename` and `distributed_cookie`."""

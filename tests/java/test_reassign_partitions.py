@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
 from tests.waiting import until
+from tooling.processes.kafka import Kafka
 
 
 def test_a_plan_is_generated_throttled_listed_cancelled_sped_up_and_verified(three: Kafka, topic: str, tmp_path: Path):

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from tests.java.programs import TIMEOUT_S
+from tooling.processes.redis import mini_redis
 
 PROGRAM = str(Path(__file__).parent / "redis" / "clients.js")
 STORIES = ["node-redis-streams", "node-redis-functions-and-users", "node-redis-cache",

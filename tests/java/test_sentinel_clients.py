@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.redis_ha import SENTINELS
 from tests.java.programs import TIMEOUT_S
 from tests.miniredis.sentinel.cluster import cluster_of
+from tooling.processes.redis_ha import SENTINELS
 
 HERE = Path(__file__).parent
 PROGRAMS = {

@@ -2,11 +2,11 @@
 
 from pathlib import Path
 
-from lab.processes.child import ROOT
-from lab.processes.kafka import tool
 from minikafka.settings.options import OPTIONS
 from minikafka.settings.topic_options import TOPIC_OPTIONS
 from tests.minikafka.settings_asked import REFUSED, REFUSED_HERE, TAKEN, said
+from tooling.processes.child import ROOT
+from tooling.processes.kafka import tool
 
 SOURCE = str(Path(__file__).with_name("Settings.java"))
 
@@ -23,7 +23,7 @@ def test_every_setting_in_the_jars_of_apache_kafka_is_known(tmp_path):
         _heading, *rows = (tmp_path / table).read_text().splitlines()
         return {row.split("\t")[0] for row in rows}
 
-    tool(str(ROOT / "lab/processes/apache_kafka/Describe.java"), str(tmp_path))
+    tool(str(ROOT / "tooling/processes/apache_kafka/Describe.java"), str(tmp_path))
     of_broker = names_in("broker-configs.tsv")
     of_topic = names_in("topic-configs.tsv")
     assert "log.retention.ms" in of_broker and "retention.ms" in of_topic

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from lab.processes.child import ChildError
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.child import ChildError
+from tooling.processes.kafka import Kafka
 
 
 def described(kafka: Kafka, topic: str) -> list[str]:

@@ -9,9 +9,9 @@ import confluent_kafka
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
 from tests.java.programs import TIMEOUT_S
+from tooling.processes.kafka import Kafka
 
 HERE = Path(__file__).parent
 

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from lab.processes.kafka import Kafka
 from tests.java import programs
+from tooling.processes.kafka import Kafka
 
 RECORDS = 5_000
 

@@ -8,11 +8,11 @@ from posixpath import dirname
 
 import pytest
 
+from chaos.kv.scenario import NODES
+from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
+from chaos.planted import Change
+from chaos.redis.wire import Client
 from kvstore.keys import partition_of
-from lab.faults.kv.scenario import NODES
-from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
-from lab.faults.planted import Change
-from lab.faults.redis.wire import Client
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World

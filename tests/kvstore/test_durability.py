@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 
+from chaos.redis.wire import Client, ReplyError, as_bytes
 from kvstore.api import pipeline
 from kvstore.keys import partition_of
 from kvstore.storage import record
 from kvstore.storage.bitcask import Bitcask
-from lab.faults.redis.wire import Client, ReplyError, as_bytes
 from simulation.disk import SimulatedDisk, Struck
 from tests.kvstore.rig import simulated
 

@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from cli.main import main
-from lab.processes.kv import Cluster
-from lab.status.kv import locate, read
 from tests.waiting import until
+from tooling.processes.kv import Cluster
+from tooling.status.kv import locate, read
 
 
 @pytest.mark.slow

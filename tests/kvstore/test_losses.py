@@ -7,6 +7,8 @@ from unittest.mock import patch
 
 import pytest
 
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.redis.wire import ReplyError
 from kvstore import node
 from kvstore.cluster.buckets import UNTYPED, Quorum
 from kvstore.errors import NoQuorum
@@ -15,8 +17,6 @@ from kvstore.network.peers import result_of
 from kvstore.repair.withheld import check_withheld
 from kvstore.replica import Change
 from kvstore.storage.bitcask import Bitcask
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.redis.wire import ReplyError
 from serving.program import StartError
 from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
 

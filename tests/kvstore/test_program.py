@@ -9,10 +9,10 @@ from click.testing import CliRunner
 
 from cli.main import main as mini
 from kvstore.main import PROGRAM, main, normalised
-from lab.processes.child import ROOT, free_port, our_program
-from lab.processes.kv import Cluster, http
 from serving.program import load
 from serving.readers import read_arguments
+from tooling.processes.child import ROOT, free_port, our_program
+from tooling.processes.kv import Cluster, http
 
 FORMAT_1 = Path(__file__).parent / "format_1"
 TEXT = {"Content-Type": "text/plain"}

@@ -7,10 +7,10 @@ from functools import partial
 
 import pytest
 
+from chaos.kv.simulated_cluster import BUCKET, PEER_PORT
 from kvstore.cluster.buckets import quorum_of
 from kvstore.errors import KvError
 from kvstore.replica import Change
-from lab.faults.kv.simulated_cluster import BUCKET, PEER_PORT
 from simulation.flow import Flow
 from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 

@@ -4,9 +4,9 @@ from asyncio import sleep
 
 import pytest
 
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.redis.wire import ReplyError
 from kvstore.repair.unreadable import RETRY_ROUNDS
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.redis.wire import ReplyError
 from tests.contracts.subject import play
 from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
 from tests.kvstore.test_dates import WithHttp, ask

@@ -5,8 +5,8 @@ from random import Random
 import hiredis
 import pytest
 
+from chaos.redis.wire import encode
 from kvstore.wire import peer, resp
-from lab.faults.redis.wire import encode
 
 REQUESTS = [[b"SET", b"a\r\n$1\r\nb", b""], [b"GET", b"k"], [b"PING"]]
 STREAM = encode(REQUESTS[0]) + encode(REQUESTS[1]) + b"*0\r\n\r\nPING\n"

@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from chaos.redis.wire import ReplyError
 from kvstore.network.peers import SLOW_AFTER_S
 from kvstore.requests.coordinator import Coordinator
-from lab.faults.redis.wire import ReplyError
 from tests.kvstore.rig import NO_TREES, fails_with_bug, simulated
 
 

@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from lab.processes.child import our_program
-from lab.processes.lb import accepts, distinct_ports, running
 from tests.waiting import until
+from tooling.processes.child import our_program
+from tooling.processes.lb import accepts, distinct_ports, running
 
 
 def ask(port, request):

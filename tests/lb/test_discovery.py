@@ -1,4 +1,4 @@
-"""Backends that register themselves: the rules of leases, and what a registry may hold.  The faults are in lab/faults."""
+"""Backends that register themselves: the rules of leases, and what a registry may hold.  The faults are in chaos."""
 
 import asyncio
 import logging
@@ -8,10 +8,10 @@ from random import Random
 import pytest
 from click.testing import CliRunner
 
+from chaos.kv.simulated_cluster import SimulatedCluster
+from chaos.lb.simulated import balancer_on
+from chaos.redis.host import miniredis
 from cli.lb.register import register
-from lab.faults.kv.simulated_cluster import SimulatedCluster
-from lab.faults.lb.simulated import balancer_on
-from lab.faults.redis.host import miniredis
 from lb.config.configuration import ConfigError
 from lb.config.explaining import explain
 from lb.config.reading import read_configuration

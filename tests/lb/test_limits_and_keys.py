@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from lb.config.reading import read_configuration
 from lb.l7.stores import Stores
 from lb.machine import files_in
 from ratelimit.matching.callers import Request
 from tests.lb.rig import Rig, now, ok, on_sockets, request, simulated
+from tooling.processes.redis import mini_redis
 
 KEYS = 'idempotency = { who = "header:User", max_body = 1000, required = true }'
 KEY = 'Idempotency-Key: "one"\r\nUser: ann\r\n'

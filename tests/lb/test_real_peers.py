@@ -11,9 +11,11 @@ import pika
 import pytest
 from websockets.sync.client import connect
 
-from lab.processes.child import our_program
-from lab.processes.kafka import kafka_answers
-from lab.processes.lb import (
+from tests.certificates import self_signed
+from tests.waiting import until
+from tooling.processes.child import our_program
+from tooling.processes.kafka import kafka_answers
+from tooling.processes.lb import (
     admin_call,
     distinct_ports,
     haproxy_command,
@@ -21,9 +23,7 @@ from lab.processes.lb import (
     nginx_command,
     running,
 )
-from lab.processes.redis import mini_redis
-from tests.certificates import self_signed
-from tests.waiting import until
+from tooling.processes.redis import mini_redis
 
 pytestmark = pytest.mark.slow
 

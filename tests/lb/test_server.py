@@ -10,11 +10,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cli.lb.admin import show
 from cli.main import main
-from lab.status.lb import with_shares
 from lb.admin.site import AdminSite
 from lb.admin.status import status_of
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
+from tooling.status.lb import with_shares
 
 
 @simulated

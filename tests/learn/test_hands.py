@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from lab.up import control
+from lab import control
 from tests.test_readmes import FENCE, ROOT
 from tests.test_tours import Learner
 

@@ -7,9 +7,9 @@ from contextlib import closing
 import pytest
 from click.testing import CliRunner
 
+from chaos.lb.simulated import balancer_on
+from chaos.lb.wire import read_body, read_head
 from cli.main import main
-from lab.faults.lb.simulated import balancer_on
-from lab.faults.lb.wire import read_body, read_head
 from lb.balancing import ALGORITHMS
 from mini_infra.learn.lessons.lb import balancing, breaker, cache
 from mini_infra.learn.pages import FOLDER

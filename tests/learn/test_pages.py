@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.up.page.reading import page_of, readable_files
+from lab.dashboard.reading import page_of, readable_files
 from mini_infra.learn import pages
 from mini_infra.learn.lessons import LESSONS
 from mini_infra.learn.lessons import __main__ as drawing

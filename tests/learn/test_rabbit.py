@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from lab.faults.rabbit.host import minirabbit
+from chaos.rabbit.host import minirabbit
 from mini_infra.learn.lessons.rabbit.retries import dead_letters_to
 from mini_infra.learn.lessons.rabbit.stage import with_a_broker
 from minirabbit.client import connect

@@ -9,10 +9,10 @@ from functools import partial
 
 import pytest
 
-from lab.faults.redis.host import PORT, miniredis
-from lab.faults.redis.wire import Client, ReplyError
-from lab.faults.redis_ha.scenario import Plan
-from lab.faults.redis_ha.simulated import Shape, SimulatedStage
+from chaos.redis.host import PORT, miniredis
+from chaos.redis.wire import Client, ReplyError
+from chaos.redis_ha.scenario import Plan
+from chaos.redis_ha.simulated import Shape, SimulatedStage
 from mini_infra.learn.pages import FOLDER
 from simulation.network import NetworkOptions
 from simulation.world import World

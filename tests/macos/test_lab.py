@@ -10,10 +10,10 @@ import sys
 import pytest
 import redis
 
-from lab.processes.child import PORT_TAKEN, Child, free_port, our_program
 from mini_infra.servers import TABLE
 from tests.systems import only_linux, runs
 from tests.waiting import until
+from tooling.processes.child import PORT_TAKEN, Child, free_port, our_program
 
 
 def mini(folder, *words, code=0):
@@ -94,7 +94,7 @@ PARENT = """
 import sys, time
 from pathlib import Path
 import psutil
-from lab.processes.child import Child
+from tooling.processes.child import Child
 
 child = Child("sleep", ["sleep", "600"], Path("sleep.log"))
 child.start()

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from lab.processes.kafka import Kafka, mini_kafka_cluster
 from minikafka.client.cluster import Cluster, Timeouts, parse_bootstrap
 from minikafka.wire.frame import request_frame
+from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
 QUICK = ("group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=3000", "num.partitions=3")
 

@@ -7,7 +7,6 @@ import pytest
 from kio.index import load_request_schema, load_response_schema
 from kio.serial import entity_reader
 
-from lab.processes.kafka import mini_kafka_cluster
 from minikafka.wire.apis import BY_NAME
 from minikafka.wire.compile import encode
 from minikafka.wire.frame import request_header, response_header
@@ -15,6 +14,7 @@ from tests.golden import files
 from tests.golden.play import Step, answer_version
 from tests.golden.replay import LISTED, listed, replay
 from tests.golden.stories import THEMES
+from tooling.processes.kafka import mini_kafka_cluster
 
 RECORDED = {name: files.read(files.FOLDER / f"{name}.txt") for name in THEMES}
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.child import Child, free_port, our_program
-from lab.processes.peer import Peer, running
-from lab.processes.rabbit import rabbit_answers
 from tests.golden.rabbit.cluster import ClusterWorld, cluster_world
 from tests.golden.rabbit.play import STORIES, Story, read_stories
 from tests.golden.rabbit.real import RealWorld
 from tests.golden.rabbit.replay import NEED_A_PROCESS, Row, known_differences, replay, unlike
+from tooling.processes.child import Child, free_port, our_program
+from tooling.processes.peer import Peer, running
+from tooling.processes.rabbit import rabbit_answers
 
 TOLD = [(path.stem, story) for path in sorted(STORIES.glob("*.txt")) for story in read_stories(path) if story.title]
 SURVIVING = [story for theme, story in TOLD if theme in NEED_A_PROCESS]

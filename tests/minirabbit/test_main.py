@@ -7,8 +7,6 @@ from random import SystemRandom
 import pika
 import pytest
 
-from lab.processes.child import Child, ChildError, free_port, our_program
-from lab.processes.rabbit import mini_rabbit, rabbit_answers
 from mini_infra.testing import Rabbit
 from minirabbit.main import build
 from minirabbit.settings.option_kinds import INFINITY
@@ -16,6 +14,8 @@ from minirabbit.wire.methods import ConfirmSelect, ConnectionBlocked
 from serving.program import Process
 from tests.minirabbit.brokers import make_settings
 from tests.minirabbit.live_server import live_server
+from tooling.processes.child import Child, ChildError, free_port, our_program
+from tooling.processes.rabbit import mini_rabbit, rabbit_answers
 
 
 def channel_to(port):

@@ -12,8 +12,8 @@ import redis
 from redis.cache import CacheConfig
 from redis.lock import Lock
 
-from lab.processes.redis import mini_redis, tool
 from tests.waiting import until
+from tooling.processes.redis import mini_redis, tool
 
 pytestmark = pytest.mark.slow
 

@@ -5,12 +5,12 @@ from contextlib import contextmanager
 import pytest
 import redis
 
-from lab.processes.peer import running
-from lab.processes.redis import mini_redis_command, redis_answers
 from tests.oracles.real_redis import real_redis
 from tests.released.sources import since
 from tests.released.stores import IN_REDIS, read_redis
 from tests.released.test_folders import unpack
+from tooling.processes.peer import running
+from tooling.processes.redis import mini_redis_command, redis_answers
 
 pytestmark = pytest.mark.slow
 

@@ -6,11 +6,11 @@ import shutil
 import pytest
 
 from durable.system import is_byte_locked
-from lab.processes.redis import redis_server
 from mini_infra.testing import Redis, ServerError
 from miniredis.process.file_claims import byte_of
 from tests.miniredis.test_main import said
 from tests.waiting import until
+from tooling.processes.redis import redis_server
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ import pytest
 import redis
 from rq import Queue, Retry
 
-from lab.processes.redis import mini_redis
+from tooling.processes.redis import mini_redis
 
 # RQ 3.1 unsubscribes, and then stops its pub/sub thread.  If the server answers in between, the thread sleeps for 60 s
 # and redis-py 8.2 waits for it.  That happens with redis-server too, so the worker gets a shorter sleep.

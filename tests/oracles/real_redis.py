@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
-from lab.processes.child import free_port
+from tooling.processes.child import free_port
 
 REDIS_7_4 = Path(sys.prefix) / "redis-7.4" / "bin" / "redis-server"
 """Where `make real-redis` puts conda-forge's redis-server 7.4."""

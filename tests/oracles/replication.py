@@ -21,11 +21,11 @@ from types import ModuleType
 
 import hiredis
 
-from lab.processes.redis import mini_redis, redis_server
 from tests.oracles import generators
 from tests.oracles.comparer import ON_THE_PATH, opening, requests_of
 from tests.oracles.real_redis import RawClient
 from tests.waiting import until
+from tooling.processes.redis import mini_redis, redis_server
 
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", "--hz", "100")
 DIRECTIVES += ("--repl-backlog-size", "100mb")

@@ -7,7 +7,6 @@ from contextlib import closing
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from miniredis.persistence.rdb import snapshot
 from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
@@ -19,6 +18,7 @@ from tests.oracles.real_redis import REDIS_7_4, RawClient, real_redis
 from tests.oracles.replication import DIRECTIVES, ask, field, replicate
 from tests.oracles.test_tables import COMMANDS_OF_7_4, by_name, parsed
 from tests.waiting import until
+from tooling.processes.redis import mini_redis
 
 pytestmark = [
     pytest.mark.slow,

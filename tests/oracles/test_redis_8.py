@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from miniredis.persistence.aof_reader import AofError
 from miniredis.persistence.rdb_format import RdbRefused
 from miniredis.replication.replica import REFUSAL_WAIT_S
@@ -21,6 +20,7 @@ from tests.oracles.files_of_8 import UNSUPPORTED, recorded, state
 from tests.oracles.generators import everyday_8
 from tests.oracles.real_redis import REDIS_8, RawClient, real_redis, request
 from tests.oracles.replication import DIRECTIVES, replicate, usable_chapters
+from tooling.processes.redis import mini_redis
 
 RECORDINGS = {version: recorded(version) for version in ("8.6", "8.8")}
 each_recording = pytest.mark.parametrize("real", RECORDINGS.values(), ids=RECORDINGS)

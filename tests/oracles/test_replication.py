@@ -5,11 +5,11 @@ import subprocess
 import pytest
 import redis
 
-from lab.processes.redis import tool
 from mini_infra.testing import Redis
 from tests.certificates import self_signed
 from tests.oracles.replication import ask, both_servers, replicate, usable_chapters
 from tests.waiting import until
+from tooling.processes.redis import tool
 
 pytestmark = pytest.mark.slow
 

@@ -5,10 +5,10 @@ import os
 import subprocess
 from contextlib import closing, contextmanager
 
-from lab.processes.child import environment, our_program
-from lab.up.examples import servers_of
+from lab.examples import servers_of
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
+from tooling.processes.child import environment, our_program
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.lab.up.test_application import LB_TOML, command, write_shop
+from tests.lab.test_application import LB_TOML, command, write_shop
 from tests.page.accessibility import violations
 from tests.page.visitor import Lab, expect, node, press, visit
 

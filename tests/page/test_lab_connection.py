@@ -6,8 +6,8 @@ import time
 from contextlib import ExitStack, contextmanager
 from urllib.request import ProxyHandler, build_opener
 
-from lab.up import control
-from lab.up.page.routes import FEEDS_MAX, PRESS_LIFETIME_S
+from lab import control
+from lab.dashboard.routes import FEEDS_MAX, PRESS_LIFETIME_S
 from tests.page.visitor import expect, node, press
 from tests.waiting import until
 

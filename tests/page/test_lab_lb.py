@@ -2,7 +2,6 @@
 
 import re
 
-from lab.processes.kv import http
 from tests.page.visitor import (
     POSITIVE,
     counter,
@@ -16,6 +15,7 @@ from tests.page.visitor import (
     unfold,
     visit,
 )
+from tooling.processes.kv import http
 
 SERVERS = ("lb",)
 TITLE = "Load balancer"

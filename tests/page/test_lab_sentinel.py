@@ -4,7 +4,7 @@ import re
 
 from redis import Redis
 
-from lab.up import control
+from lab import control
 from tests.page.visitor import (
     POSITIVE,
     counter,

@@ -8,9 +8,9 @@ from urllib.parse import urldefrag
 
 import pytest
 
-from lab.up.page.readers import READERS
-from lab.up.page.routes import STATIC
-from lab.up.traffic.catalog import all_loops
+from lab.dashboard.readers import READERS
+from lab.dashboard.routes import STATIC
+from lab.traffic.catalog import all_loops
 from tests.page.visitor import expect, node, visit
 
 SERVERS = ("redis",)

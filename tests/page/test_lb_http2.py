@@ -2,12 +2,12 @@
 
 from collections import Counter
 
-from lab.processes.child import our_program
-from lab.processes.lb import admin_call, distinct_ports, mini_lb_command, nginx_command, running
 from tests.certificates import self_signed
 from tests.page.chromium import LAUNCH
 from tests.page.test_lb_page import SITE
 from tests.page.test_rabbit_page import expect
+from tooling.processes.child import our_program
+from tooling.processes.lb import admin_call, distinct_ports, mini_lb_command, nginx_command, running
 
 PICTURES = 150  # more than the streams of one connection
 LB_TOML = """

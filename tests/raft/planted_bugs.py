@@ -1,8 +1,8 @@
-"""Mistakes within a Raft node, which the explorer or a story must catch.  lab/faults/planted.py explains the columns.
+"""Mistakes within a Raft node, which the explorer or a story must catch.  chaos/planted.py explains the columns.
 
 People who write Raft leave out a check that looks redundant, take a number from the wrong place, or send a message too
 early.  The explorer runs nodes without a driver and a storage, so the mistakes of those layers are not here.  They are
-in lab/faults/raft/planted_bugs.py.  raft/node.py and raft/reconfiguration.py name the sources [R], [T] and [B].
+in chaos/raft/planted_bugs.py.  raft/node.py and raft/reconfiguration.py name the sources [R], [T] and [B].
 
     python -m tests.raft.planted_bugs NAME      prints how each seed fails, until one catches the bug
 """
@@ -10,7 +10,7 @@ in lab/faults/raft/planted_bugs.py.  raft/node.py and raft/reconfiguration.py na
 import sys
 from itertools import count
 
-from lab.faults.planted import Bug, Change, bugs_of, error_of
+from chaos.planted import Bug, Change, bugs_of, error_of
 from raft import reading, reconfiguration, replication, rules, snapshots
 from raft.log import Log
 from raft.membership import Membership

@@ -12,7 +12,7 @@ from zlib import crc32
 
 import pytest
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from raft import messages as m
 from raft.example_kv import PUT, encode_command
 from raft.frames import decode, encode

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.faults.planted import error_of
+from chaos.planted import error_of
 from simulation.runner import run_seed
 from tests.raft.planted_bugs import BUGS
 

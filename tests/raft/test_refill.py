@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from lab.faults.lost_disk import replace_disk
+from chaos.lost_disk import replace_disk
 from raft.example_kv import PUT, encode_command
 from raft.ready import Role
 from raft.refill import BOOTSTRAP_S

@@ -5,10 +5,10 @@ from contextlib import contextmanager
 import httpx
 import pytest
 
-from lab.processes.child import Child, free_port, our_program
-from lab.processes.redis import redis_server
 from mini_infra.testing import RateLimiter
 from tests.waiting import until
+from tooling.processes.child import Child, free_port, our_program
+from tooling.processes.redis import redis_server
 
 RULES = '[[rules]]\nname = "all"\nlimit = "1000/second"\n'
 LB_TOML = """

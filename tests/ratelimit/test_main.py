@@ -10,13 +10,13 @@ from urllib.request import urlopen
 
 import pytest
 
-from lab.processes.child import our_program
 from ratelimit.config.reload import RulesFile
 from ratelimit.main import arguments_of, main, warn_of_new_options
 from ratelimit.server import store_of
 from ratelimit.service.options import OPTIONS
 from serving.config import Given, SettingError
 from tests.waiting import until
+from tooling.processes.child import our_program
 
 RULES = '[server]\nport = 0\n[[rules]]\nname = "a"\nlimit = "2/h"\n'
 

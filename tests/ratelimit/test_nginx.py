@@ -7,9 +7,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from lab.processes.child import Child, free_port
-from lab.processes.lb import program
 from tests.ratelimit.test_server import live_service
+from tooling.processes.child import Child, free_port
+from tooling.processes.lb import program
 
 REFERENCE = Path(__file__).parents[2] / "docs/ratelimit.md"
 RULES = """

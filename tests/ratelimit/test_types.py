@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from lab.faults.planted import ROOT
+from chaos.planted import ROOT
 
 PROGRAM = """
 from collections.abc import AsyncIterable, AsyncIterator

@@ -24,10 +24,6 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from lab.processes.child import Child, free_ports
-from lab.processes.rabbit import rabbit_answers
-from lab.processes.rabbit_cluster import Cluster
-from lab.processes.redis_ha import MASTER_NAME, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
 from mini_infra.testing import KafkaCluster, RedisCluster
 from miniredis.keyspace.slots import key_slot
 from tests.released.stores import (
@@ -41,6 +37,10 @@ from tests.released.stores import (
 )
 from tests.resharding import begin_move, finish_move
 from tests.waiting import until
+from tooling.processes.child import Child, free_ports
+from tooling.processes.rabbit import rabbit_answers
+from tooling.processes.rabbit_cluster import Cluster
+from tooling.processes.redis_ha import MASTER_NAME, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
 
 # Redis
 

@@ -7,8 +7,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from lab.processes.child import ROOT, Child
 from mini_infra.our_packages import NAMES
+from tooling.processes.child import ROOT, Child
 
 COMMITS = {
     "0.1.0": "b335aec",
@@ -99,7 +99,7 @@ def export(commit, folder):
 
 
 def with_bug(changes, folder):
-    """Return the source of this tree with these changes (lab/faults/planted.py), as a copy in `folder`."""
+    """Return the source of this tree with these changes (chaos/planted.py), as a copy in `folder`."""
     changed = {change.texts()[0].relative_to(ROOT).parts[0] for change in changes}
     for package in (*NAMES, "mini_infra"):
         (shutil.copytree if package in changed else os.symlink)(ROOT / package, folder / package)

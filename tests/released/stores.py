@@ -23,8 +23,8 @@ import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from lab.processes.child import our_program
 from mini_infra.testing import Kafka, KeyValueStore, Rabbit, Redis
+from tooling.processes.child import our_program
 
 TIMEOUT_S = 60
 YEAR_2100 = 4102444800

@@ -8,7 +8,6 @@ import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, ConsumerGroupTopicPartitions, ConsumerGroupType, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from lab.processes.redis_ha import MASTER_NAME, SENTINELS, SERVERS
 from mini_infra.testing import KafkaCluster
 from tests.released.clusters import (
     MOVED_RECORDS,
@@ -24,6 +23,7 @@ from tests.released.sources import since
 from tests.released.stores import IN_REDIS, TIMEOUT_S, read_redis
 from tests.released.test_folders import unpack
 from tests.waiting import until
+from tooling.processes.redis_ha import MASTER_NAME, SENTINELS, SERVERS
 
 pytestmark = [
     pytest.mark.slow,

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import pytest
 
-from lab.faults.kafka.real import PARTITIONS, TOPIC
-from lab.faults.kafka.real_clients import Load, confluent, create_topic
-from lab.faults.kafka.real_cluster import NODES
-from lab.processes.child import ROOT, our_program
+from chaos.kafka.real import PARTITIONS, TOPIC
+from chaos.kafka.real_clients import Load, confluent, create_topic
+from chaos.kafka.real_cluster import NODES
 from minikafka.wire.errors import ErrorCode
 from tests.contracts.releases.kafka_cluster import MixedCluster
 from tests.golden.play import Harness, Scene
 from tests.golden.stories.moves import listing, reassign
 from tests.released.sources import COMMITS, LAST_RELEASE, Source, released
+from tooling.processes.child import ROOT, our_program
 
 TODAY = Source(ROOT)
 TIMEOUT_S = 60.0

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from lab.processes.rabbit_cluster import Cluster
 from tests.released.clusters import BATCHED
 from tests.released.sources import since
 from tests.released.stores import (
@@ -20,6 +19,7 @@ from tests.released.stores import (
     read_rabbit,
 )
 from tests.released.test_folders import unpack
+from tooling.processes.rabbit_cluster import Cluster
 
 
 @pytest.mark.slow

@@ -5,14 +5,14 @@ from functools import partial
 import pika
 import pytest
 
-from lab.faults.planted import Change
-from lab.processes.child import ROOT, free_port, our_program
-from lab.processes.rabbit import rabbit_answers
-from lab.processes.rabbit_cluster import DEADLINE_S
+from chaos.planted import Change
 from minirabbit.cluster.commands import CREDIT_BYTES
 from tests.contracts.releases.rabbit import ONE, QUORUM, THREE, TWO, Mixed
 from tests.released.sources import COMMITS, LAST_RELEASE, Source, released, with_bug
 from tests.waiting import until
+from tooling.processes.child import ROOT, free_port, our_program
+from tooling.processes.rabbit import rabbit_answers
+from tooling.processes.rabbit_cluster import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 FOUR = "--rabbitmq_version", "4.2"

@@ -5,7 +5,6 @@ import shutil
 import pytest
 import redis
 
-from lab.processes.redis_cluster import update_addresses
 from mini_infra.testing import RedisCluster
 from miniredis.keyspace.slots import key_slot
 from tests.released.clusters import RESHARDED_KEYS, ask, follows
@@ -13,6 +12,7 @@ from tests.released.sources import since
 from tests.released.test_folders import unpack
 from tests.resharding import finish_move
 from tests.waiting import until
+from tooling.processes.redis_cluster import update_addresses
 
 
 @pytest.mark.slow

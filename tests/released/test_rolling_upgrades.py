@@ -12,12 +12,12 @@ from threading import Event
 import pika
 import pytest
 
-from lab.processes.child import ROOT, free_port
-from lab.processes.kv import Ports, http, is_member, node_command, stats_at
-from lab.processes.rabbit import rabbit_answers
 from tests.contracts.releases.nodes import DEADLINE_S, start, until
 from tests.contracts.releases.rabbit import PERSISTENT, QUORUM, THREE, Mixed
 from tests.released.sources import COMMITS, LAST_RELEASE, Source, released
+from tooling.processes.child import ROOT, free_port
+from tooling.processes.kv import Ports, http, is_member, node_command, stats_at
+from tooling.processes.rabbit import rabbit_answers
 
 pytestmark = pytest.mark.slow
 PAUSE_S = 0.02

@@ -10,10 +10,10 @@ from contextlib import closing
 
 import pytest
 
-from lab.processes.child import environment
-from lab.up import log_files
+from lab import log_files
 from serving import connection_log
 from serving._log_handlers import LogFile, SystemLog
+from tooling.processes.child import environment
 
 
 def log(handler, *lines):

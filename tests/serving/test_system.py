@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from lab.bench import machine
+from bench import machine
 from serving import system
 from serving.open_files import FILES_MAX, OPEN_MAX, allow_many_files
 from serving.taken_ports import is_answered

@@ -15,7 +15,7 @@ from itertools import permutations
 
 import pytest
 
-from lab.faults.clocks import KINDS, WrongClocks
+from chaos.clocks import KINDS, WrongClocks
 from serving.clock import SystemClock, steady_clock, uptime_s
 from simulation.disk import DiskOptions
 from simulation.loop import Deadlock, OutOfTime

@@ -8,12 +8,12 @@ import pika
 import pytest
 import redis
 
-from lab.processes.child import free_port
-from lab.processes.kv import stats_at
-from lab.processes.rabbit import rabbit_answers
 from mini_infra.testing import KafkaCluster, KeyValueCluster, Rabbit, ServerError
 from tests.testing.test_fixtures import add_to_kafka, add_to_kv, http
 from tests.waiting import until
+from tooling.processes.child import free_port
+from tooling.processes.kv import stats_at
+from tooling.processes.rabbit import rabbit_answers
 
 KEY = "/buckets/carts/keys/ann"
 

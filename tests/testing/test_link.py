@@ -6,9 +6,9 @@ import time
 import pytest
 from confluent_kafka import Producer
 
-from lab.processes.child import free_port
 from mini_infra.testing import Redis, ServerError
 from tests.testing.test_fixtures import add_to_kv, add_to_rabbit, add_to_redis, http
+from tooling.processes.child import free_port
 
 USES = {
     "mini_redis": add_to_redis,

@@ -5,9 +5,9 @@ To try Apache Kafka and RabbitMQ too, run `pytest --mini-real` on test_fixtures.
 
 import pytest
 
-from lab.processes import rabbit
 from mini_infra.testing import Redis, ServerError
 from tests.testing.test_server import pytest_in
+from tooling.processes import rabbit
 
 SUITE = """
 import pytest, redis

@@ -5,10 +5,10 @@ from contextlib import suppress
 import pytest
 import redis
 
-from lab.processes.redis_cluster import form
-from lab.processes.redis_queries import ask, parse_line
 from mini_infra.testing import RedisCluster, ServerError
 from miniredis.keyspace.slots import key_slot
+from tooling.processes.redis_cluster import form
+from tooling.processes.redis_queries import ask, parse_line
 
 PASSWORD = 'a "secret"'
 KEY = "cart"

@@ -9,13 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lab.processes.child import ROOT, Child, our_program
-from lab.processes.lb import distinct_ports
-from lab.processes.redis import redis_answers
 from mini_infra.testing import Redis, ServerError
 from tests.systems import runs
 from tests.testing.test_fixtures import add_to_kafka, add_to_rabbit, add_to_redis
 from tests.waiting import until
+from tooling.processes.child import ROOT, Child, our_program
+from tooling.processes.lb import distinct_ports
+from tooling.processes.redis import redis_answers
 
 
 def pytest_in(folder, *words):

@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
-from lab.terminal import printable
+from tooling.terminal import printable
 
 from ... import sequence
 from ...sequence import Arrow, Banner, Note, Row, Tone

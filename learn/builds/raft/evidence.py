@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from lab.terminal import printable
+from tooling.terminal import printable
 
 from ..log import Log
 from ..output import Output

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from time import monotonic
 from typing import Protocol
 
-from lab.processes.lifeline import Lifeline
+from tooling.processes.lifeline import Lifeline
 
 from .rules import Rule, Violation
 

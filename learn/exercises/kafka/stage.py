@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from lab.faults.frame import Violated
-from lab.faults.kafka import wire
-from lab.faults.kafka.cut_off_leader import ERRORS, PARTITION, TOPIC, Course
-from lab.faults.kafka.simulated_cluster import SimulatedCluster, name_of
+from chaos.frame import Violated
+from chaos.kafka import wire
+from chaos.kafka.cut_off_leader import ERRORS, PARTITION, TOPIC, Course
+from chaos.kafka.simulated_cluster import SimulatedCluster, name_of
 from minikafka.client import admin
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions

@@ -6,10 +6,10 @@ from itertools import count
 from random import Random
 from unittest.mock import patch
 
+from chaos.frame import Violated
 from kvstore import versions
 from kvstore.node import Node
 from kvstore.replica import Replica
-from lab.faults.frame import Violated
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story

@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 from random import Random
 from unittest.mock import patch
 
+from chaos.frame import Violated
+from chaos.kv.simulated_cluster import BUCKET
 from hashring import ring
 from kvstore.cluster.ring import _preference
 from kvstore.keys import PARTITION_SHIFT, partition_of
-from lab.faults.frame import Violated
-from lab.faults.kv.simulated_cluster import BUCKET
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story

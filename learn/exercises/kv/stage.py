@@ -3,12 +3,12 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from chaos.frame import Violated
+from chaos.kv.scenario import NODES
+from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
+from chaos.redis.wire import ReplyError
 from kvstore.node import Node
 from kvstore.versions import Versions, decode
-from lab.faults.frame import Violated
-from lab.faults.kv.scenario import NODES
-from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
-from lab.faults.redis.wire import ReplyError
 from simulation.network import NetworkOptions
 from simulation.world import World
 

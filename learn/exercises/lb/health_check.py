@@ -3,7 +3,7 @@
 from itertools import takewhile
 from random import Random
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from lb.health import checks
 from simulation.world import World
 

@@ -4,10 +4,10 @@ import asyncio
 from collections import Counter
 from random import Random
 
-from lab.faults.frame import Violated
-from lab.processes.lb import LB_TOML
+from chaos.frame import Violated
 from lb.balancing import algorithm
 from simulation.world import World
+from tooling.processes.lb import LB_TOML
 
 from ...lessons.lb import balancing_stage
 from ..exercise import Arguments, Exercise, Function, Real, Scene, Score, Story

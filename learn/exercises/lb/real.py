@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
-from lab.faults.frame import Violated
-from lab.status import lb
+from chaos.frame import Violated
+from tooling.status import lb
 
 if TYPE_CHECKING:
     from ..real_lab import RealLab

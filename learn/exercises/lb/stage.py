@@ -5,8 +5,8 @@ from collections import defaultdict
 from contextlib import closing, suppress
 from typing import NamedTuple
 
-from lab.faults.lb.simulated import balancer_on
-from lab.faults.lb.wire import BROKEN, message, read_body, read_head
+from chaos.lb.simulated import balancer_on
+from chaos.lb.wire import BROKEN, message, read_body, read_head
 from simulation.network import NetworkOptions
 from simulation.world import Host, World
 

@@ -7,8 +7,8 @@ from contextlib import closing
 from random import Random
 from typing import TYPE_CHECKING
 
-from lab.faults.frame import Violated
-from lab.faults.rabbit.host import OPERATOR_PORT
+from chaos.frame import Violated
+from chaos.rabbit.host import OPERATOR_PORT
 from minirabbit.client.channel import Channel
 from minirabbit.queues import quorum_queue
 from simulation.world import World

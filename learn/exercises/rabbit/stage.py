@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from lab.faults.rabbit.host import minirabbit
+from chaos.rabbit.host import minirabbit
 from minirabbit.client import connect
 from minirabbit.client.channel import Channel
 from simulation.world import World

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from minirabbit.client.channel import Channel
 from minirabbit.routing import topic_tree
 from minirabbit.routing.routes import KINDS

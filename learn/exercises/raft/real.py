@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from lab.up.events import Logs
+from lab.events import Logs
 
 from ..exercise import Real
 

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from itertools import product
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from raft.membership import Membership
 from raft.messages import EntryKind, Message, SavedState
 from raft.node import Node

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from raft import rules
 from simulation.world import World
 

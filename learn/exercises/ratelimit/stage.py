@@ -5,7 +5,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from ratelimit import Limit
 from ratelimit.stores.memory import MemoryStore
 from simulation.world import World

@@ -3,7 +3,7 @@
 from math import isclose
 from random import Random
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from ratelimit import Limit
 from ratelimit.algorithms import plain
 from simulation.world import World

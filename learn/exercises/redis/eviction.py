@@ -6,9 +6,9 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from lab.faults.frame import Violated
-from lab.faults.redis.host import PORT, miniredis
-from lab.faults.redis.wire import Client
+from chaos.frame import Violated
+from chaos.redis.host import PORT, miniredis
+from chaos.redis.wire import Client
 from miniredis.keyspace import rules
 from simulation.network import NetworkOptions
 from simulation.world import World

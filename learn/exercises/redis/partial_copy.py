@@ -6,9 +6,9 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
-from lab.faults.frame import Violated
-from lab.faults.redis.host import PORT, miniredis
-from lab.faults.redis_ha.clients import FAILURES, Cluster
+from chaos.frame import Violated
+from chaos.redis.host import PORT, miniredis
+from chaos.redis_ha.clients import FAILURES, Cluster
 from miniredis.replication import history
 from simulation.network import NetworkOptions
 from simulation.world import World

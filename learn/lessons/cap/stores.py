@@ -9,17 +9,17 @@ from contextlib import asynccontextmanager, closing
 from functools import partial
 from typing import Protocol
 
+from chaos.frame import LOST, wait_until
+from chaos.kafka import simulated_cluster as kafka
+from chaos.kafka import wire as kafka_wire
+from chaos.kv.simulated_cluster import SimulatedCluster
+from chaos.rabbit import wire as amqp
+from chaos.rabbit_cluster import simulated as rabbit
+from chaos.rabbit_cluster.scenario import Plan as RabbitPlan
+from chaos.redis.wire import ReplyError
+from chaos.redis_ha import simulated as redis
+from chaos.redis_ha.scenario import Plan as RedisPlan
 from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
-from lab.faults.frame import LOST, wait_until
-from lab.faults.kafka import simulated_cluster as kafka
-from lab.faults.kafka import wire as kafka_wire
-from lab.faults.kv.simulated_cluster import SimulatedCluster
-from lab.faults.rabbit import wire as amqp
-from lab.faults.rabbit_cluster import simulated as rabbit
-from lab.faults.rabbit_cluster.scenario import Plan as RabbitPlan
-from lab.faults.redis.wire import ReplyError
-from lab.faults.redis_ha import simulated as redis
-from lab.faults.redis_ha.scenario import Plan as RedisPlan
 from simulation.world import World
 
 NAME = "values"  # of the list, the key, the queue and the topic

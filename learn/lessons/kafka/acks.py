@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from statistics import median
 from typing import NamedTuple
 
-from lab.faults.kafka.simulated_cluster import SimulatedCluster
+from chaos.kafka.simulated_cluster import SimulatedCluster
 from minikafka.client import admin
 from minikafka.client.producer import Producer, ProducerSettings
 from simulation.world import World

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Iterator
 
-from lab.faults.kafka.simulated_cluster import SimulatedCluster
+from chaos.kafka.simulated_cluster import SimulatedCluster
 from minikafka.client import admin
 from minikafka.client.consumer import ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer

@@ -11,8 +11,8 @@ import asyncio
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from lab.faults.kafka import wire
-from lab.faults.kafka.simulated_cluster import CLIENTS, NODES, Shape, SimulatedCluster, name_of
+from chaos.kafka import wire
+from chaos.kafka.simulated_cluster import CLIENTS, NODES, Shape, SimulatedCluster, name_of
 from simulation.network import NetworkOptions
 from simulation.world import World
 

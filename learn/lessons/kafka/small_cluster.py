@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import TypeVar
 
-from lab.faults.frame import wait_until
-from lab.faults.kafka.simulated_cluster import CLIENTS, FLUSH_SETTING, NEVER, Shape, SimulatedCluster, name_of
+from chaos.frame import wait_until
+from chaos.kafka.simulated_cluster import CLIENTS, FLUSH_SETTING, NEVER, Shape, SimulatedCluster, name_of
 from minikafka.client.cluster import Cluster
 from minikafka.client.consumer import Consumed, Consumer
 from minikafka.client.offsets import EARLIEST

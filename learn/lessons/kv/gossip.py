@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from random import Random
 
+from chaos.kv.simulated_cluster import SimulatedCluster
+from chaos.story import logged_in
 from kvstore.cluster.membership import ALIVE, STATUS_NAMES, Membership
-from lab.faults.kv.simulated_cluster import SimulatedCluster
-from lab.faults.story import logged_in
 
 from ..picture import Curves, Part, Strips, Tone
 from .stage import perform

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from hashring import Ring, position_of
-from lab.plurals import words_for
+from tooling.plurals import words_for
 
 from ..picture import Bars, Part, Rings, Tone
 

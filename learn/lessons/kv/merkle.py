@@ -4,11 +4,11 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any
 from unittest.mock import patch
 
+from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from kvstore.repair.merkle import BITS, hashes_at
 from kvstore.replica import Change
 from kvstore.versions import decode
 from kvstore.wire.peer import DIGESTS, HASHES, Message
-from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
 
 from ..picture import Part, Strips, Tone
 from .stage import NO_ANTI_ENTROPY, perform

@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import AsyncIterator, Iterator
 from itertools import permutations, product
 
-from lab.faults.kv.scenario import NODES, N
-from lab.faults.kv.simulated_cluster import SimulatedCluster
-from lab.faults.redis.wire import ReplyError
+from chaos.kv.scenario import NODES, N
+from chaos.kv.simulated_cluster import SimulatedCluster
+from chaos.redis.wire import ReplyError
 
 from ..picture import Bars, Cell, Part, Table, Tone
 from .stage import NO_ANTI_ENTROPY, perform

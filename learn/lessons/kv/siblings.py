@@ -3,8 +3,8 @@
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 
+from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from kvstore.versions import decode
-from lab.faults.kv.simulated_cluster import BUCKET, SimulatedCluster
 
 from ..picture import Cell, Part, Table
 from .stage import perform

@@ -3,8 +3,8 @@
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import TypeVar
 
-from lab.faults.kv.scenario import NODES
-from lab.faults.kv.simulated_cluster import SimulatedCluster
+from chaos.kv.scenario import NODES
+from chaos.kv.simulated_cluster import SimulatedCluster
 from simulation.network import NetworkOptions
 from simulation.world import World
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from functools import partial
 
-from lab.faults.lb.simulated import balancer_on
-from lab.faults.lb.wire import BROKEN, message, read_body, read_head
+from chaos.lb.simulated import balancer_on
+from chaos.lb.wire import BROKEN, message, read_body, read_head
 from simulation.network import NetworkOptions
 from simulation.world import Host, World
 

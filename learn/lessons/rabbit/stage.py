@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from lab.faults.rabbit.host import minirabbit
+from chaos.rabbit.host import minirabbit
 from minirabbit.client import Connection, connect
 from simulation.network import NetworkOptions
 from simulation.world import World

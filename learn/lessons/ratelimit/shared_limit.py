@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
-from lab.faults.redis.host import PORT, miniredis
+from chaos.redis.host import PORT, miniredis
 from ratelimit import Ask, Decision, Limit
 from ratelimit.algorithms import algorithm
 from ratelimit.stores.memory import MemoryStore

@@ -6,8 +6,8 @@ from functools import partial
 from itertools import accumulate, count
 from random import Random
 
-from lab.faults.redis.host import PORT, miniredis
-from lab.faults.redis.wire import Client
+from chaos.redis.host import PORT, miniredis
+from chaos.redis.wire import Client
 from simulation.network import NetworkOptions
 from simulation.world import World
 

@@ -7,8 +7,8 @@ import asyncio
 from collections.abc import Iterator
 from functools import partial
 
-from lab.faults.redis.host import PORT, miniredis
-from lab.faults.redis.wire import Client
+from chaos.redis.host import PORT, miniredis
+from chaos.redis.wire import Client
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any, NamedTuple
 
-from lab.faults.redis_ha.clients import FAILURES
-from lab.faults.redis_ha.scenario import Plan
-from lab.faults.redis_ha.simulated import Shape, SimulatedStage
+from chaos.redis_ha.clients import FAILURES
+from chaos.redis_ha.scenario import Plan
+from chaos.redis_ha.simulated import Shape, SimulatedStage
 from simulation.network import NetworkOptions
 from simulation.world import World
 

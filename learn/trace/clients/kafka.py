@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from random import Random
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 from minikafka.client import admin
 from minikafka.client.cluster import Cluster, parse_bootstrap
 from minikafka.client.group_member import GroupMember, MemberSettings

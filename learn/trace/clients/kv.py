@@ -1,6 +1,6 @@
 """The clients of the traces of chapter 4."""
 
-from lab.status.kv import locate
+from tooling.status.kv import locate
 
 from .traced_lab import DEADLINE_S, HOST, Lab
 

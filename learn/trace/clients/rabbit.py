@@ -3,7 +3,7 @@
 import asyncio
 from functools import partial
 
-from lab.faults.rabbit import wire as amqp
+from chaos.rabbit import wire as amqp
 
 from .traced_lab import HOST, Lab
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from lab.faults.redis import wire as resp
+from chaos.redis import wire as resp
 
 from .traced_lab import HOST, Lab
 

@@ -4,11 +4,11 @@ import os
 import sys
 from pathlib import Path
 
-from lab.faults.frame import wait_until
-from lab.processes.kv import Response, http
-from lab.up import control
-from lab.up.events import Event, Logs
-from lab.up.run.folder import MARK
+from chaos.frame import wait_until
+from lab import control
+from lab.events import Event, Logs
+from lab.run.folder import MARK
+from tooling.processes.kv import Response, http
 
 from ..record.folder import Folder
 

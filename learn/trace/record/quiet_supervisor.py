@@ -3,7 +3,7 @@
 import sys
 from pathlib import Path
 
-from lab.up.run import servers
+from lab.run import servers
 
 from . import supervisor
 from .effects import wrap

@@ -17,15 +17,15 @@ from pathlib import Path
 
 import uvloop
 
-from lab.processes.child import our_program
-from lab.processes.forker import PYTHON
-from lab.processes.links import Links
-from lab.processes.relays import Relay
-from lab.up.members import Lab, Member
-from lab.up.ports import is_listened_on
-from lab.up.project import ROWS, ProjectError
-from lab.up.run import plan, servers
-from lab.up.servers import Server, meaning_of
+from lab.members import Lab, Member
+from lab.ports import is_listened_on
+from lab.project import ROWS, ProjectError
+from lab.run import plan, servers
+from lab.servers import Server, meaning_of
+from tooling.processes.child import our_program
+from tooling.processes.forker import PYTHON
+from tooling.processes.links import Links
+from tooling.processes.relays import Relay
 
 from . import effects, node
 from .effects import Sockets, after, relayed_ports, watch_log, wrap
@@ -116,7 +116,7 @@ def state_of(member: Member) -> str:
 
 
 def main() -> None:
-    """Be the supervisor of a traced run.  The arguments are those of lab/up/run/servers.py."""
+    """Be the supervisor of a traced run.  The arguments are those of lab/run/servers.py."""
     run_folder = Path(sys.argv[1])
     recorder = Recorder(Folder(run_folder), SUPERVISOR)
     wrap(uvloop, "run", lambda _original, program: asyncio.run(program))  # uvloop would dial without `socket.connect`

@@ -8,8 +8,8 @@ from dataclasses import replace
 from itertools import groupby
 from pathlib import PurePath
 
-from lab.plurals import count_of
-from lab.up.events import BY_PORT, NODE_ID
+from lab.events import BY_PORT, NODE_ID
+from tooling.plurals import count_of
 
 from ...sequence import Arrow, Banner, Group, Note, Row, Tone
 from ..connections import CLIENT, Message

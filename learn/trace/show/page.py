@@ -13,8 +13,8 @@ from pathlib import Path
 from string import Template
 from typing import NamedTuple, TypedDict
 
-import lab.up.page
-from lab.plurals import count_of
+import lab.dashboard
+from tooling.plurals import count_of
 
 from ... import sequence
 from ..connections import CLIENT
@@ -30,7 +30,7 @@ from .sources import module_docstring
 from .text import open_rows
 
 HERE = Path(__file__).parent
-COLOURS = Path(lab.up.page.__file__).with_name("static") / "base.css"
+COLOURS = Path(lab.dashboard.__file__).with_name("static") / "base.css"
 CALLS_MAX = 12_000  # on one page
 CALLS_MAX_FOR_BACKGROUND = 6_000  # a page that has so many calls gets no further code of folded rows
 HUGE_TURN_BYTES = 100_000  # of recorded calls; a few such turns would leave no room for all others

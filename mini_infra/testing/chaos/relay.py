@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 import psutil
 
-from lab.processes.relays import Relay, Side
 from mini_infra.testing.chaos.moments import When
 from mini_infra.testing.chaos.protocols import parser_of
 from mini_infra.testing.chaos.protocols.frames import Event, Stream, Unreadable
 from mini_infra.testing.chaos.steps import TCP
 from mini_infra.testing.chaos.worker import Worker
+from tooling.processes.relays import Relay, Side
 
 LINGER_S = 1.0
 

@@ -10,8 +10,8 @@ from itertools import product
 
 import psutil
 
-from lab.processes.lifeline import Lifeline
 from serving.system import connection_checks
+from tooling.processes.lifeline import Lifeline
 
 TAIL_BYTES = 2048
 TAIL_LINES = 8

@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import pytest
 
-from lab.faults.simulated_servers import Servers
+from chaos.simulated_servers import Servers
 from mini_infra.testing.simulating.checks import failed_check
 from mini_infra.testing.simulating.databases import DATABASES
 from mini_infra.testing.simulating.processes import Processes

@@ -10,8 +10,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar
 
-from lab.faults import simulated_servers as lab
-from lab.plurals import words_for
+from chaos import simulated_servers as lab
 from mini_infra.fast_settings import FAST_SETTINGS
 from mini_infra.testing.cluster import DEADLINE_S, SIZE_MAX
 from mini_infra.testing.conditions import only_asserts
@@ -23,6 +22,7 @@ from mini_infra.testing.simulating.faults import DEFAULT_KINDS, Faults
 from mini_infra.testing.simulating.hosts import Hosts, Path, between
 from mini_infra.testing.simulating.refusals import refuse
 from mini_infra.testing.simulating.story import Story
+from tooling.plurals import words_for
 
 Cluster = TypeVar("Cluster", bound=lab.Servers)
 POLL_S = 0.25

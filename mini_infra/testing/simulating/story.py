@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import Any
 
-from lab.plurals import count_of
-from lab.terminal import printable
 from mini_infra import PARTS
 from mini_infra.our_packages import NAMES
 from simulation.process import OUTSIDE, running_host
 from simulation.world import World
+from tooling.plurals import count_of
+from tooling.terminal import printable
 
 LINES_MAX = 24
 WIDTH = 120

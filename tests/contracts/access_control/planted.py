@@ -4,10 +4,10 @@ import runpy
 import sys
 from contextlib import ExitStack, contextmanager
 
-from lab.faults.planted import Change
-from lab.processes.child import LAUNCHER
-from lab.up._copies import copy_acl_file
-from lab.up.supervisor import Supervisor
+from chaos.planted import Change
+from lab._copies import copy_acl_file
+from lab.supervisor import Supervisor
+from tooling.processes.child import LAUNCHER
 
 BUGS = {
     "leaks": [

@@ -4,7 +4,7 @@ import asyncio
 
 from pytest import approx
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minikafka import metrics
 from minikafka.client import admin
 from minikafka.records.record import Record

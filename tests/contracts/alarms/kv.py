@@ -2,10 +2,10 @@
 
 from itertools import count
 
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.planted import Change
 from kvstore.cluster.view import View
 from kvstore.keys import partition_of
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.planted import Change
 from tests.contracts.alarms.cases import (
     HEALTH,
     METRICS_PORT,

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.admin import metrics
 from lb.admin.site import AdminSite
 from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, NeedsTraffic, killing, starting

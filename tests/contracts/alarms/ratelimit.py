@@ -2,7 +2,7 @@
 
 import json
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit.config.reload import RulesFile
 from ratelimit.server import Server, store_of
 from ratelimit.service.metrics import admin_of

@@ -6,7 +6,7 @@ Its `/metrics` has no gauge for the link to a master, for a failed write, or for
 
 from contextlib import suppress
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from miniredis.monitoring import metrics
 from miniredis.persistence.saving import Saver
 from tests.contracts.alarms.cases import METRICS_PORT, Alarm, Gauge, fails, fill_disk, free_disk

@@ -5,7 +5,7 @@ import json
 from contextlib import suppress
 from dataclasses import dataclass
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 
 WITHIN_S = 40.0  # of virtual time
 

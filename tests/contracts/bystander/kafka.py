@@ -4,7 +4,7 @@ import asyncio
 from contextlib import closing
 from zlib import crc32
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minikafka.compaction.cleaner import Cleaner
 from minikafka.groups.membership import Membership
 from minikafka.groups.offset_store import OffsetStore

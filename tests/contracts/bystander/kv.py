@@ -4,14 +4,14 @@ import asyncio
 from contextlib import suppress
 from urllib.parse import quote
 
+from chaos.planted import Change
+from chaos.redis.wire import as_bytes
 from kvstore.network.peers import Peers
 from kvstore.node import _isolated_round
 from kvstore.repair.anti_entropy import AntiEntropy
 from kvstore.repair.hints import Hints
 from kvstore.repair.tombstones import Tombstones
 from kvstore.requests.operation import Operation
-from lab.faults.planted import Change
-from lab.faults.redis.wire import as_bytes
 from tests.contracts.bystander.cases import Loop, OddValues, count_answered, outlives_the_bug, strict_json
 from tests.contracts.cases import Exempt
 from tests.contracts.servers.kv.subjects import HTTP, QUICK, OneNode, ThreeNodes, TwoNodes

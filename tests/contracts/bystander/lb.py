@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 from urllib.parse import quote
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.discovery.following import Discovery
 from lb.health.probes import keep_checking
 from lb.pool import Pool

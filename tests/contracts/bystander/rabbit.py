@@ -6,7 +6,7 @@ import math
 from contextlib import suppress
 from urllib.parse import quote
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minirabbit.connections.session import Session
 from minirabbit.definitions.transfer import export_definitions
 from minirabbit.management.views import as_json

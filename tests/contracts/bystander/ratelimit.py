@@ -4,7 +4,7 @@ import json
 from contextlib import suppress
 from urllib.parse import quote
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit.config.reload import RulesFile
 from serving.background import FailureLog
 from tests.contracts.bystander.cases import Loop, OddValues, outlives_the_bug, strict_json

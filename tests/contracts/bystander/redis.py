@@ -2,9 +2,9 @@
 
 import asyncio
 
-from lab.faults.frame import wait_until
-from lab.faults.planted import Change
-from lab.faults.redis.wire import as_bytes
+from chaos.frame import wait_until
+from chaos.planted import Change
+from chaos.redis.wire import as_bytes
 from miniredis.client import Client
 from miniredis.database import Database
 from miniredis.keyspace.expiry import ExpiryCycle

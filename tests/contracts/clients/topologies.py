@@ -5,8 +5,8 @@ A topology has a `url`, a `master`, and `recover`, which returns as soon as the 
 
 import asyncio
 
-from lab.faults.frame import wait_until
-from lab.faults.redis_cluster.admin import Admin
+from chaos.frame import wait_until
+from chaos.redis_cluster.admin import Admin
 from tests.contracts.servers.kv.subjects import RESP, ThreeNodes
 from tests.contracts.servers.lb.lifecycle import redis_on
 from tests.contracts.servers.redis_cluster import PORT, REPLICA, A, B, Sharded

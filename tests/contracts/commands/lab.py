@@ -9,9 +9,9 @@ import tempfile
 from contextlib import contextmanager, suppress
 
 from cli._reporting import MAY_TAKE_EFFECT
-from lab.processes.child import environment, our_program
-from lab.up import control
+from lab import control
 from tests.waiting import until
+from tooling.processes.child import environment, our_program
 
 DEADLINE_S = 120
 CTRL_C_DEADLINE_S = 20

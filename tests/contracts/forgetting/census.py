@@ -22,9 +22,9 @@ from contextlib import ExitStack, suppress
 from importlib import import_module
 from pathlib import Path
 
-from lab.processes.forker import preload
 from mini_infra.testing.launcher import launch
 from serving import garbage
+from tooling.processes.forker import preload
 
 USUAL_THRESHOLDS = gc.get_threshold()
 CACHE = type(functools.lru_cache(print))

@@ -1,6 +1,6 @@
 """What ends in minikafka: the connections of all kinds of listener, topics, and groups."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from mini_infra.testing import Kafka
 from mini_infra.testing.kafka_security import PASSWORD, USER
 from minikafka.records.batch import Record, build_batch

@@ -1,9 +1,9 @@
 """What ends in kvstore: the connections of its four ports, and keys."""
 
+from chaos.planted import Change
 from kvstore.api.redis_connection import RedisConnection
 from kvstore.network.peers import result_of
 from kvstore.wire.peer import HEADER
-from lab.faults.planted import Change
 from mini_infra.testing import KeyValueStore
 from serving.site import Site
 from tests.contracts.access_control.kv import every_port

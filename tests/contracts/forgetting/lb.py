@@ -10,7 +10,7 @@ from dataclasses import replace
 import psutil
 from h2.events import DataReceived, PingAckReceived, StreamEnded, StreamReset
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.admin.access_log import BATCH_SECONDS
 from serving.open_connections import OpenConnections
 from tests.certificates import self_signed

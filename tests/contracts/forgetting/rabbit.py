@@ -4,8 +4,8 @@ import json
 from dataclasses import replace
 from functools import partial
 
-from lab.faults.planted import Change
-from lab.faults.rabbit.wire import FRAME_MAX, content, frame, method
+from chaos.planted import Change
+from chaos.rabbit.wire import FRAME_MAX, content, frame, method
 from mini_infra.testing import Rabbit, RabbitCluster
 from minirabbit.connections.session import Session
 from tests.contracts import web

@@ -3,7 +3,7 @@
 from h2.events import DataReceived, PingAckReceived, StreamEnded
 from h2.settings import SettingCodes
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from mini_infra.testing import RateLimiter
 from ratelimit.service import envoy
 from tests.contracts.access_control.ratelimit import every_port

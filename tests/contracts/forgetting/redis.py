@@ -2,7 +2,7 @@
 
 import socket
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from mini_infra.testing import Redis
 from mini_infra.testing.redis_ha import Sentinel
 from miniredis import client as client_module

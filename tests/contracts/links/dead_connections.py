@@ -7,7 +7,7 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 
-from lab.faults.frame import LOST
+from chaos.frame import LOST
 from tests.contracts.links.steps import BOUND_S, CATCH_UP_S, recovers, started, until_whole
 from tests.contracts.scenarios import within
 from tests.contracts.subject import Refused

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import contextmanager
 from functools import partial
 
-from lab.faults.frame import Violated
+from chaos.frame import Violated
 from tests.contracts.links.steps import CATCH_UP_S, FAILOVER_S, recovers_with_leader, started
 from tests.contracts.scenarios import Traffic
 from tests.contracts.subject import Refused

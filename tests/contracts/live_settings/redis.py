@@ -2,7 +2,7 @@
 
 from itertools import chain
 
-from lab.faults.redis.wire import ReplyError, as_bytes
+from chaos.redis.wire import ReplyError, as_bytes
 from miniredis.settings.listening import follow
 from miniredis.settings.options import OPTIONS
 from simulation.network import NetworkOptions

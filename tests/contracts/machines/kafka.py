@@ -3,8 +3,8 @@
 import socket
 from contextlib import ExitStack
 
+from chaos.planted import Change
 from durable import mapped_file
-from lab.faults.planted import Change
 from minikafka.records.batch import Record, build_batch
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.frame import read_response, request_frame

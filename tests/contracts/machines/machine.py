@@ -6,8 +6,8 @@ import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from lab.processes.child import environment, reserved_port
 from tests.waiting import until
+from tooling.processes.child import environment, reserved_port
 
 IMITATION = Path(__file__).with_name("imitation.py")
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pika
 from pika.exceptions import AMQPConnectionError
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minirabbit import main
 from tests.waiting import until
 

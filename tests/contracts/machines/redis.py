@@ -2,8 +2,8 @@
 
 import redis
 
+from chaos.planted import Change
 from durable.real_disk import RealDisk
-from lab.faults.planted import Change
 from serving._log_handlers import LogFile, StandardOutput, _LossyHandler
 from serving.logs import start_logging
 from tests.contracts.cases import Exempt

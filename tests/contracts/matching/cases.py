@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 
 KB = 1024
 

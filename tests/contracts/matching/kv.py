@@ -2,11 +2,11 @@
 
 from types import SimpleNamespace
 
+from chaos.planted import Change
 from kvstore.api import redis_commands, routes
 from kvstore.api.sites import LINE_BYTES_MAX
 from kvstore.keys import KEY_BYTES_MAX
 from kvstore.wire.resp import LINE_MAX, RequestReader
-from lab.faults.planted import Change
 from serving.kinds import Real
 from serving.site import FIELD_BYTES_MAX, host_of
 from tests.contracts.matching.cases import Matcher, backtracks, filled

@@ -1,6 +1,6 @@
 """The balancer's matchers, with the default limits for a head and a target."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.cache import ranges, syntax, variants
 from lb.cache.caches import Caches
 from lb.config.listeners import ListenerSettings, Route

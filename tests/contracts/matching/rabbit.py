@@ -3,7 +3,7 @@
 Policies and permissions are a user's regular expressions, and so exempt.  Their worst kind is tried all the same.
 """
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.expiration import parse_expiration
 from serving import patterns

@@ -1,6 +1,6 @@
 """The limiter's matchers.  Behind a middleware the web server limits a request's head; uvicorn with h11 allows 64 KB."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit.config.rules_file import read_rules
 from ratelimit.idempotency import field
 from ratelimit.matching import client_address, paths

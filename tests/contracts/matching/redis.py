@@ -1,6 +1,6 @@
 """Redis's matchers.  A word may have 512 MB, so the texts have only the length of an inline command, or less."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from miniredis.keyspace import glob
 from miniredis.numbers import parse_float
 from miniredis.sentinel.watching import take_hello

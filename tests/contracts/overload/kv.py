@@ -3,10 +3,10 @@
 import asyncio
 from unittest.mock import patch
 
+from chaos.planted import Change
 from kvstore.errors import Unavailable
 from kvstore.network.route import Route
 from kvstore.wire.peer import NUDGE
-from lab.faults.planted import Change
 from tests.contracts.cases import Scenario
 from tests.contracts.overload.bursts import BURST, burst, out_of_files
 from tests.contracts.servers.kv.subjects import ThreeNodes

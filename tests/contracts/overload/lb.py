@@ -2,7 +2,7 @@
 
 import asyncio
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.dispatch import Dispatch
 from lb.health.probes import probe
 from ratelimit.stores.redis import RedisStore

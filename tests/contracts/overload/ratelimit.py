@@ -11,7 +11,7 @@ from unittest.mock import patch
 import redis
 from anyio.from_thread import start_blocking_portal
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit import Ask, Limit, MemoryStore, RedisStore, SyncRedisStore, idempotency
 from ratelimit.stores import sync_redis
 from ratelimit.stores.call_queue import CallQueue

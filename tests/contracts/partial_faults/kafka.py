@@ -7,10 +7,10 @@ from contextlib import closing
 from functools import partial
 from itertools import count
 
-from lab.faults import simulated_servers as servers
-from lab.faults.kafka import wire
-from lab.faults.kafka.transactions.wire import Session
-from lab.faults.planted import Change
+from chaos import simulated_servers as servers
+from chaos.kafka import wire
+from chaos.kafka.transactions.wire import Session
+from chaos.planted import Change
 from minikafka.network.controller_channel import ControllerChannel
 from minikafka.replication.partition import Partition
 from minikafka.wire.errors import ErrorCode

@@ -4,11 +4,11 @@ import asyncio
 from functools import partial
 from itertools import count
 
+from chaos import simulated_servers as servers
+from chaos.planted import Change
+from chaos.redis import wire
 from kvstore.cluster.gossip import Gossip
 from kvstore.network.peers import Peers
-from lab.faults import simulated_servers as servers
-from lab.faults.planted import Change
-from lab.faults.redis import wire
 from tests.contracts.partial_faults.frame import Row, System, inject, until
 from tests.contracts.partial_faults.sentinel import redis_call
 

@@ -3,9 +3,9 @@
 import asyncio
 from functools import partial
 
-from lab.faults import simulated_servers as servers
-from lab.faults.planted import Change
-from lab.faults.rabbit import wire
+from chaos import simulated_servers as servers
+from chaos.planted import Change
+from chaos.rabbit import wire
 from minirabbit.cluster.consensus import Consensus
 from minirabbit.cluster.member import Member
 from minirabbit.management.views import cluster_view

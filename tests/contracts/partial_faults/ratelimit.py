@@ -5,8 +5,8 @@ import json
 from contextlib import closing
 from functools import partial
 
-from lab.faults.planted import Change
-from lab.faults.redis.host import miniredis
+from chaos.planted import Change
+from chaos.redis.host import miniredis
 from ratelimit.config.reload import RulesFile
 from ratelimit.server import Server, store_of
 from ratelimit.service import metrics

@@ -3,11 +3,11 @@
 import asyncio
 from functools import partial
 
+from chaos.redis import wire
+from chaos.redis.host import configured_miniredis
+from chaos.redis_cluster.admin import Admin
+from chaos.redis_cluster.simulated import ADDRESSES
 from durable.replace_file import replace_file
-from lab.faults.redis import wire
-from lab.faults.redis.host import configured_miniredis
-from lab.faults.redis_cluster.admin import Admin
-from lab.faults.redis_cluster.simulated import ADDRESSES
 from tests.contracts.partial_faults.frame import Row, System
 from tests.contracts.partial_faults.sentinel import SLOW_FSYNC, redis_call
 

@@ -5,8 +5,8 @@ import re
 from contextlib import closing
 from functools import partial
 
-from lab.faults import simulated_servers as servers
-from lab.faults.redis import wire
+from chaos import simulated_servers as servers
+from chaos.redis import wire
 from tests.contracts.partial_faults.frame import Row, System, until
 
 

@@ -49,7 +49,7 @@ class Misread:
     """A planted bug, with which this tree writes what a release misreads.
 
     history   the name of the history that must fail
-    changes   the `Change`s (lab/faults/planted.py) of the new nodes' source
+    changes   the `Change`s (chaos/planted.py) of the new nodes' source
     verdict   a regular expression for the AssertionError
     """
 

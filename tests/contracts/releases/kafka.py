@@ -11,10 +11,9 @@ from contextlib import closing
 from itertools import product
 from random import Random
 
-from lab.faults.kafka.real_clients import confluent
-from lab.faults.kafka.real_cluster import NODES
-from lab.faults.planted import Change
-from lab.processes.child import ROOT
+from chaos.kafka.real_clients import confluent
+from chaos.kafka.real_cluster import NODES
+from chaos.planted import Change
 from minikafka.client import admin, reassignment
 from minikafka.client.cluster import Cluster, Timeouts, parse_bootstrap
 from minikafka.client.consumer import Consumer, ConsumerSettings
@@ -46,6 +45,7 @@ from tests.contracts.releases.kafka_cluster import (
     TappedCluster,
     kinds_in_internal_topics,
 )
+from tooling.processes.child import ROOT
 
 ATTEMPTS = 5
 """A half is repeated if the controller has changed meanwhile, as it may on a busy machine."""

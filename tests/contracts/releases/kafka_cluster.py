@@ -2,7 +2,7 @@
 
 from itertools import permutations
 
-from lab.faults.kafka.real_cluster import NODES, RealCluster
+from chaos.kafka.real_cluster import NODES, RealCluster
 from minikafka.controller.quorum import EPOCH_BYTES
 from minikafka.network.controller_channel import unwrap
 from minikafka.network.controller_port import HELLO_BEGINS

@@ -5,14 +5,14 @@ import json
 from contextlib import AsyncExitStack
 from itertools import permutations
 
+from chaos.planted import Change
 from kvstore import keys
 from kvstore.requests.conditional import ConditionalWrites
 from kvstore.wire.peer import FrameReader
-from lab.faults.planted import Change
-from lab.processes.child import free_port
-from lab.processes.kv import Ports, http, is_member, node_command, stats_at
 from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import Tap, start, until
+from tooling.processes.child import free_port
+from tooling.processes.kv import Ports, http, is_member, node_command, stats_at
 
 NAMES = ("a", "b", "c")
 OPTIONS = ("--n-val=2", "--virtual-nodes=16", "--request-timeout=1", "--failure-timeout=1", "--gossip-interval=0.2")

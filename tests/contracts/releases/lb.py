@@ -6,14 +6,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from types import SimpleNamespace
 
-from lab.faults.planted import Change
-from lab.processes.child import free_port, our_program
-from lab.processes.kv import Ports, http, is_member, node_command
-from lab.processes.lb import accepts, admin_call, mini_lb_command
+from chaos.planted import Change
 from lb import sticky
 from tests.contracts.releases.cases import History, Misread
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.contracts.releases.ratelimit import RULE, check_one_execution, check_one_limit
+from tooling.processes.child import free_port, our_program
+from tooling.processes.kv import Ports, http, is_member, node_command
+from tooling.processes.lb import accepts, admin_call, mini_lb_command
 
 CONFIGURATION = """
 [server]

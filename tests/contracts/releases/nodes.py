@@ -2,10 +2,10 @@
 
 import time
 
-from lab.processes.child import free_port
-from lab.processes.redis import mini_redis_command, redis_answers
-from lab.processes.relays import Relay, Side
 from tests import waiting
+from tooling.processes.child import free_port
+from tooling.processes.redis import mini_redis_command, redis_answers
+from tooling.processes.relays import Relay, Side
 
 DEADLINE_S, POLL_S = 60.0, 0.1
 

@@ -8,11 +8,8 @@ import httpx
 import pika
 import pytest
 
+from chaos.planted import Change
 from durable.real_disk import RealDisk
-from lab.faults.planted import Change
-from lab.processes.child import ROOT
-from lab.processes.rabbit import rabbit_answers
-from lab.processes.rabbit_cluster import DEADLINE_S, Cluster
 from minirabbit.cluster._state_machine import LEADER, TIME
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
@@ -22,6 +19,9 @@ from raft.messages import EntryKind
 from raft.storage import Store
 from tests.contracts.releases.cases import Guard, History, Misread
 from tests.waiting import until
+from tooling.processes.child import ROOT
+from tooling.processes.rabbit import rabbit_answers
+from tooling.processes.rabbit_cluster import DEADLINE_S, Cluster
 
 ONE, TWO, THREE = "rabbit-1", "rabbit-2", "rabbit-3"
 QUORUM = {"x-queue-type": "quorum"}

@@ -3,14 +3,14 @@
 import json
 from itertools import cycle, islice
 
-from lab.faults.planted import Change
-from lab.processes.child import free_port, our_program
-from lab.processes.kv import http
-from lab.processes.lb import http_status
-from lab.processes.ratelimit import ratelimit_answers
+from chaos.planted import Change
 from ratelimit import routes
 from tests.contracts.releases.cases import History, Misread
 from tests.contracts.releases.nodes import start, start_redis
+from tooling.processes.child import free_port, our_program
+from tooling.processes.kv import http
+from tooling.processes.lb import http_status
+from tooling.processes.ratelimit import ratelimit_answers
 
 LIMITS = [
     ("gcra", ""),

@@ -5,11 +5,7 @@ from contextlib import ExitStack, closing
 from hashlib import sha1
 from types import SimpleNamespace
 
-from lab.faults.planted import Change
-from lab.processes import redis_cluster
-from lab.processes.child import free_port, our_program
-from lab.processes.redis import redis_answers
-from lab.processes.redis_ha import MASTER_NAME, sentinel_lines
+from chaos.planted import Change
 from miniredis.commands import sets
 from miniredis.keyspace.slots import key_slot
 from tests.contracts.releases.cases import History, Misread, both_ways
@@ -17,6 +13,10 @@ from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents, field
 from tests.resharding import begin_move, finish_move
+from tooling.processes import redis_cluster
+from tooling.processes.child import free_port, our_program
+from tooling.processes.redis import redis_answers
+from tooling.processes.redis_ha import MASTER_NAME, sentinel_lines
 
 SCRIPT = "return redis.call('INCR', KEYS[1])"
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function(keys) return redis.call('INCR', keys[1]) end)"

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from lab.faults.frame import wait_until
-from lab.faults.lost_disk import replace_disk
+from chaos.frame import wait_until
+from chaos.lost_disk import replace_disk
 from tests.contracts.scenarios import started_with_items
 
 ELECTION_S = 5.0

@@ -11,10 +11,10 @@ from functools import partial
 
 import pytest
 
-from lab.faults.frame import wait_until
-from lab.faults.planted import Change
-from lab.faults.redis.host import EndedByClients
-from lab.faults.redis.wire import Client, ReplyError, as_bytes, encode
+from chaos.frame import wait_until
+from chaos.planted import Change
+from chaos.redis.host import EndedByClients
+from chaos.redis.wire import Client, ReplyError, as_bytes, encode
 from miniredis.engine import Engine
 from miniredis.keyspace.eviction import Eviction
 from miniredis.persistence.aof_folder import LogFolder

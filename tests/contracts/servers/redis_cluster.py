@@ -14,13 +14,13 @@ from collections import defaultdict
 from contextlib import suppress
 from functools import partial
 
+from chaos.frame import LOST, wait_until
+from chaos.lost_disk import replace_disk
+from chaos.planted import Change
+from chaos.redis.host import EndedByClients
+from chaos.redis.wire import ReplyError, as_bytes
+from chaos.redis_cluster.admin import SLOTS, Admin
 from durable.replace_file import replace_file
-from lab.faults.frame import LOST, wait_until
-from lab.faults.lost_disk import replace_disk
-from lab.faults.planted import Change
-from lab.faults.redis.host import EndedByClients
-from lab.faults.redis.wire import ReplyError, as_bytes
-from lab.faults.redis_cluster.admin import SLOTS, Admin
 from miniredis.cluster import messages
 from miniredis.cluster.cluster import Cluster
 from miniredis.cluster.sockets import Bus

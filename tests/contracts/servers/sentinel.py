@@ -3,15 +3,15 @@
 import asyncio
 import socket
 
+from chaos.clocks import NIGHT_S
+from chaos.frame import wait_until
+from chaos.lost_disk import replace_disk
+from chaos.planted import Change
+from chaos.redis.host import WithConfigFile
+from chaos.redis.wire import ReplyError
+from chaos.redis_ha.clients import NAME, Cluster
+from chaos.redis_ha.simulated import SHORT_PERIODS
 from durable.replace_file import replace_file
-from lab.faults.clocks import NIGHT_S
-from lab.faults.frame import wait_until
-from lab.faults.lost_disk import replace_disk
-from lab.faults.planted import Change
-from lab.faults.redis.host import WithConfigFile
-from lab.faults.redis.wire import ReplyError
-from lab.faults.redis_ha.clients import NAME, Cluster
-from lab.faults.redis_ha.simulated import SHORT_PERIODS
 from miniredis import server as redis
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.replication.replica import Replica

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from unittest.mock import patch
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minikafka.client import admin, reassignment
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.producer import Producer, ProducerSettings

@@ -4,9 +4,9 @@ import asyncio
 from functools import partial
 from unittest.mock import patch
 
+from chaos.planted import Change
 from kvstore.api.redis_commands import Session
 from kvstore.requests import coordinator
-from lab.faults.planted import Change
 from tests.contracts.cases import Exempt, Scenario
 from tests.contracts.overload.kv import Defaults
 

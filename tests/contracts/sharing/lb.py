@@ -7,8 +7,8 @@ from pathlib import Path
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
-from lab.faults.lb.grpc_peers import echo
-from lab.faults.planted import Change
+from chaos.lb.grpc_peers import echo
+from chaos.planted import Change
 from lb.cache.step import CachedRequest
 from lb.forward_proxy.connecting import ALL_LOOKUPS_MAX, ProxyFrontend
 from lb.http2.backend_session import BackendSession

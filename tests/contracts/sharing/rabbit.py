@@ -3,9 +3,9 @@
 import asyncio
 from functools import partial
 
-from lab.faults.frame import cancel, wait_until
-from lab.faults.planted import Change
-from lab.faults.redis_ha.invariants import after
+from chaos.frame import cancel, wait_until
+from chaos.planted import Change
+from chaos.redis_ha.invariants import after
 from minirabbit.cluster import transit
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import MARK_BYTES

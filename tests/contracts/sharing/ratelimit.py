@@ -3,7 +3,7 @@
 import asyncio
 import threading
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit import Ask, Limit, MemoryStore, RedisStore
 from ratelimit.stores.call_queue import CallQueue
 from tests.contracts.cases import Exempt, Scenario

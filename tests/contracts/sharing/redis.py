@@ -5,7 +5,7 @@ from collections import Counter
 from functools import partial
 from unittest.mock import patch
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from miniredis.clients.blocking import Waiting
 from miniredis.keyspace import expiry
 from tests.contracts.cases import Exempt, Scenario

@@ -11,9 +11,9 @@ from contextlib import asynccontextmanager, closing
 from functools import partial
 from glob import glob
 
+from bench.scaling.kafka import Client, fetch_of
+from chaos.planted import Change
 from durable.mapped_file import MappedFile
-from lab.bench.scaling.kafka import Client, fetch_of
-from lab.faults.planted import Change
 from mini_infra.testing import Kafka
 from minikafka.client import admin
 from minikafka.log.removing import Remover

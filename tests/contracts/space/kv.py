@@ -3,11 +3,11 @@
 import asyncio
 from functools import cache
 
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.planted import Change
 from kvstore.keys import partition_of
 from kvstore.stats import figures_of
 from kvstore.storage import merge
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.planted import Change
 from serving.shrinking import shrink
 from tests.contracts.cases import Exempt
 from tests.contracts.servers.kv.subjects import OneNode

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
-from lab.faults.lb.wire import BROKEN, read_head
-from lab.faults.planted import Change
+from chaos.lb.wire import BROKEN, read_head
+from chaos.planted import Change
 from lb.cache.store import Store
 from tests.contracts.cases import Exempt
 from tests.contracts.servers.lb.fairness import Balancer, get

@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import replace
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minirabbit.cluster.consensus import Consensus
 from minirabbit.management.metrics import metrics_of
 from minirabbit.server import LOOK_SECONDS, SHRINK_CHECKS, Server

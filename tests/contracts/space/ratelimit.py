@@ -2,7 +2,7 @@
 
 import asyncio
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit.service.metrics import memory_metrics
 from ratelimit.stores.shards import SWEPT_AT_ONCE, Cleaner
 from tests.contracts.cases import Exempt

@@ -2,7 +2,7 @@
 
 import re
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from miniredis.keyspace.lazy_free import AT_ONCE_MAX, BACKLOG_MAX, LazyFree
 from miniredis.keyspace.shards import SPLIT_KEYS
 from miniredis.server import Server

@@ -1,6 +1,6 @@
 """minikafka's twins: a partition's log (kafka_log.py), and a whole node (kafka_node.py)."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.records import restore
 from minikafka.groups.loading import Loading

@@ -4,6 +4,7 @@ import asyncio
 from itertools import count
 from random import Random
 
+from chaos.planted import Change
 from kvstore import versions
 from kvstore.errors import KvError
 from kvstore.keys import DEFAULT_TYPE, prefix_of
@@ -13,7 +14,6 @@ from kvstore.replica import Change as Write
 from kvstore.replica import Replica
 from kvstore.storage import merge
 from kvstore.storage.bitcask import Bitcask
-from lab.faults.planted import Change
 from serving.readers import read_arguments
 from tests.contracts.twins.twin import Twin
 

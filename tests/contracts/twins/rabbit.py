@@ -7,7 +7,7 @@ import asyncio
 from collections import Counter
 from random import Random
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from minirabbit.broker import Broker
 from minirabbit.definitions.access import Permission, TopicPermission
 from minirabbit.definitions.policies import Policy

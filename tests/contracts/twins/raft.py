@@ -3,7 +3,7 @@
 import asyncio
 from dataclasses import replace
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from raft.membership import Membership
 from raft.messages import Entry, EntryKind, HardState, SavedState, Snapshot
 from raft.storage import GroupStorage, Store

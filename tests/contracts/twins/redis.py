@@ -4,7 +4,7 @@ import asyncio
 import re
 from importlib import import_module
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from miniredis.commands import hash_expiry
 from miniredis.persistence import rdb, rdb_streams
 from miniredis.process.host import ShutdownOptions

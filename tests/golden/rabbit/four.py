@@ -17,10 +17,10 @@ from base64 import b64encode
 from pathlib import Path
 from typing import Any
 
-from lab.processes.rabbit import rabbitmq_server
 from tests.golden.rabbit.play import STORIES as THEMES
 from tests.golden.rabbit.play import Story, play, read_stories, write_stories
 from tests.golden.rabbit.real import TIMEOUT_S, RealWorld
+from tooling.processes.rabbit import rabbitmq_server
 
 STORIES, ANSWERS = Path(__file__).with_name("four.txt"), Path(__file__).with_name("four.json")
 DEFAULTS, AGAIN = Path(__file__).with_name("four_defaults.txt"), Path(__file__).with_name("four_again.json")

@@ -18,13 +18,13 @@ from functools import partial
 from random import Random
 from typing import NamedTuple
 
-from lab.processes.rabbit import RABBITMQ_4, rabbitmq_server
 from serving.config import Given
 from tests.golden.rabbit.amqp import frames_of
 from tests.golden.rabbit.client import Client
 from tests.golden.rabbit.ours import OurWorld
 from tests.golden.rabbit.real import TIMEOUT_S, SocketLink
 from tests.golden.rabbit.spelling import spell
+from tooling.processes.rabbit import RABBITMQ_4, rabbitmq_server
 
 STEPS = 45
 QUEUES = ("q0", "q1", "q2")

@@ -20,9 +20,9 @@ from contextlib import contextmanager, suppress
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from lab.processes.child import Child
-from lab.processes.rabbit import rabbitmq_server
 from tests.golden.rabbit.client import Client, Link
+from tooling.processes.child import Child
+from tooling.processes.rabbit import rabbitmq_server
 
 SILENCE_S = 0.08
 TIMEOUT_S = 20.0
@@ -60,7 +60,7 @@ class SocketLink:
 
 
 class Restartable(Protocol):
-    """A broker of our own: one of lab/processes/rabbit.py."""
+    """A broker of our own: one of tooling/processes/rabbit.py."""
 
     @property
     def child(self) -> Child: ...

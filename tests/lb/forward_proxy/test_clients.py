@@ -6,10 +6,10 @@ import ssl
 import httpx
 import pytest
 
-from lab.processes.lb import program
 from tests.lb.forward_proxy.outside import PUBLIC, start_proxy
 from tests.lb.rig import HOST, ok, on_sockets
 from tests.lb.test_dialling import serving
+from tooling.processes.lb import program
 
 
 async def start_two_sites(rig):

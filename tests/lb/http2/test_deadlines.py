@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from h2.errors import ErrorCodes
 
-from lab.faults.lb.grpc_peers import GRPC, echo
+from chaos.lb.grpc_peers import GRPC, echo
 from lb.http2.codec import BackendCodec
 from tests.lb.http2 import client as raw
 from tests.lb.http2.test_grpc import silent, start

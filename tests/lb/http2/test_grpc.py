@@ -16,7 +16,7 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
 import lb
-from lab.faults.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, Channel, Server, echo
+from chaos.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, Channel, Server, echo
 from lb.config.configuration import ConfigError
 from lb.config.pools import Check
 from lb.config.reading import read_configuration

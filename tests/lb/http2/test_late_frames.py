@@ -16,7 +16,7 @@ from hyperframe.frame import (
     WindowUpdateFrame,
 )
 
-from lab.faults.lb.grpc_peers import echo
+from chaos.lb.grpc_peers import echo
 from lb.fast.frames import FastBackendCodec, FastCodec
 from lb.http2.codec import PREFACE, BackendCodec, Codec
 from tests.lb.http2.test_grpc import start

@@ -5,7 +5,7 @@ import re
 from contextlib import closing, suppress
 from random import Random
 
-from lab.faults.lb import grpc_peers
+from chaos.lb import grpc_peers
 from lb.balancing import ALGORITHMS
 from lb.config.configuration import Files
 from lb.config.reading import read_configuration

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.balancing import ALGORITHMS, least_response_time
 from lb.balancing.algorithm import Algorithm
 from lb.balancing.peak_ewma import PeakEwma

@@ -7,8 +7,8 @@ import time
 from contextlib import closing, suppress
 from pathlib import Path
 
-from lab.processes import kafka_nodes, kv, lb, redis
-from lab.processes.child import free_port
+from tooling.processes import kafka_nodes, kv, lb, redis
+from tooling.processes.child import free_port
 
 HOST = "127.0.0.1"
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import psutil
 import pytest
 
-from lab.processes.child import our_program
 from mini_infra.learn.builds import cluster
 from tests.learn.builds.checking import PYTHON, check
 from tests.waiting import until
+from tooling.processes.child import our_program
 
 pytestmark = pytest.mark.slow
 PRELUDE = """

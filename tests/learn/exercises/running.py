@@ -6,8 +6,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
-from lab.processes.child import environment, our_program
 from tests.waiting import until
+from tooling.processes.child import environment, our_program
 
 HEAD = "def high_watermark(leader_end, follower_ends, in_sync):\n"
 RIGHT = f"{HEAD}    return min([leader_end] + [follower_ends[each] for each in in_sync])\n"

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from lab.up import control
+from lab import control
 from mini_infra.learn.exercises import load, real
 from mini_infra.learn.exercises.exercise import Real
 from mini_infra.learn.exercises.guard import Mistake

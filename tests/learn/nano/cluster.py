@@ -8,9 +8,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 
-from lab.processes.child import Child, reserved_port
 from tests.learn.nano.rules import FOLDER
 from tests.waiting import until
+from tooling.processes.child import Child, reserved_port
 
 HOST = "127.0.0.1"
 

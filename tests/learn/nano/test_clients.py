@@ -14,11 +14,11 @@ import pika
 import pytest
 import redis
 
-from lab.processes.child import Child, free_port
-from lab.processes.redis import redis_server_binary
 from serving.taken_ports import is_answered
 from tests.learn.nano.cluster import HOST, Cluster, command, request, run
 from tests.waiting import until
+from tooling.processes.child import Child, free_port
+from tooling.processes.redis import redis_server_binary
 
 pytestmark = pytest.mark.slow
 

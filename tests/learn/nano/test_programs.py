@@ -9,10 +9,10 @@ from random import Random
 
 import pytest
 
-from lab.processes.child import Child, reserved_port
 from tests.learn.nano.cluster import HOST, command, run
 from tests.learn.nano.rules import FOLDER
 from tests.waiting import until
+from tooling.processes.child import Child, reserved_port
 
 SERVERS = {  # the number of nodes, and what the printed commands must show
     "redis": (2, ["OK", "hello"]),

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
-from lab.processes.child import our_program
 from tests.page.chromium import LAUNCH
+from tooling.processes.child import our_program
 
 
 def photograph(trace, picture):

@@ -7,7 +7,6 @@ from functools import cache
 
 import pytest
 
-from lab.processes.child import environment, our_program
 from mini_infra.learn.trace.catalogue import TRACES, find
 from mini_infra.learn.trace.clients import client_of
 from mini_infra.learn.trace.record.folder import ARMED
@@ -20,6 +19,7 @@ from tests.effort import THOROUGH
 from tests.learn.trace.scripted import labels
 from tests.test_readmes import ROOT
 from tests.waiting import until
+from tooling.processes.child import environment, our_program
 
 pytestmark = pytest.mark.slow
 
@@ -95,7 +95,7 @@ DECIDES = {
 PLANT = """
 import sys
 if any(word.endswith((".forker", ".record.node")) for word in sys.orig_argv):
-    from lab.faults.planted import bugs_of
+    from chaos.planted import bugs_of
     planted = bugs_of("redis")["reply-before-fsync"].changes[0].applied()
     planted.__enter__()
 """

@@ -9,7 +9,7 @@ import msgpack
 import pytest
 
 from kvstore.wire.peer import ANY_RING, PING_REQ, encode_frame
-from lab.up.page.definitions import find_lines
+from lab.dashboard.definitions import find_lines
 from mini_infra.learn.trace import decisions
 from mini_infra.learn.trace.book import EXPLAINED
 from mini_infra.learn.trace.record.calls import ROOT

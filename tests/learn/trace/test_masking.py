@@ -7,8 +7,8 @@ from base64 import b64encode
 
 import pytest
 
-from lab.faults.rabbit import wire as amqp
-from lab.faults.redis.wire import encode
+from chaos.rabbit import wire as amqp
+from chaos.redis.wire import encode
 from mini_infra.learn.trace.masking import Mask, passwords_in
 from miniredis.wire.requests import RequestReader
 from tests.learn.trace.scripted import Script, labels, leaked, recorded

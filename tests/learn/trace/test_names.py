@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
+from chaos.rabbit.wire import frame, method
 from kvstore import versions
 from kvstore.wire import peer
-from lab.faults.rabbit.wire import frame, method
 from lb.backend import Address, Backend
 from lb.balancing.round_robin import RoundRobin
 from mini_infra.learn.trace.show.text import open_rows

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lab.faults.rabbit.wire import frame, method
+from chaos.rabbit.wire import frame, method
 from mini_infra.learn.trace.decode import decode
 from mini_infra.learn.trace.record import folder
 from mini_infra.learn.trace.show import diagram

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from lab.processes.kafka import mini_kafka_cluster
 from minikafka.client import admin
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
@@ -14,6 +13,7 @@ from minikafka.client.producer import Producer, ProducerSettings
 from serving.clock import SystemClock
 from tests.minikafka.live_broker import QUICK, client
 from tests.waiting import eventually
+from tooling.processes.kafka import mini_kafka_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -7,13 +7,13 @@ import subprocess
 import pytest
 
 from durable.real_disk import RealDisk
-from lab.processes.child import our_program
 from minikafka.compaction.child import clean_in_child
 from minikafka.compaction.plan import plan
 from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import BadBatch
 from tests.minikafka.compaction.logs import COMPACT, roll, write
 from tests.minikafka.log.fixtures import NOW
+from tooling.processes.child import our_program
 
 
 @pytest.fixture

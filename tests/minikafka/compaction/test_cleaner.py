@@ -6,7 +6,6 @@ import time
 
 import pytest
 
-from lab.processes.kafka import mini_kafka_cluster
 from minikafka.compaction.cleaner import Cleaner
 from minikafka.compaction.swap import cleaned_files
 from minikafka.controller.features import TRANSACTION_VERSION
@@ -21,6 +20,7 @@ from tests.minikafka.compaction.logs import shown
 from tests.minikafka.simulated_nodes import in_world
 from tests.minikafka.test_clients import TIMEOUT_S, kcat
 from tests.waiting import eventually
+from tooling.processes.kafka import mini_kafka_cluster
 
 EAGER = {"log_cleaner_backoff_ms": 100, "log_roll_ms": 500}
 HALF_A_RESPONSE = (100).to_bytes(4) + bytes(50)

@@ -2,8 +2,8 @@
 
 import pytest
 
-from lab.faults.kafka.cut_off_leader import judge_course
-from lab.faults.kafka.simulated import UNTIL_S
+from chaos.kafka.cut_off_leader import judge_course
+from chaos.kafka.simulated import UNTIL_S
 from minikafka.topic_names import some_of
 from simulation.runner import run_seed
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import kafka as kafka_python
 import pytest
 
-from lab.processes.kafka import Kafka, mini_kafka_cluster
 from minikafka.wire.compile import decode
 from minikafka.wire.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
 from tests.minikafka.live_broker import ask
+from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
 pytestmark = pytest.mark.slow
 

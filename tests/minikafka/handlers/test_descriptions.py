@@ -6,11 +6,11 @@ import kafka as kafka_python
 import pytest
 from kafka.errors import SecurityDisabledError
 
-from lab.processes.kafka import Kafka
 from minikafka.wire.compile import decode
 from minikafka.wire.messages.metadata import DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse
 from tests.minikafka.live_broker import ask
 from tests.waiting import until
+from tooling.processes.kafka import Kafka
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from lab.processes.kafka import kafka_broker
+from tooling.processes.kafka import kafka_broker
 
 TARGET = Path(__file__).parent / "compacted"
 TOPIC = "compacted"

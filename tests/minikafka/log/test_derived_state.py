@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
-from lab.faults.kafka.invariants import InvariantViolated
-from lab.faults.kafka.invariants_of_logs import verify_derived
-from lab.faults.planted import Change
+from chaos.kafka.invariants import InvariantViolated
+from chaos.kafka.invariants_of_logs import verify_derived
+from chaos.planted import Change
 from minikafka.log import segment
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.segment import Segment

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from bench.scaling.kafka import Client, fetch_of
 from durable.real_disk import RealDisk
-from lab.bench.scaling.kafka import Client, fetch_of
 from mini_infra.testing.servers import Kafka
 from minikafka.log.partition_log import PartitionLog
 from minikafka.network.zero_copy import SENDFILE_BYTES_MIN as SIZE

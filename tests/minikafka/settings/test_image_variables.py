@@ -8,7 +8,6 @@ from random import Random
 
 import pytest
 
-from lab.processes.child import Child, free_port
 from mini_infra.testing.kafka_security import certificates
 from minikafka.client.cluster import Cluster
 from minikafka.main import main, with_image_variables
@@ -21,6 +20,7 @@ from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.metadata import MetadataRequest
 from serving.config import Given, SettingError
 from tests.minikafka.test_main import command, running
+from tooling.processes.child import Child, free_port
 
 APACHE = """
     CLUSTER_ID=b3VyLW93bi1jbHVzdGVyIQ

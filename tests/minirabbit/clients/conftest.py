@@ -8,8 +8,8 @@ from itertools import count
 
 import pytest
 
-from lab.processes.rabbit import mini_rabbit
 from mini_infra.testing import RabbitCluster
+from tooling.processes.rabbit import mini_rabbit
 
 _numbers = count(1)
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from lab.processes.redis import tool
+from tooling.processes.redis import tool
 
 DEADLINE_S = 20
 

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab.processes.child import Child
 from mini_infra.testing import LoadBalancer, Redis
 from tests.waiting import until
+from tooling.processes.child import Child
 
 DEADLINE_S = 40
 

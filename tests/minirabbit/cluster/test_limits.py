@@ -6,10 +6,10 @@ from contextlib import suppress
 import pika
 import pytest
 
-from lab.bench.rabbit.cluster import QUORUM
-from lab.bench.rabbit.load import Preparing
-from lab.processes.rabbit import rabbit_answers
-from lab.processes.rabbit_cluster import DEADLINE_S, Cluster
+from bench.rabbit.cluster import QUORUM
+from bench.rabbit.load import Preparing
+from tooling.processes.rabbit import rabbit_answers
+from tooling.processes.rabbit_cluster import DEADLINE_S, Cluster
 
 BODY = bytes(range(256)) * 400
 QUEUES = [f"q{number}" for number in range(20)]

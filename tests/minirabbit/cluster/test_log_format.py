@@ -5,7 +5,7 @@ tests/contracts/test_releases.py runs the last release beside today's code.
 
 import pytest
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 from minirabbit.cluster._state_machine import LEADER
 from minirabbit.cluster.changes import encode_change, first_changes, name_of
 from minirabbit.cluster.commands import pack

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 from minirabbit.cluster.consensus import SETTINGS
 from minirabbit.management.reports import PATIENCE_SECONDS, gather
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes

@@ -97,7 +97,7 @@ def ask_rabbitmq(port: int, topology: Topology) -> str:
 
 def main() -> None:
     """Record all seeds."""
-    from lab.processes.rabbit import rabbitmq_server
+    from tooling.processes.rabbit import rabbitmq_server
 
     with rabbitmq_server() as rabbit:
         lines = [ask_rabbitmq(rabbit.port, Topology(seed)) for seed in SEEDS]

@@ -2,7 +2,6 @@
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from miniredis.acl import selectors
 from miniredis.process.machine import Machine
 from miniredis.settings.options import OPTIONS
@@ -12,6 +11,7 @@ from serving.readers import read_arguments, read_redis_conf
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.test_main import started
 from tests.oracles.real_redis import RawClient, real_redis
+from tooling.processes.redis import mini_redis
 
 RULES = "on >pw ~jobs:* %R~it's &news +@stream -xdel +select|1 (+get ~config:*)"
 

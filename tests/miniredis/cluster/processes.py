@@ -3,12 +3,12 @@
 import subprocess
 from contextlib import ExitStack, closing, contextmanager
 
-from lab.processes.child import free_port, kept_for_a_server
-from lab.processes.redis import mini_redis, redis_server, tool
 from miniredis.keyspace.slots import key_slot
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask
 from tests.waiting import until
+from tooling.processes.child import free_port, kept_for_a_server
+from tooling.processes.redis import mini_redis, redis_server, tool
 
 OURS, REAL = mini_redis, redis_server
 DIRECTIVES = ("--bind", "127.0.0.1", "--cluster-enabled", "yes", "--repl-diskless-sync-delay", "0")

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from lab.faults.redis.host import PORT
-from lab.faults.redis.wire import ReplyError, as_bytes
+from chaos.redis.host import PORT
+from chaos.redis.wire import ReplyError, as_bytes
 from tests.waiting import eventually
 
 NODE = ("cluster-enabled yes", "cluster-node-timeout 1000", "repl-ping-replica-period 1")

@@ -4,12 +4,12 @@ from itertools import count
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from miniredis.persistence.dump import dump_libraries
 from miniredis.persistence.rdb_writer import Encoding
 from tests.miniredis.engine_fixtures import Redis, decoded
 from tests.miniredis.persistence.persistent_engine import new_disk, started
 from tests.oracles.real_redis import RawClient, real_redis
+from tooling.processes.redis import mini_redis
 
 
 def library(name="lib", function="f", body="return redis.call('incr', 'n')", flags="", before=""):

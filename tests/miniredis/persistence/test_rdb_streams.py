@@ -6,7 +6,6 @@ from random import Random
 
 import pytest
 
-from lab.processes.redis import mini_redis
 from miniredis.persistence.crc64 import crc64
 from miniredis.persistence.dump import dump
 from miniredis.persistence.rdb_writer import Encoding
@@ -17,6 +16,7 @@ from tests.oracles.generators import streams
 from tests.oracles.real_redis import RawClient, real_redis
 from tests.oracles.recordings import FOLDER
 from tests.waiting import until
+from tooling.processes.redis import mini_redis
 
 SAMPLE = ["XADD s 1-1 a 1 b x", "XADD s 2-0 a 2 b y", "XADD s 3-0 other z", "XDEL s 2-0", "XGROUP CREATE s g 0",
           "XCLAIM s g bob 0 3-0 FORCE TIME 1000 RETRYCOUNT 4 LASTID 3-0", "XGROUP CREATECONSUMER s g idle"]  # fmt: skip

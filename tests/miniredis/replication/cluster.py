@@ -4,9 +4,9 @@ import asyncio
 from functools import partial, wraps
 from inspect import signature
 
+from chaos.redis.host import PORT, configured_miniredis
+from chaos.redis.wire import Client, ReplyError, as_bytes
 from durable.replace_file import replace_file
-from lab.faults.redis.host import PORT, configured_miniredis
-from lab.faults.redis.wire import Client, ReplyError, as_bytes
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World

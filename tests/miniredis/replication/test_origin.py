@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from lab.faults.lost_disk import replace_disk
-from lab.faults.redis.host import PORT
+from chaos.lost_disk import replace_disk
+from chaos.redis.host import PORT
 from miniredis.replication.origin import Origin
 from tests.miniredis.replication.cluster import simulated
 from tests.waiting import eventually

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from lab.faults.redis.host import PORT
-from lab.faults.redis.wire import Client, as_bytes, encode
+from chaos.redis.host import PORT
+from chaos.redis.wire import Client, as_bytes, encode
 from miniredis.persistence import rdb
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.replication.cluster import simulated

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from lab.faults.redis.host import PORT
-from lab.faults.redis.wire import as_bytes
+from chaos.redis.host import PORT
+from chaos.redis.wire import as_bytes
 from tests.miniredis.replication.cluster import simulated
 from tests.waiting import eventually
 

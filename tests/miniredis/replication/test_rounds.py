@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from lab.faults.redis.host import PORT
+from chaos.redis.host import PORT
 from miniredis.persistence.rdb_format import Position
 from miniredis.replication.history import NO_ID, History
 from miniredis.replication.roles import MASTERDOWN, OWN_KEYS_PER_TICK, READONLY

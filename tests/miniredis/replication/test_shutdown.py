@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from lab.faults.redis.wire import as_bytes
+from chaos.redis.wire import as_bytes
 from serving.program import StopRefused
 from tests.miniredis.replication.cluster import simulated
 from tests.miniredis.replication.test_link import loading

@@ -5,15 +5,15 @@ from functools import partial
 
 import redis
 
-from lab.processes.child import Child, free_ports
-from lab.processes.redis_ha import MASTER_NAME, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
 from tests.waiting import until
+from tooling.processes.child import Child, free_ports
+from tooling.processes.redis_ha import MASTER_NAME, NODES, SENTINELS, SERVERS, redis_ha_answers, redis_ha_command
 
 TIMEOUT_S = 60
 
 
 class Cluster:
-    """The nodes have the numbers of lab/processes/redis_ha.py.  With a `password`, every node demands it."""
+    """The nodes have the numbers of tooling/processes/redis_ha.py.  With a `password`, every node demands it."""
 
     def __init__(self, folder, password=None):
         self.folder, self.password, self.first_port, self.children = folder, password, free_ports(0, NODES), {}

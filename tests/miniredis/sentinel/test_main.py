@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
-from lab.processes.child import free_port, our_program
-from lab.processes.peer import running
-from lab.processes.redis import redis_answers
 from tests.contracts.access_control.ports import Port, from_a_page
 from tests.waiting import until
+from tooling.processes.child import free_port, our_program
+from tooling.processes.peer import running
+from tooling.processes.redis import redis_answers
 
 SENTINEL = our_program("cli.main", "redis", "sentinel")
 

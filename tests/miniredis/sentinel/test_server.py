@@ -4,9 +4,9 @@ import asyncio
 
 import pytest
 
+from chaos.redis.host import PORT
+from chaos.redis.wire import Client, encode
 from durable.replace_file import replace_file
-from lab.faults.redis.host import PORT
-from lab.faults.redis.wire import Client, encode
 from miniredis.sentinel.options import OPTIONS
 from miniredis.sentinel.server import MEGABYTE, Server
 from serving.background import Background

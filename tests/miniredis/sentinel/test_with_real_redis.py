@@ -7,9 +7,9 @@ import pytest
 import redis
 from redis.sentinel import Sentinel
 
-from lab.processes.redis_ha import MASTER_NAME, SENTINELS
 from tests.miniredis.sentinel.cluster import TIMEOUT_S, cluster_of
 from tests.waiting import until
+from tooling.processes.redis_ha import MASTER_NAME, SENTINELS
 
 pytestmark = pytest.mark.slow
 

@@ -6,13 +6,13 @@ import ssl
 
 import pytest
 
-from lab.processes.child import free_port
 from miniredis.settings.listening import endpoints_of, follow
 from serving.listener import Tcp, Unix
 from tests.certificates import make_certificate
 from tests.miniredis.engine_fixtures import make_settings
 from tests.miniredis.live_server import live_server
 from tests.systems import only_linux
+from tooling.processes.child import free_port
 
 OK = b"+OK\r\n"
 

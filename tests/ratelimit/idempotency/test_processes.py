@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.faults.idempotency.scenario import LOST, ask
-from lab.processes.redis import mini_redis
+from chaos.idempotency.scenario import LOST, ask
 from ratelimit.stores.redis_link import RedisLink
+from tooling.processes.redis import mini_redis
 
 ROOT = Path(__file__).parents[3]
 WORKERS, DUPLICATES, LEASE_MS, DEADLINE_S = 4, 100, 3000, 120

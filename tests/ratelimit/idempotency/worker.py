@@ -10,7 +10,7 @@ import os
 import signal
 import sys
 
-from lab.faults.idempotency.shop import serve, text
+from chaos.idempotency.shop import serve, text
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, header
 from ratelimit.idempotency.asgi import SCOPE_KEY, say
 from ratelimit.stores.redis_link import RedisLink

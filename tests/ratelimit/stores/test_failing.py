@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 import redis
 
-from lab.faults.redis.simulated import miniredis
+from chaos.redis.simulated import miniredis
 from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.stores.circuit_breaker import CircuitBreaker
 from ratelimit.stores.failing import RETRY_MS, GuardedStore, SyncGuardedStore, share

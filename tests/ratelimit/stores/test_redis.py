@@ -9,7 +9,6 @@ from unittest.mock import patch
 import pytest
 import redis
 
-from lab.processes.child import free_port
 from ratelimit import Ask, AsyncLimiter, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.algorithms import ALGORITHMS, algorithm
 from ratelimit.limit import DAY_MS, EXACT
@@ -18,6 +17,7 @@ from ratelimit.stores.redis_link import RedisLink, StoreUnavailable
 from ratelimit.stores.redis_script import CLIENT_SLACK_MS, tag_of
 from ratelimit.stores.sync_redis import SyncRedisStore
 from tests.ratelimit.traces import START_MS, random_limit, random_trace
+from tooling.processes.child import free_port
 
 MINUTE = Limit(3, 60_000)
 HOUR = Limit(5, 3_600_000)

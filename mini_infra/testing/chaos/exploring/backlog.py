@@ -16,11 +16,11 @@ from urllib.parse import unquote, urlsplit
 
 import hiredis
 
-from lab.status import json_api, kafka
 from mini_infra.testing.kafka_security import Security
 from minikafka.client.offsets import LATEST
 from minikafka.security.protection import client_dialler
 from serving.config import Given
+from tooling.status import json_api, kafka
 
 TIMEOUT_S = 10.0
 SIZES = {b"list": "LLEN", b"set": "SCARD", b"zset": "ZCARD"}

@@ -1,7 +1,7 @@
 """minikafka in the contracts.  subject.py has the server and its client, and each other file has one contract."""
 
-from lab.faults.planted import Change
-from lab.faults.raft.planted_bugs import VOTES_AT_ONCE
+from chaos.planted import Change
+from chaos.raft.planted_bugs import VOTES_AT_ONCE
 from minikafka.broker import Broker
 from minikafka.cluster.handover import hand_over
 from minikafka.controller.partitions import empty_replica

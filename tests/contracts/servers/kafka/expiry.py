@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from lab.faults.kafka.clients import Pace
-from lab.faults.kafka.transactions.clients import GROUP, Ledger, SessionEnded, Transactor
-from lab.faults.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
+from chaos.kafka.clients import Pace
+from chaos.kafka.transactions.clients import GROUP, Ledger, SessionEnded, Transactor
+from chaos.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
 from tests.contracts.cases import Scenario
 from tests.contracts.scenarios import started_with_items
 from tests.contracts.servers.kafka.lifecycle import DAY_MS, Plain

@@ -5,7 +5,6 @@ import asyncio
 import pytest
 
 from cli.kafka.status import state_of
-from lab.status.kafka import reading
 from minikafka.client import admin, reassignment
 from minikafka.client.offsets import LATEST, offsets_at
 from minikafka.log.full_disk import FENCED_FOR_S
@@ -13,6 +12,7 @@ from minikafka.wire.errors import ErrorCode
 from tests.contracts.cases import Limit, Scenario
 from tests.contracts.servers.kafka.subject import PLACE, PORT, OneNode, ThreeNodes
 from tests.contracts.subject import Refused
+from tooling.status.kafka import reading
 
 
 class Reserving(OneNode):

@@ -7,9 +7,9 @@ from random import Random
 from typing import ClassVar
 from unittest.mock import patch
 
-from lab.faults.kafka.clients import Pace
-from lab.faults.kafka.transactions.clients import GROUP, Ledger, Transactor
-from lab.faults.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
+from chaos.kafka.clients import Pace
+from chaos.kafka.transactions.clients import GROUP, Ledger, Transactor
+from chaos.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
 from minikafka.broker import Broker
 from minikafka.client import admin
 from minikafka.client.group_member import GroupMember, MemberSettings

@@ -2,8 +2,7 @@
 
 import asyncio
 
-from lab.faults.lost_disk import replace_disk
-from lab.status.kafka import ask_controller, quorum_request
+from chaos.lost_disk import replace_disk
 from minikafka.client import admin
 from minikafka.controller.elections import Election
 from minikafka.wire.errors import ErrorCode
@@ -13,6 +12,7 @@ from tests.contracts.scenarios import Traffic, started_with_items
 from tests.contracts.servers.kafka.lifecycle import ThreePlain
 from tests.contracts.servers.kafka.subject import PLACE, PORT, TOPIC
 from tests.contracts.servers.older_copy import an_older_copy_elects_a_node_that_lags
+from tooling.status.kafka import ask_controller, quorum_request
 
 WAITS = r"does not vote: it waits for a leader that 2 of the voters \[\d, \d\] follow"
 

@@ -4,7 +4,7 @@ from contextlib import asynccontextmanager
 from functools import cache
 from random import Random
 
-from lab.faults.frame import wait_until
+from chaos.frame import wait_until
 from minikafka.client import admin
 from minikafka.client.cluster import Cluster, Timeouts, raise_for
 from minikafka.client.connection import connect

@@ -1,5 +1,6 @@
 """The key-value store as the subject of the contracts."""
 
+from chaos.planted import Change
 from kvstore.network.peer_link import Answering
 from kvstore.node import Node
 from kvstore.requests.read import Read
@@ -7,7 +8,6 @@ from kvstore.server import Server
 from kvstore.storage import inventory, merge
 from kvstore.storage.bitcask import Bitcask
 from kvstore.storage.reserve import Reserve
-from lab.faults.planted import Change
 from serving.resolver import Resolver
 from tests.contracts.cases import Exempt, Folder, Limit, LostDisk
 from tests.contracts.servers.kv.fairness import FAIRNESS as FAIRNESS

@@ -8,10 +8,10 @@ import asyncio
 from functools import cache
 from itertools import count, islice
 
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.redis.wire import ReplyError
 from kvstore import versions
 from kvstore.keys import PARTITION_SHIFT, partition_of, position_of
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.redis.wire import ReplyError
 from tests.contracts.cases import Job
 from tests.contracts.servers.kv.power import nothing
 from tests.contracts.servers.kv.subjects import HTTP, OneNode, TwoNodes

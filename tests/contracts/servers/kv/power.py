@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import suppress
 
-from lab.faults.kv.simulated_cluster import BUCKET
+from chaos.kv.simulated_cluster import BUCKET
 from tests.contracts.cases import Procedure
 from tests.contracts.servers.kv.subjects import QUICK, Joining, OneNode, ThreeNodes, TwoNodes
 from tests.contracts.subject import Refused

@@ -4,12 +4,12 @@ import asyncio
 from contextlib import suppress
 from itertools import combinations
 
+from chaos.frame import Violated
+from chaos.kv.simulated_cluster import BUCKET
+from chaos.redis.wire import Client, ReplyError
 from kvstore.options import OPTIONS
 from kvstore.server import Server
 from kvstore.stats import stats_of
-from lab.faults.frame import Violated
-from lab.faults.kv.simulated_cluster import BUCKET
-from lab.faults.redis.wire import Client, ReplyError
 from serving.readers import read_arguments
 from tests.contracts.subject import TIMEOUT_S, Refused, Subject
 from tests.waiting import eventually

@@ -1,6 +1,6 @@
 """The cases of the load balancer for the contracts."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from lb.cache.store import Entry
 from lb.discovery.following import Discovery
 from lb.dispatch import Dispatch

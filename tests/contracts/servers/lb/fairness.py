@@ -3,8 +3,8 @@
 import asyncio
 from contextlib import closing, suppress
 
-from lab.faults.frame import wait_until
-from lab.faults.lb.wire import BROKEN, read_body, read_head
+from chaos.frame import wait_until
+from chaos.lb.wire import BROKEN, read_body, read_head
 from lb.admin.site import AdminSite
 from lb.config.configuration import Files
 from lb.config.pools import BACKENDS_MAX

@@ -2,8 +2,8 @@
 
 import asyncio
 
+from chaos.planted import Change
 from durable.reserve import ReservingDisk
-from lab.faults.planted import Change
 from minirabbit.broker import Broker
 from minirabbit.cluster.consensus import Consensus
 from minirabbit.cluster.folder import MemberFile

@@ -5,7 +5,7 @@ import re
 from contextlib import suppress
 from dataclasses import replace
 
-from lab.faults.frame import Violated, wait_until
+from chaos.frame import Violated, wait_until
 from minirabbit.cluster.server import ClusterServer
 from tests.contracts.cases import Folder, Limit, Procedure
 from tests.contracts.servers.rabbit import fairness, power

@@ -2,9 +2,9 @@
 
 import asyncio
 
-from lab.faults.frame import wait_until
-from lab.faults.rabbit.queues import count_ready
-from lab.faults.rabbit.wire import CHANNEL, METHOD, Client, content, frame, method
+from chaos.frame import wait_until
+from chaos.rabbit.queues import count_ready
+from chaos.rabbit.wire import CHANNEL, METHOD, Client, content, frame, method
 from tests.contracts.cases import Job
 from tests.contracts.servers.rabbit.subjects import PERSISTENT, TO_DEAD, Rabbit, declare
 

@@ -5,9 +5,9 @@ import signal
 import time
 from functools import partial
 
-from lab.faults.clocks import NIGHT_S
-from lab.faults.frame import wait_until
-from lab.faults.planted import Change
+from chaos.clocks import NIGHT_S
+from chaos.frame import wait_until
+from chaos.planted import Change
 from minirabbit.cluster.home import Home
 from minirabbit.cluster.log_time import LogTime
 from minirabbit.cluster.member import Member

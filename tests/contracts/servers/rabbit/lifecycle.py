@@ -5,11 +5,11 @@ import signal
 import time
 from functools import partial
 
-from lab.faults.clocks import DRIFT_MAX, NIGHT_S
-from lab.faults.frame import wait_until
-from lab.faults.planted import Change
-from lab.faults.rabbit.queues import count_ready
-from lab.faults.rabbit.wire import Client
+from chaos.clocks import DRIFT_MAX, NIGHT_S
+from chaos.frame import wait_until
+from chaos.planted import Change
+from chaos.rabbit.queues import count_ready
+from chaos.rabbit.wire import Client
 from minirabbit.broker import Broker
 from minirabbit.client import connect
 from minirabbit.client_socket import Client as ClientSocket

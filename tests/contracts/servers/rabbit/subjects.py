@@ -3,8 +3,8 @@
 import asyncio
 from contextlib import asynccontextmanager
 
-from lab.faults.rabbit.queues import count_ready
-from lab.faults.rabbit.wire import Client, Refused
+from chaos.rabbit.queues import count_ready
+from chaos.rabbit.wire import Client, Refused
 from minirabbit.resources.alarms import Alarms
 from minirabbit.resources.machine import SteadyClock
 from minirabbit.server import Server

@@ -1,6 +1,6 @@
 """The cases of the rate limiter for the contracts."""
 
-from lab.faults.planted import Change
+from chaos.planted import Change
 from ratelimit.clock import steady_ms
 from ratelimit.server import Server
 from ratelimit.service.http_api import HttpApi

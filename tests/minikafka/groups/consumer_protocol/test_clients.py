@@ -10,8 +10,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from cli.kafka import kafka as command
-from lab.processes.kafka import Kafka, mini_kafka_cluster
 from tests.waiting import until
+from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -1,0 +1,41 @@
+"""`mini bench redis-fsync`: SETs with `appendfsync always` on both servers, which is miniredis's default.
+
+A lone client waits for one fsync with each SET.  Clients that write at the same time share an fsync.
+"""
+
+from contextlib import ExitStack
+from functools import partial
+
+from bench.machine import with_cpu
+from bench.printer import BY_ROUND, Aim, compared, heading, judged, medians, table
+from bench.redis.replication import REAL, SERVERS
+from bench.redis.rows import CLIENTS, redis_benchmark
+from bench.runner import Note, collect
+from tooling.processes.peer import Peer
+
+ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
+ROWS = {f"SET from {CLIENTS} clients": CLIENTS, "SET from one client": 1}
+AIM = Aim("rates", 0.75, at_least=True, against=REAL)
+
+
+def measure(peer: Peer, clients: int, requests_each: int) -> dict[str, float]:
+    """Return the SETs a second, and the server's CPU time for each."""
+    requests = clients * requests_each
+    load = partial(redis_benchmark, peer.port, "-c", str(clients), "-n", str(requests), "-t", "set")
+    rate, cpu_s = with_cpu([peer.child], load)
+    return {"rates": rate, "cpu_us": 1e6 * cpu_s / requests}
+
+
+def run(rounds: int, requests_each: int, note: Note) -> list[str]:
+    """Measure both servers, and return the report.  Each client sends `requests_each` SETs in a round."""
+    with ExitStack() as stack:
+        peers = {name: stack.enter_context(start(*ALWAYS)) for name, start in SERVERS.items()}
+        found = collect(rounds, ROWS, peers, partial(measure, requests_each=requests_each), note)
+    lines = {
+        title: compared(measured, "rates", REAL, by_round=True)
+        | medians(measured, "cpu_us", "µs")
+        | judged(measured, AIM)
+        for title, measured in found.items()
+    }
+    caption = "-P 1, persistence always: requests a second, and the CPU time for each."
+    return heading(f"Medians of {rounds} interleaved rounds of redis-benchmark. {BY_ROUND}") + table(caption, lines)

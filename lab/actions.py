@@ -1,0 +1,172 @@
+"""What a user can do to the nodes of a running lab.  Each action logs an event, and returns lines for the user.
+
+    kill, stop, pause, resume    send a signal to each process
+    cut, slow, heal              change the links between the nodes of a cluster (tooling/processes/links.py)
+
+The event is logged before the action, so that a cause stands before its effects in `mini events`.  An action that
+would change nothing says so, and logs nothing.  Only the demo backends are told before the event: that can fail on a
+full disk, and the action is then refused as a whole.
+"""
+
+from collections.abc import Mapping, Sequence
+from itertools import chain
+from typing import Any
+
+from lab.members import Lab, Member, ending
+from lab.servers import meaning_of
+from tooling.plurals import listed
+from tooling.processes import _demo_faults
+from tooling.processes.links import Links
+from tooling.terminal import mini
+
+DELAY_MS_MAX = 60_000
+
+
+class Refused(Exception):
+    """A request on the control socket cannot be carried out now.  The text says why."""
+
+
+def named(lab: Lab, names: Sequence[str]) -> list[Member]:
+    """Return the members with these names.  The name of a cluster stands for all its nodes.  Raises Refused."""
+    servers = {name: meaning_of(name, lab.servers.values()) for name in names}
+    for name in names:
+        if name not in lab.members and not servers[name]:
+            raise Refused(f"no server is called {name!r}; there is {', '.join(lab.members) or 'none yet'}")
+    wanted = set(chain(*servers.values()))
+    return [member for member in lab.members.values() if member.name in names or member.server.name in wanted]
+
+
+def _names(members: Sequence[Member]) -> str:
+    return listed([member.name for member in members])
+
+
+# Processes
+
+
+async def kill(lab: Lab, members: Sequence[Member]) -> list[str]:
+    lab.log.info("Killed %s with SIGKILL", _names(members), extra={"event": "killed"})
+    for member in members:
+        member.child.kill()
+        member.killed = True
+        member.note_end()
+    return [f"{member.name}: gone, {ending(member.child.exit_code)}" for member in members]
+
+
+async def stop(lab: Lab, members: Sequence[Member]) -> list[str]:
+    for member in members:  # the first to stop would wait for a frozen one
+        member.child.resume()
+    for member in chain(*lab.in_stop_order(members)):  # one after the other, so that each can hand over its work
+        lab.log.info("Asked %s to stop, with SIGTERM", member.name, extra={"event": "stopped"})
+        await member.stop()
+    return [f"{member.name}: gone, {ending(member.child.exit_code)}" for member in members]
+
+
+async def pause(lab: Lab, members: Sequence[Member]) -> list[str]:
+    awake = [member for member in members if member.child.state != "paused"]
+    if not awake:
+        return [f"{_names(members)}: paused already"]
+    lab.log.info("Paused %s with SIGSTOP", _names(awake), extra={"event": "paused"})
+    for member in awake:
+        member.child.pause()
+    return [f"{member.name}: paused; its clients wait" for member in awake]
+
+
+async def resume(lab: Lab, members: Sequence[Member]) -> list[str]:
+    paused = [member for member in members if member.child.state == "paused"]
+    if not paused:
+        return [f"{_names(members)}: not paused, so there is nothing to resume"]
+    lab.log.info("Resumed %s", _names(paused), extra={"event": "resumed"})
+    for member in paused:
+        member.child.resume()
+    return [f"{member.name}: resumed" for member in paused]
+
+
+SIGNALS = {"kill": kill, "stop": stop, "pause": pause, "resume": resume}
+"""The actions that need running processes."""
+
+
+# Links
+
+
+def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
+    """Cut the members off from the rest of their clusters.  If they are a whole cluster, cut it into single nodes."""
+    clusters = _by_cluster(lab, members)
+    _notify_demo_backends(lab, members, cut=True)
+    lines = []
+    for nodes in clusters:
+        server, links, names = nodes[0].server, nodes[0].links, [node.name for node in nodes]
+        rest = [member for member in lab.cluster_of(nodes[0]) if member not in nodes]
+        if server.plays_faults:
+            others = "all clients, lb among them"
+        elif len(rest) > 4:
+            others = f"the rest of {server.group or server.name}"
+        else:
+            others = _names(rest) if rest else "each other"
+        sides = [names] if rest else [[name] for name in names]
+        if all(_is_isolated(side, links.sides) for side in sides):
+            lines.append(f"{_names(nodes)}: cut off from {others} already")
+            continue
+        lab.log.info("Cut %s off from %s", _names(nodes), others, extra={"event": "cut"})
+        for side in sides:
+            links.cut(side)
+        lines.append(f"{_names(nodes)}: cut off from {others}")
+    return lines
+
+
+def _is_isolated(names: Sequence[str], sides: Mapping[str, int]) -> bool:
+    """Return whether exactly these nodes are on one side of a network partition."""
+    return names[0] in sides and set(names) == {name for name, side in sides.items() if side == sides[names[0]]}
+
+
+def slow(lab: Lab, members: Sequence[Member], delay_ms: object) -> list[str]:
+    """Delay the links of the members by `delay_ms` in each direction."""
+    if type(delay_ms) is not int or not 0 < delay_ms <= DELAY_MS_MAX:
+        raise Refused(f"a delay is 1 to {DELAY_MS_MAX} ms")
+    if all(member.links.delays_ms.get(member.name) == delay_ms for member in members):
+        return [f"{_names(members)}: {delay_ms} ms of delay each way already"]
+    clusters = _by_cluster(lab, members)
+    _notify_demo_backends(lab, members, slow_ms=delay_ms)
+    for nodes in clusters:
+        lab.log.info("Delayed the links of %s by %d ms each way", _names(nodes), delay_ms, extra={"event": "slowed"})
+        nodes[0].links.slow([node.name for node in nodes], delay_ms)
+    return [f"{_names(members)}: {delay_ms} ms of delay each way"]
+
+
+def heal(lab: Lab, members: Sequence[Member]) -> list[str]:
+    """End the cuts and delays of the members."""
+    affected = [member for member in members if member.name in member.links.sides | member.links.delays_ms]
+    if not affected:
+        return ["nothing to heal"]
+    _notify_demo_backends(lab, affected, cut=False, slow_ms=0)
+    lab.log.info("Healed the links of %s", _names(affected), extra={"event": "healed"})
+    for member in affected:
+        member.links.heal([member.name])
+    return [f"{_names(affected)}: healed"]
+
+
+def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
+    """Return the members in a list for each cluster.  Raises Refused if the links of one of them cannot fail."""
+    clusters: dict[Links, list[Member]] = {}
+    for member in members:
+        server = member.server
+        if not server.plays_faults and (not server.linked or len(lab.cluster_of(member)) == 1):
+            advice = f"`{mini()} pause {member.name}` makes it silent for its clients"
+            what = "a command of mini.toml" if server.program else "a single node"
+            raise Refused(f"{server.name} is {what}, so it has no links to other nodes.\n{advice}")
+        if not server.plays_faults and not member.links.relayed:
+            raise Refused(f"{server.name} was started with --no-relays, so its links cannot fail")
+        clusters.setdefault(member.links, []).append(member)
+    return list(clusters.values())
+
+
+def _notify_demo_backends(lab: Lab, members: Sequence[Member], **changes: Any) -> None:
+    """Change the faults of those members that play their faults themselves, for all or for none.  Raises OSError."""
+    orders = {}
+    for member in members:
+        if member.server.plays_faults:
+            row = member.row()
+            present = _demo_faults.Faults(row["cut"], row["slow_ms"])
+            wanted = present._replace(**changes)
+            if wanted != present:
+                orders[lab.data / member.name] = wanted
+    _demo_faults.order(orders)

@@ -1,0 +1,212 @@
+"""The chaos test of the shop: customers order, and send orders again, while its services and Kafka's brokers die and freeze.
+
+Every saga must end.  Then money and stock must add up, and the view must be right, also after it is rebuilt.
+"""
+
+import asyncio
+import json
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from chaos import frame, recording, timeline
+from chaos.frame import Drill, Note, Violated, counted, wait_until
+from chaos.losses import Harm, Losses
+from chaos.real import by_name
+from lab.example_chaos.orders import checker
+from lab.example_chaos.orders.checker import Request
+from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
+from tooling.processes.kv import http
+
+# Two points wait for a payment of ada's, so that a repeated message would move money or stock.
+HAS_SENT_PAYMENT = """self._name == 'orders-payments' and '"ada"' in rows[0]['value']"""
+HAS_TAKEN_PAYMENT = "(self._name, message.kind, message.order.customer) == ('orders-payments', 'TakePayment', 'ada')"
+POINTS: dict[str, tuple[str, ...]] = {
+    "order-not-answered": ("orders.py", 'return {"id": order.id'),
+    "payment-not-committed": ("payments.py", "return Kind.PAYMENT_TAKEN"),
+    "refund-not-committed": ("payments.py", "return Kind.PAYMENT_REFUNDED"),
+    "message-not-sent": ("service.py", "acks = ["),
+    "message-not-deleted": ("service.py", 'self.database.execute("DELETE FROM outbox', HAS_SENT_PAYMENT),
+    "offset-not-committed": ("service.py", "await consumer.commit()", HAS_TAKEN_PAYMENT),
+    "view-not-committed": ("view.py", 'self.database.execute("REPLACE INTO offsets'),
+}
+FAULTS = (*POINTS, "kill a service", "freeze a service", "kill a broker", "freeze a broker", "kill all brokers")
+PATTERNS = {
+    "outbox": [Edit("service.py", "TABLE IF NOT EXISTS outbox", "TEMP TABLE outbox")],  # it dies with its process
+    "key": [Edit("orders.py", "UNIQUE (customer, key)", "CHECK (TRUE)")],
+    "handled-ids": [Edit("service.py", "handled (id TEXT PRIMARY KEY)", "handled (id TEXT)")],
+    "compensation": [Edit("payments.py", "-order.cents", "0")],
+}
+WISHES = (("ada", "pen"), ("ada", "pen"), ("cleo", "pen"), ("bob", "piano"))  # cleo has little, and pianos are out
+USERS = 2
+PAUSE_S = 0.15
+ORDERS_EACH_FAULT = 4
+PATIENCE_S = 60.0
+ENDS = ("confirmed", "cancelled")
+
+
+@dataclass
+class Report(frame.Report):
+    """The orders that were accepted, by their ids, and what has happened meanwhile."""
+
+    orders: dict[str, Request] = field(default_factory=dict)
+    repeated: int = 0
+    ends: Counter[str] = field(default_factory=Counter)
+    faults: Counter[str] = field(default_factory=Counter)
+    violations: list[str] = field(default_factory=list)
+    unfinished: list[str] = field(default_factory=list)
+    doubled: int = 0
+
+    LAYOUT = frame.Layout(violations_max=10)
+
+    def losses(self) -> Losses:
+        harms = [Harm("left unfinished", len(self.unfinished)), Harm("placed twice", self.doubled)]
+        return Losses(self.faults.total(), len(self.orders), "accepted orders", harms)
+
+    def rows(self) -> dict[str, object]:
+        return {"faults": counted(self.faults), "orders": counted(self.ends), "answered as known": self.repeated}
+
+
+async def place(stage: Stage, report: Report, key: str, request: Request) -> str:
+    """Send an order until it is answered, and return its id."""
+    body = json.dumps(request._asdict()).encode()
+    fields = {"Content-Type": "application/json", "Idempotency-Key": key}
+    while True:
+        await asyncio.sleep(PAUSE_S)
+        with suppress(OSError):
+            response = await asyncio.to_thread(http, stage.address, "POST", "/orders", body, fields)
+            if response.status in (200, 201):
+                if response.status == 200:
+                    report.repeated += 1
+                recording.answered(write=(order_id := str(response.json()["id"])))
+                return order_id
+
+
+async def use(stage: Stage, report: Report, name: str, random: Random, stop: asyncio.Event) -> None:
+    """Place orders of both kinds until `stop` is set.  Every third is sent twice at once, as by a double click."""
+    for number in count():
+        if stop.is_set():
+            return
+        saga = random.choice(["choreography", "orchestration"])
+        request = Request(*random.choice(WISHES), random.randint(1, 2), saga)
+        copies = [place(stage, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
+        report.orders[min(await asyncio.gather(*copies))] = request
+
+
+def have_ended(stage: Stage, order_ids: list[str]) -> bool:
+    states = checker.states(stage.data)
+    return all(states.get(each) in ENDS for each in order_ids)
+
+
+async def new_sagas_end(stage: Stage, report: Report, when: str) -> None:
+    """Wait until some more orders have been placed, and their sagas have ended.  Raises Violated."""
+    first = len(report.orders)
+    last = len(report.orders) + ORDERS_EACH_FAULT
+    await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, PATIENCE_S)
+    new = list(report.orders)[first:last]
+    await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), PATIENCE_S)
+
+
+async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
+    """Begin and end one fault, and see that the shop goes on.  Raises Violated."""
+    if fault in POINTS:
+        victims = [await stage.killed_at(fault)]
+    else:
+        among = stage.services if "service" in fault else stage.servers
+        victims = among if "all" in fault else [random.choice(among)]
+        for victim in victims:
+            stage.pause(victim) if "freeze" in fault else stage.kill(victim)
+
+    if fault.endswith("a broker") and len(stage.servers) > 1:
+        await new_sagas_end(stage, report, f"without {victims[0]}")
+    else:
+        await asyncio.sleep(random.uniform(0, 12 if "freeze" in fault else 1))  # a group's session lasts 10 seconds
+
+    if "freeze" in fault:
+        stage.resume(victims[0])
+    else:
+        await stage.started(*victims)
+    await new_sagas_end(stage, report, f"after {fault}")
+
+
+async def complete_view(stage: Stage) -> dict[str, Any]:
+    """Wait until the view shows the end of every order, and return its documents.  Raises Violated."""
+    documents: dict[str, Any] = {}
+
+    def is_complete() -> bool:
+        rows = checker.query(stage.data, "orders-view", "SELECT id, document FROM orders")
+        documents.update((order_id, json.loads(text)) for order_id, text in rows)
+        return {key for key, each in documents.items() if each["state"] != "pending"} == set(checker.states(stage.data))
+
+    await wait_until("the end of every saga in the view", is_complete, PATIENCE_S / 2, poll_s=0.2)
+    return documents
+
+
+async def check(stage: Stage, report: Report, before: dict[str, tuple[int, int]]) -> None:
+    """Wait for the end of all sagas, check the books and the view, and rebuild the view.  Raises Violated."""
+    try:
+        await wait_until("the end of every saga", lambda: have_ended(stage, list(report.orders)), PATIENCE_S / 2)
+    finally:
+        states = checker.states(stage.data)
+        report.unfinished = [each for each in report.orders if states.get(each) not in ENDS]
+        report.doubled = len(states.keys() - report.orders.keys())
+    documents = await complete_view(stage)
+    report.ends.update(checker.states(stage.data).values())
+    report.violations += checker.wrong_books(stage.data, before, report.orders)
+    report.violations += checker.wrong_stories(stage.data, documents)
+    emptied = await asyncio.to_thread(http, ("127.0.0.1", stage.ports["orders-view"]), "DELETE", "/view")
+    if emptied.status != 204 or await complete_view(stage) != documents:
+        report.violations.append("the view is different after its replay")
+
+
+async def play(
+    plan: int,
+    folder: Path,
+    random: Random,
+    note: Note,
+    brokers: int = 3,
+    *,
+    rounds: int | None = None,
+    without: str | None = None,
+    seconds: float | None = None,
+) -> Report:
+    """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
+    report = Report()
+    faults = random.sample(FAULTS, len(FAULTS))
+    if without == "compensation":
+        # Bob never gets his money back, so his payments are soon declined, and no saga reaches this point any more.
+        faults.remove("refund-not-committed")
+    stop = asyncio.Event()
+    edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
+    async with staged("orders", folder, edits, brokers) as stage:
+        before = checker.books(stage.data)
+        users = [asyncio.create_task(use(stage, report, f"user-{n}", frame.fork(random), stop)) for n in range(USERS)]
+        try:
+            for number in timeline.rounds_of(plan, rounds, seconds):
+                await asyncio.sleep(random.uniform(0.2, 1.0))
+                fault = faults[number % len(faults)]
+                note(f"round {number + 1}: {fault}")
+                report.faults[fault] += 1
+                await one_fault(stage, report, fault, random)
+            stop.set()
+            await wait_until("the last answers", lambda: all(user.done() for user in users), PATIENCE_S)
+            await check(stage, report, before)
+        except Violated as violation:
+            report.violations.append(str(violation))
+        report.violations += [*map(repr, await frame.cancel(users)), *stage.tracebacks()]
+    return report
+
+
+DRILLS = by_name(
+    Drill(
+        "example-orders",
+        "its services and Kafka's brokers die and freeze, and orders are sent twice: every saga ends, money and stock add "
+        "up, and each order is paid once",
+        play,
+        len(FAULTS),
+    )
+)

@@ -1,0 +1,154 @@
+"""The shortener's chaos test: users make links and follow them, while its processes die and its clock keeps stepping back.
+
+No code may be given twice, and every code that was given must lead to its address, also after the cache is emptied.
+"""
+
+import asyncio
+import json
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+from random import Random
+
+from chaos import frame, recording, timeline
+from chaos.frame import Drill, Note, Violated, cancel, counted, wait_until
+from chaos.losses import Harm, Losses
+from chaos.real import by_name
+from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
+from tooling.processes.kv import http
+
+POINTS = {
+    "number-not-committed": ("ids.py", "database.commit()"),
+    "link-not-stored": ("app.py", "await links.add("),
+    "code-not-told": ("app.py", 'return {"code": code'),
+}
+FAULTS = (*POINTS, "kill a service", "kill redis", "kill a node of the store")
+HARSHER = (
+    # The clock steps back at every second reading.  It begins alike in each process, so two with one worker number collide.
+    Edit("ids.py", "import time", "from itertools import cycle"),
+    Edit("ids.py", "def wall_clock_ms", "READINGS = cycle([0, 1])\ndef wall_clock_ms"),
+    Edit("ids.py", "time.time_ns() // 1_000_000", "EPOCH_MS + 2**30 + next(READINGS)"),
+    Edit("ids.py", "RANGE_SIZE = 1000", "RANGE_SIZE = 3"),
+    Edit("limits.toml", "20 per minute", "1000 per second"),
+)
+PATTERNS = {
+    "commit": [Edit("ids.py", "database.commit()", "database.rollback()")],
+    "new-worker": [Edit("ids.py", 'take_number(file, "workers")', "1")],
+    "last-tick": [Edit("ids.py", "max(now, self._tick + 1)", "now")],
+    "store": [Edit("links.py", 'self._ask_store("PUT", f"{code}?pw=quorum", url)', 'self._cache.set(f"link:{code}", url)')],
+}  # fmt: skip
+USERS = 2
+PAUSE_S = 0.05
+LINKS_EACH_FAULT = 8
+
+
+@dataclass
+class Report(frame.Report):
+    """The links that were given, by their codes, and what has happened meanwhile."""
+
+    given: dict[str, str] = field(default_factory=dict)
+    answers: int = 0
+    faults: Counter[str] = field(default_factory=Counter)
+    violations: list[str] = field(default_factory=list)
+    lost: set[str] = field(default_factory=set)
+
+    LAYOUT = frame.Layout(violations_max=10)
+
+    def losses(self) -> Losses:
+        lost = Harm("lost or overwritten", len(self.lost))
+        return Losses(self.faults.total(), len(self.given), "links", [lost])
+
+    def rows(self) -> dict[str, object]:
+        return {"faults": counted(self.faults), "links": len(self.given)}
+
+
+async def follow(stage: Stage, report: Report, code: str) -> bool:
+    """Follow a link that was given, note it if it leads elsewhere or nowhere, and return whether there was an answer."""
+    response = await asyncio.to_thread(http, stage.address, "GET", f"/{code}")
+    if response.status < 500 and response.headers["Location"] != report.given[code]:
+        report.violations.append(f"{code} does not lead to its address, but gives {response.status}")
+        report.lost.add(code)
+        recording.lost([code])
+    return response.status < 500
+
+
+async def use(stage: Stage, report: Report, name: str, random: Random) -> None:
+    """Make links of both kinds without end, and follow older ones."""
+    for number in count():
+        await asyncio.sleep(PAUSE_S)
+        url = f"https://example.org/{name}/{number}"
+        body = json.dumps({"url": url, "ids": ("range", "snowflake")[number % 2]}).encode()
+        with suppress(OSError):
+            fields = {"Content-Type": "application/json"}
+            if (made := await asyncio.to_thread(http, stage.address, "POST", "/links", body, fields)).status == 201:
+                report.answers += 1
+                recording.answered(write=made.json()["code"])
+                if report.given.setdefault(code := made.json()["code"], url) != url:
+                    report.violations.append(f"the code {code} was given twice")
+                await follow(stage, report, random.choice(list(report.given)))
+
+
+async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
+    """Kill one process, see that links are still made, and start it again.  Raises Violated."""
+    if fault in POINTS:
+        victim = await stage.killed_at(fault)
+    else:
+        store = [name for name in stage.servers if name != "redis"]
+        victim = random.choice({"kill a service": stage.services, "kill redis": ["redis"]}.get(fault, store))
+        stage.kill(victim)
+    wanted = report.answers + LINKS_EACH_FAULT
+    await wait_until(f"new links without {victim}", lambda: report.answers >= wanted, 30)
+    await stage.started(victim)
+
+
+async def play(
+    plan: int,
+    folder: Path,
+    random: Random,
+    note: Note,
+    *,
+    rounds: int | None = None,
+    without: str | None = None,
+    seconds: float | None = None,
+) -> Report:
+    """Play `rounds` faults, or as many as `plan` says.  Every kind has its turn before one is repeated."""
+    report = Report()
+    faults = random.sample(FAULTS, len(FAULTS))
+    edits = [*HARSHER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
+    async with staged("shortener", folder, edits) as stage:
+        users = [asyncio.create_task(use(stage, report, f"user-{each}", frame.fork(random))) for each in range(USERS)]
+        try:
+            for number in timeline.rounds_of(plan, rounds, seconds):
+                await asyncio.sleep(random.uniform(0.2, 1.0))
+                fault = faults[number % len(faults)]
+                note(f"round {number + 1}: {fault}")
+                report.faults[fault] += 1
+                await one_fault(stage, report, fault, random)
+        except Violated as violation:
+            report.violations.append(str(violation))
+        report.violations += map(repr, await cancel(users))
+
+        # Empty the cache, and follow every link.
+        await stage.started(*(name for name in stage.children if not stage.running(name)))
+        reader, writer = await asyncio.open_connection("127.0.0.1", stage.ports["redis"])
+        writer.write(b"FLUSHALL\r\n")
+        await reader.readline()
+        writer.close()
+        report.violations += [
+            f"{code} gets no answer" for code in report.given if not await follow(stage, report, code)
+        ]
+        report.violations += stage.tracebacks()
+    return report
+
+
+DRILLS = by_name(
+    Drill(
+        "example-shortener",
+        "its services, Redis and nodes of the store die, and its clock steps back: no code is given twice, and every code "
+        "resolves",
+        play,
+        2 * len(FAULTS),
+    )
+)

@@ -1,0 +1,157 @@
+"""Carries out one request to a running lab: it checks the names, starts what is missing, or passes on to actions.py."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from importlib import import_module
+from typing import Any
+
+from lab import actions, control
+from lab.actions import Refused
+from lab.examples import EXAMPLES, application_of
+from lab.members import Lab, Member
+from lab.servers import Server, meaning_of, with_dependencies
+from lab.starting import ASK_S, Start
+from tooling.plurals import listed
+from tooling.processes.child import ChildError
+from tooling.terminal import mini
+
+CUT_PATIENCE_S = 3.0
+"""How long `mini start` waits for a node that is isolated or lacks a majority.  It may need another command first."""
+
+
+async def carry_out(usual: Start, action: str, names: Sequence[str], details: Mapping[str, Any]) -> list[str]:
+    """Return lines that say what was done.  Raises Refused, ChildError, ProjectError, OSError.
+
+    usual      how the lab's first servers were started
+    details    `delay_ms` for the action "slow"; `ports`, `strict_ports`, `relays` and `example` for "up"
+    """
+    lab = usual.lab
+    lines = list[str]()
+    if action not in control.ACTIONS:
+        raise Refused(f"cannot {action}; can {', '.join(control.ACTIONS)}")
+    if not names and action != "heal":
+        raise Refused(f"cannot {action} without a name")
+    how = dict(details) if action == "up" else {}
+    example = how.pop("example", None)
+    start = replace(usual, say=lines.append, **how)
+
+    async with lab.busy:
+        _refuse_if_ending(lab)
+        if action in ("up", "start"):
+            await _grow(start, names, application_of(example) if example in EXAMPLES else [])
+        members = actions.named(lab, names or list(lab.servers))
+        running = [member for member in members if member.child.running]
+        match action:
+            case "cut":
+                return actions.cut(lab, members)
+            case "slow":
+                return actions.slow(lab, members, details.get("delay_ms"))
+            case "heal":
+                return actions.heal(lab, members)
+            case "wipe":
+                # It imports Kafka's client, for which neither `mini up` nor the relays on this loop should wait.
+                wiping = await asyncio.to_thread(import_module, "lab.wiping")
+                return list(await wiping.wipe(lab, members))
+            case "kill" | "stop" | "pause" | "resume":
+                if not running:
+                    raise Refused(f"{listed(names)}: {'does' if len(names) == 1 else 'do'} not run")
+                return await actions.SIGNALS[action](lab, running)
+            case "restart":
+                lines += await actions.stop(lab, running)
+            case "start" if running == members and not lines:
+                raise Refused(_why_nothing_starts(names, members))
+        _refuse_if_ending(lab)
+        dead = [member for member in members if not member.child.running]
+        for member in dead:
+            if lost := member.lost_ports():
+                advice = "end that program, or start the lab again to get another port"
+                raise Refused(f"{member.name}: another program has taken its port {lost[0]}; {advice}")
+        for member in dead:
+            lab.log.info("Started %s", member.name, extra={"event": "started"})
+            member.start()
+            if member.name in member.server.spare_names():
+                lab.added_mark(member.name).touch()
+
+    # The lock is free again, because these nodes may need a `start` or a `heal` of others to become ready.
+    await _until_ready(start, dead)
+    _refuse_if_ending(lab)
+    clusters = {member.links for member in dead}
+    for member in {each.server.name: each for each in lab.members.values() if each.links in clusters}.values():
+        if not member.links.sides and all(node.row()["state"] == "running" for node in lab.cluster_of(member)):
+            await start.form(member)  # its nodes answer CLUSTERDOWN for a moment
+    for member in dead:
+        obstacle = "" if member.ready else lab.obstacle_of(member)
+        lines.append(f"{member.name}: started" + (f", and waits {obstacle}{_advice(lab, member)}" if obstacle else ""))
+    return lines
+
+
+def _advice(lab: Lab, member: Member) -> str:
+    """Return advice that names the dead nodes whose start would help a member, or "" if there are none."""
+    dead = [node.name for node in lab.cluster_of(member) if not node.child.running]
+    return f"; start {' or '.join(dead)}" if dead and member.name not in member.links.sides else ""
+
+
+async def _grow(start: Start, names: Sequence[str], of_example: Sequence[Server]) -> None:
+    """Start the named servers that the lab does not have yet, and add the named further nodes to its clusters.
+
+    Only the project's own servers are on offer, and those of an example if `mini example` asks.
+    """
+    lab = start.lab
+    spare = {name: server for server in lab.servers.values() for name in server.spare_names()}
+    others = [
+        name for name in names if name not in {*lab.members, *spare} and not meaning_of(name, lab.servers.values())
+    ]
+    offered = [*lab.on_offer(), *of_example] if others else []
+    new = [each for each in with_dependencies(others, offered) if each.name not in lab.servers]
+
+    # Refuse before anything is started.
+    actions.named(lab, [name for name in others if not meaning_of(name, new)])
+    for name in lab.servers.keys() & names:
+        port = lab.members_of(name)[0].port
+        if start.strict_ports and start.ports.get(name, 0) not in (0, port):
+            raise Refused(f"{name}: has port {port} in this lab, and --strict-ports asks for {start.ports[name]}")
+
+    if new:
+        try:
+            await start.servers(new)
+        except (ChildError, OSError):
+            for server in new:
+                await start.remove(server.name)
+                del lab.servers[server.name]
+            raise
+    for name in names:
+        if name in spare and name not in lab.members:
+            start.add_node(spare[name], name)
+
+
+async def _until_ready(start: Start, members: Sequence[Member]) -> None:
+    """Wait until the members answer, and the nodes that have waited for them.  Raises ChildError.
+
+    For a member that may not be able to answer, the waiting soon goes on in the background.
+    """
+    lab = start.lab
+    now = asyncio.get_running_loop().time
+    waits = [asyncio.create_task(start.until_ready([member])) for member in members]
+    for wait in waits:  # the watch reports a late death
+        wait.add_done_callback(lambda done: done.cancelled() or done.exception())
+    clusters = {member.links for member in members if member.server.needs_majority}
+    nodes = [node for node in lab.members.values() if node.links in clusters]
+    isolated_deadline = now() + CUT_PATIENCE_S
+    for member, wait in zip(members, waits, strict=True):
+        while not wait.done() and (now() < isolated_deadline or not lab.obstacle_of(member)):
+            await asyncio.wait([wait], timeout=ASK_S)
+        if wait.done():
+            wait.result()
+    await start.until_ready([node for node in nodes if node.row()["state"] == "starting" and not lab.obstacle_of(node)])
+
+
+def _why_nothing_starts(names: Sequence[str], members: Sequence[Member]) -> str:
+    if paused := [member.name for member in members if member.child.state == "paused"]:
+        return f"{listed(paused)}: paused; `{mini()} resume {' '.join(paused)}` ends that"
+    return f"{listed(names)}: {'runs' if len(names) == 1 else 'run'} already"
+
+
+def _refuse_if_ending(lab: Lab) -> None:
+    if lab.ending.is_set():
+        raise Refused("`mini up` is stopping")

@@ -1,0 +1,284 @@
+"""The traffic of a running lab: steady requests to each server, and a check that no acknowledged write was lost.
+
+    Traffic ── a Flow for each server ── its lanes: each sends a numbered order, and repeats it until it is acknowledged
+                                      └─ its Ledger: which orders must be in the server, and which are lost or duplicated
+
+The traffic runs as tasks on the supervisor's loop.  It keeps all its data under one name, such as `traffic-3fa9c1`.  That
+name is drawn at random once for each lab, so no user has data under it.
+
+A setting (knobs.py) changes how the traffic uses a server.  An experiment (loops/) shows its effect in a fault.
+Each of its rounds (round.py) has a flow of its own, whose data has the name `traffic-3fa9c1-round`.
+
+Next: flow.py sends and checks, ledger.py keeps the accounts, and client.py says what the file of each server provides.
+status.py describes the requests and the JSON.
+"""
+
+import asyncio
+import logging
+import re
+import secrets
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from chaos.frame import cancel
+from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
+from lab.traffic.client import Row
+from lab.traffic.flow import Flow, Pace
+from lab.traffic.harm import harm_of
+from lab.traffic.knobs import valid_positions
+from lab.traffic.loops import Loop
+from lab.traffic.round import Round
+from lab.traffic.stage import Act, Stage
+from lab.traffic.status import Results, knob_status, loop_status
+
+VERBS = ("start", "stop", "status", "check", "remove", "round", "cancel")
+DETAILS = {"start": {"knobs"}, "round": {"loop", "position"}}
+"""What a request may say besides its verb."""
+NAME_FILE = "traffic.name"
+ORDERS_EACH_RUN = 10**9
+ORDERS_EACH_ROUND = 10**6
+KEPT_IN_ROUND = 4000  # a check must not delete the orders that the last snapshot shows
+JOIN_S = 0.5
+
+
+class Traffic:
+    """The traffic of the lab in the folder `data`.
+
+    rows    returns the current rows of `mini ps`
+    act     carries out the faults of the experiments
+    log     writes the events of those faults that affect no node
+    """
+
+    def __init__(
+        self,
+        data: Path,
+        rows: Callable[[], list[Row]],
+        pace: Pace | None = None,
+        act: Act | None = None,
+        log: logging.Logger | None = None,
+    ) -> None:
+        self._file = data / NAME_FILE
+        self._rows = rows
+        self._pace = pace or Pace()
+        self._act = act
+        self._data = data
+        self._log = log
+        self._name, self._run, self._has_earlier_run = "", 0, self._file.exists()
+        self._flows: dict[str, Flow] = {}
+        self._knobs: dict[str, str] = {}  # those that are not at their defaults
+        self._round: Round | None = None
+        self._rounds = 0
+        self._has_sent_since_round = False
+        self._results: Results = {}
+        self._unfinished: Results = {}
+        self._sending: asyncio.Task[None] | None = None
+        self._busy = asyncio.Lock()
+
+    def status(self) -> dict[str, Any]:
+        """Return the figures of each server, the settings and the experiments, as JSON data.  status.py describes it."""
+        self._keep_result()
+        return {
+            "running": self._sending is not None,
+            "name": self._name or None,
+            "earlier_run": self._has_earlier_run,
+            "servers": {server: flow.status() for server, flow in self._flows.items()},
+            "knobs": [knob_status(knob, self._knobs) for knob in all_knobs().values()],
+            "loops": [
+                loop_status(loop, self._results, self._unfinished, self._obstacle_of(loop))
+                for loop in all_loops().values()
+            ],
+            "round": self._round and self._round.status(),
+            "round_is_latest": self._round_is_latest(),
+        }
+
+    def _round_is_latest(self) -> bool:
+        """Return whether a round runs, or has ended with no steady traffic after it."""
+        if self._round is None:
+            return False
+        return self._round.is_running or (self._sending is None and not self._has_sent_since_round)
+
+    def notice_faults(self) -> None:
+        """Withdraw the verdicts about servers in which a fault has begun or ended."""
+        for flow in self._flows.values():
+            flow.notice_faults()
+
+    async def act(self, verb: str, **details: Any) -> dict[str, Any]:
+        """Carry out one of VERBS, and return the status.  Raises ValueError, and OSError if the work cannot be done."""
+        if verb not in VERBS:
+            raise ValueError(f"the traffic cannot {verb!r}; it can {', '.join(VERBS)}")
+        if unknown := details.keys() - DETAILS.get(verb, set()):
+            raise ValueError(f"the traffic's {verb} takes no {min(unknown)!r}")
+        if not all_loops.cache_info().currsize:  # the imports would hold up the relays
+            await asyncio.to_thread(lambda: (all_knobs(), all_loops()))
+        if verb != "status":
+            async with self._busy:
+                await getattr(self, verb)(**details)
+        return self.status()
+
+    async def answer(self, verb: str, details: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Carry out one of VERBS for the control socket, and return its answer."""
+        try:
+            return {"ok": True, "text": "", "traffic": await self.act(verb, **(details or {}))}
+        except (ValueError, OSError) as error:
+            return {"ok": False, "text": str(error), "traffic": self.status()}
+
+    async def start(self, knobs: object = None) -> None:
+        """Begin to send, or go on after a stop.  If `knobs` are given, all others return to their defaults."""
+        wanted = self._knobs if knobs is None else valid_positions(knobs, all_knobs().values())
+        if wanted != self._knobs:
+            if self._round and self._round.is_running:
+                raise ValueError("no setting can be changed while a round runs")
+            await self.stop()
+        if self._sending is None:
+            self._knobs = wanted
+            self._add_flows()
+            for flow in self._flows.values():
+                flow.knobs = wanted
+            self._sending = asyncio.create_task(self._send())
+
+    async def stop(self) -> None:
+        """Stop sending, and restore the settings.  The figures and the data stay.  Raises OSError."""
+        if self._sending is not None:
+            await cancel([self._sending])
+            self._sending = None
+            self._has_sent_since_round = not (self._round and self._round.is_running)
+            self._knobs = {}
+        errors = await asyncio.gather(*(flow.turn_back() for flow in self._flows.values()))
+        if left := [f"{server} ({error})" for server, error in zip(self._flows, errors, strict=True) if error]:
+            raise OSError(
+                f"a setting is not yet restored in {', '.join(left)}; stop the traffic again when all nodes answer"
+            )
+
+    async def close(self) -> None:
+        """End the round and the traffic, because the lab ends."""
+        if self._round:
+            await self._round.cancel(lab_ends=True)
+        with suppress(OSError):
+            await self.stop()
+
+    async def check(self) -> None:
+        """Read everything back from all servers at once."""
+        await asyncio.gather(*(flow.check() for flow in self._flows.values()))
+
+    async def remove(self) -> None:
+        """Stop, and delete the traffic's data, also that of earlier runs of the lab.  Raises OSError if some is left."""
+        if self._round:
+            await self._round.cancel()
+        await self.stop()
+        if self._file.exists():
+            self._add_flows(also_starting=True)
+        with_loops = self._flows.keys() & {loop.knob.server for loop in all_loops().values()}
+        flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_loops)]
+        self._flows = {}
+        self._name = ""
+        self._has_earlier_run = False
+        self._round = None
+        self._results = {}
+        self._unfinished = {}
+        errors = await asyncio.gather(*(flow.remove() for _, flow in flows))
+        if left := {server: f"{server} ({error})" for (server, _), error in zip(flows, errors, strict=True) if error}:
+            raise OSError(
+                f"the traffic's data is still in {', '.join(left.values())}; remove it again when all nodes answer"
+            )
+
+    # Experiments
+
+    async def round(self, loop: object = None, position: object = None) -> None:
+        """Begin a round of the experiment with that name, and return at once.  Raises ValueError if it cannot run now."""
+        if not isinstance(loop, str) or loop not in all_loops():
+            raise ValueError(f"no experiment is called {loop!r}; there is {', '.join(all_loops())}")
+        chosen = all_loops()[loop]
+        if not isinstance(position, str) or position not in chosen.positions:
+            raise ValueError(f"the experiment {loop} has no value {position!r}; it has {', '.join(chosen.positions)}")
+        if (obstacle := self._obstacle_of(chosen)) or self._act is None:
+            raise ValueError(f"the experiment {loop} cannot run now: {obstacle or 'this traffic cannot cause faults'}")
+        if not self._name:
+            self._begin_run()
+        self._keep_result()
+        self._rounds += 1
+        flow = self._round_flow(chosen.knob.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
+        flow.knobs = valid_positions({chosen.knob.name: position}, [chosen.knob])
+        stage = Stage(flow, partial(self._watched, chosen.knob.server), self._act, self._data, self._log)
+        self._round = Round(chosen, position, stage)
+        self._has_sent_since_round = False
+
+    async def cancel(self) -> None:
+        """End the round early, and return when all is restored.  Raises ValueError if no round runs."""
+        if not (self._round and self._round.is_running):
+            raise ValueError("no round runs")
+        await self._round.cancel()
+
+    def _obstacle_of(self, loop: Loop) -> str:
+        """Return why a round of an experiment cannot begin now, or "" if it can."""
+        knob = loop.knob
+        if self._round and self._round.is_running:
+            return f"a round of {self._round.loop.name} runs"
+        if not self._nodes(knob.server):
+            return f"{knob.server} is not in this lab"
+        for server, needed in loop.nodes_min.items():
+            if (present := len(self._nodes(server))) < needed:
+                return f"it needs {needed} nodes of {server}, and this lab has {present}"
+        if knob.whole_server and knob.name in self._knobs:
+            return f"the traffic has changed the setting {knob.name} for the whole server"
+        return harm_of(self._watched(knob.server))
+
+    def _keep_result(self) -> None:
+        """Record how the last round has ended.  Only a new result replaces an earlier one."""
+        if (last := self._round) and not last.is_running:
+            key = last.loop.name, last.position
+            if last.result:
+                self._results[key] = last.result
+                self._unfinished.pop(key, None)
+            else:
+                self._unfinished[key] = {"text": last.status()["text"]}
+
+    def _round_flow(self, server: str, pace: Pace) -> Flow:
+        first = self._run * ORDERS_EACH_RUN + self._rounds * ORDERS_EACH_ROUND
+        return self._flow(server, f"{self._name}-round", first, pace)
+
+    # Flows
+
+    async def _send(self) -> None:
+        """Run the flow of each server, including the servers that are added to the lab later."""
+        running: set[str] = set()
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                for server in self._flows.keys() - running:
+                    running.add(server)
+                    tasks.create_task(self._flows[server].run())
+                await asyncio.sleep(JOIN_S)
+                self._add_flows()
+
+    def _add_flows(self, also_starting: bool = False) -> None:
+        """Make a flow for each server that has none.  Usually, a server that is still starting gets its flow later."""
+        if not self._name:
+            self._begin_run()
+        for server in CLIENTS:
+            is_there = any(also_starting or node["state"] != "starting" for node in self._nodes(server))
+            if server not in self._flows and is_there:
+                self._flows[server] = self._flow(server, self._name, self._run * ORDERS_EACH_RUN, self._pace)
+                self._flows[server].knobs = self._knobs
+
+    def _flow(self, server: str, name: str, first: int, pace: Pace) -> Flow:
+        return Flow(client_of(server), name, partial(self._nodes, server), first, pace, partial(self._watched, server))
+
+    def _watched(self, server: str) -> list[Row]:
+        """Return the nodes of a server, and then those of the servers that it needs."""
+        return [row for each in (server, *client_of(server).BESIDE) for row in self._nodes(each)]
+
+    def _nodes(self, server: str) -> list[Row]:
+        """Return the nodes of a server, without those that have left its cluster."""
+        return [row for row in self._rows() if row["server"] == server and not row.get("left")]
+
+    def _begin_run(self) -> None:
+        """Read or draw the traffic's name, and count this run.  Its orders get higher numbers than all earlier ones."""
+        text = self._file.read_text(errors="replace") if self._file.exists() else ""
+        known = re.fullmatch(r"(traffic-[0-9a-f]{6}) (\d{1,6})\n", text)
+        name, run = (known[1], int(known[2]) + 1) if known else (f"traffic-{secrets.token_hex(3)}", 0)
+        self._file.write_text(f"{name} {run}\n")
+        self._name = name
+        self._run = run

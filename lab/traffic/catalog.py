@@ -1,0 +1,41 @@
+"""Finds the client, the settings and the experiments of each server.  Their modules are imported lazily."""
+
+from functools import cache
+from importlib import import_module
+
+from lab.traffic.client import Client
+from lab.traffic.knobs import Knob
+from lab.traffic.loops import Loop
+
+CLIENTS = {
+    "redis": "lab.traffic.redis.Redis",
+    "kafka": "lab.traffic.kafka.Kafka",
+    "rabbit": "lab.traffic.rabbit.Rabbit",
+    "kv": "lab.traffic.kv.KeyValueStore",
+    "ratelimit": "lab.traffic.ratelimit.RateLimiter",
+    "lb": "lab.traffic.lb.LoadBalancer",
+    "redis-ha": "lab.traffic.redis_ha.RedisWithSentinels",
+    "redis-cluster": "lab.traffic.redis_cluster.RedisCluster",
+    "rabbit-cluster": "lab.traffic.rabbit_cluster.RabbitCluster",
+}
+"""The client of each server."""
+LOOP_MODULES = ("kafka", "redis_ha", "rabbit", "kv", "lb", "ratelimit")
+
+
+def client_of(server: str) -> type[Client]:
+    """Return the class of a server's client."""
+    module, _, name = CLIENTS[server].rpartition(".")
+    kind: type[Client] = getattr(import_module(module), name)
+    return kind
+
+
+@cache
+def all_knobs() -> dict[str, Knob]:
+    """Return the settings of all clients by their names."""
+    return {knob.name: knob for server in CLIENTS for knob in client_of(server).KNOBS}
+
+
+@cache
+def all_loops() -> dict[str, Loop]:
+    """Return the experiments of all servers by their names."""
+    return {loop.name: loop for name in LOOP_MODULES for loop in import_module(f"lab.traffic.loops.{name}").LOOPS}

@@ -1,0 +1,77 @@
+"""The experiments of the load balancer."""
+
+from lab.traffic.flow import Pace
+from lab.traffic.lb import RETRIES, LoadBalancer
+from lab.traffic.loops import Loop
+from lab.traffic.snapshots import Holder, take_snapshot
+from lab.traffic.stage import Spoiled, Stage
+
+VICTIM = "demo-1"
+USERS = 8
+WAITING = 3
+"""The backend is killed when it holds so many requests.  The steady traffic has two at most, so one is the round's."""
+
+
+async def waiting(stage: Stage) -> list[Holder]:
+    """Return the requests that have no response yet."""
+    return [Holder("clients", "waiting for a response", set(stage.flow.ledger.pending))]
+
+
+async def require_demo_backends(stage: Stage) -> None:
+    """Raise Spoiled unless lb has just the demo backends.  The round's POSTs must reach no service of the user's."""
+    demos = {node["address"]: node["name"] for node in stage.nodes() if node["server"] == "demo"}
+    async with stage.client(LoadBalancer) as balancer:
+        names = [demos.get(backend["address"], backend["address"]) for backend in await balancer.backends()]
+    if VICTIM not in names:
+        raise Spoiled(f"{VICTIM} is not a backend of lb")
+    if others := [name for name in names if name not in demos.values()]:
+        raise Spoiled(f"it sends POSTs, and lb's backend {others[0]} is no demo backend")
+
+
+async def kill_a_busy_backend(stage: Stage) -> None:
+    """Kill a backend that holds requests.  An idle one would harm nobody, since lb repeats every failed connect."""
+    address = next((node["address"] for node in stage.nodes() if node["name"] == VICTIM), None)
+
+    async def requests_held() -> list[int]:
+        async with stage.client(LoadBalancer) as balancer:
+            return [backend["active"] for backend in await balancer.backends() if backend["address"] == address]
+
+    async def is_busy() -> bool:
+        return sum(await requests_held()) >= WAITING
+
+    async def retries() -> int:
+        async with stage.client(LoadBalancer) as balancer:
+            return sum(pool["retries"] for pool in await balancer.pools())
+
+    await stage.do("pause", VICTIM)
+    await stage.until(is_busy, f"{VICTIM} holds {WAITING} requests")
+    before = await retries()
+    await take_snapshot(stage, "during", waiting)
+    await stage.do("kill", VICTIM)
+    await stage.hold(2, "The other backends serve the users.")
+    stage.flow.counts["retries"] = await retries() - before
+
+
+LOOPS = (
+    Loop(
+        name="lb-retries",
+        title="Kill a busy backend",
+        question="A backend dies while it holds some requests, and the others are healthy.  How many users see an error?",
+        knob=RETRIES,
+        positions=("off", "on"),
+        fault=f"{VICTIM} is frozen until it holds some requests, and then it is killed.",
+        play=kill_a_busy_backend,
+        measure="failed",
+        unit="users see an error",
+        also=("retries", "requests are retried by lb"),
+        holders=waiting,
+        legend="Red requests wait in the frozen backend, and fail with it.  lb retries a failed connect even for a POST.",
+        lesson="A health check saves only the later requests.  Those that the backend holds need a retry.  lb retries a "
+        "GET on another backend.  It answers a POST with 502, because the dead backend may have executed it.",
+        chapter="learn/3-lb.md#which-failures-a-retry-can-hide",
+        seconds=6,
+        nodes_min={"demo": 2},
+        check=require_demo_backends,
+        pace=Pace(rate=60, lanes=USERS, patience_s=30, first_patience_s=30),  # no user gives up before the kill
+    ),
+)

@@ -1,0 +1,51 @@
+"""The experiments of the rate limiter."""
+
+from lab.traffic.loops import Loop
+from lab.traffic.ratelimit import ON_FAILURE, RateLimiter
+from lab.traffic.snapshots import Holder
+from lab.traffic.stage import Stage
+
+
+async def decisions(stage: Stage) -> list[Holder]:
+    """Return the requests that the limiter has allowed, and those that it has denied with 429."""
+    return [Holder("ratelimit", event, stage.flow.ledger.noted(event)) for event in ("allowed", "denied with 429")]
+
+
+async def kill_the_store(stage: Stage) -> None:
+    """Count the answers from the moment at which the limiter misses its store.  Earlier ones may still be on their way."""
+
+    async def is_missed() -> bool:
+        async with stage.client(RateLimiter) as limiter:
+            return bool(await limiter.unsettled())
+
+    ledger = stage.flow.ledger
+    await stage.do("kill", "redis")
+    await stage.until(is_missed, "the limiter notices that its store is down")
+    before = set(ledger.noted("allowed"))
+    await stage.hold(3, "The limiter decides without its store.")
+    passed = set(ledger.noted("allowed")) - before
+    stage.flow.counts["passed"] = len(passed)
+    ledger.note("passed", *passed)
+
+
+LOOPS = (
+    Loop(
+        name="ratelimit-store",
+        title="Kill its store",
+        question="The limiter cannot count, because its Redis is dead.  How many requests pass?",
+        knob=ON_FAILURE,
+        positions=("open", "closed"),
+        fault="Redis is killed, and stays dead for 3 s.",
+        play=kill_the_store,
+        measure="passed",
+        unit="requests pass without being counted",
+        holders=decisions,
+        legend="Red requests pass while Redis is dead.  A 503 is retried.  "
+        "A 429 comes only while Redis runs, and each round has its own rules.",
+        also=("failed", "requests are refused with 503"),
+        lesson="A rule that fails open lets everybody pass, also an attacker.  A rule that fails closed lets nobody pass, "
+        "not even an honest user.  Neither is right for every limit, so each rule chooses.",
+        chapter="learn/2-ratelimit.md#the-store-dies",
+        seconds=8,
+    ),
+)

@@ -1,0 +1,88 @@
+"""The requests that the traffic takes, and the JSON of its status.  All times are in seconds since 1970.
+
+The dashboard posts these to /TOKEN/act.  On the control socket, the further fields are in "details".  A refusal has
+"ok": false, and its reason in "text".
+
+    {"do": "traffic", "name": "round", "loop": "kafka-acks", "position": "1"}    begins a round, and returns at once
+    {"do": "traffic", "name": "cancel"}                          ends the round, and returns when all is restored
+    {"do": "traffic", "name": "start", "knobs": {"acks": "1"}}   also while it runs; other knobs go to their defaults
+    {"do": "traffic", "name": "start"}                           likewise "stop", "status", "check" and "remove"
+
+The status, in which a knob is a setting, a position is its value, and a loop is an experiment:
+
+    running, name      whether the steady traffic runs, and the name of its data
+    earlier_run        whether an earlier run of the lab had traffic, which cannot be checked any more
+    servers            for each server, the FIGURES of the steady traffic
+    knobs              a list of {name, server, positions, default, setting, whole_server, position}
+    loops              a list of LOOP
+    round              null, or the ROUND that runs or has run last
+    round_is_latest    whether that round runs, or has ended with no steady traffic after it
+
+    FIGURES  acknowledged, failed, limited, doubled, outage_s, longest_outage_s, error
+             lost         what all checks have proved so far, also the automatic ones; null if nothing is stored.
+                          0 means "nothing is lost" only if the verdict of `check` is "ok"
+             rate         a list of [second, acknowledged, failed]
+             lost_at      a list of [second, how many of the orders that were acknowledged in it are lost]
+             counts       further figures of this server, by their names
+             check        null if there is no verdict about the present, or {time, verdict, text, acknowledged, found,
+                          retired, newer, lost, lost_numbers, doubled, unreadable}; verdict.py lists the verdicts
+             withdrawn    whether `check` is null because a fault has begun or ended since the last verdict
+
+    LOOP     name, server, title, question, knob, positions, fault, measure, unit, lesson, chapter, seconds
+             legend       how to read its snapshots
+             also         null, or a second measure and its unit
+             setting, whole_server    those of its knob
+             obstacle     why no round can begin now, or ""
+             results      for each position that has one: {value, text, time, fault_from, fault_to, acknowledged,
+                          failed, lost, doubled, rate, lost_at, longest_outage_s, also, units, snapshots, marked}.
+                          `value` and `also` are the measured numbers, and `units` the words that follow them.
+                          `snapshots` has a list of HOLDER for before, during and after.  `marked` is like `copies`,
+                          for the orders that `value` counts
+             unfinished   for each position whose last round was cancelled or has failed: {text}
+             as_promised  null until both results are there; then whether the first position has measured more
+
+    HOLDER   name, note
+             node         null, or {state, killed, cut} at that moment
+             copies       a text with a digit for each order: how often the holder has it; null if that is unknown
+
+    ROUND    loop, server, position, running, began, ended
+             phase        prepare, fault, restore, settle or read; at the end done, cancelled or failed
+             text         a sentence about what happens now; at the end the result, or why there is none
+             data         the name of the round's own topic, bucket and so on
+             figures      the FIGURES of the round's own traffic
+"""
+
+from collections.abc import Mapping
+from dataclasses import asdict
+from typing import Any
+
+from lab.traffic.knobs import Knob
+from lab.traffic.loops import Loop
+
+Results = dict[tuple[str, str], dict[str, Any]]
+"""The result of the last round for each name of an experiment and each position."""
+COPIED = ("name", "title", "question", "positions", "fault", "measure", "unit", "lesson", "chapter", "seconds")
+
+
+def knob_status(knob: Knob, positions: Mapping[str, str]) -> dict[str, Any]:
+    """Return a setting as plain JSON data.  `positions` has the values that are not defaults."""
+    return asdict(knob) | {"position": positions.get(knob.name, knob.default)}
+
+
+def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
+    """Return an experiment and its results as plain JSON data."""
+    own = {position: results[loop.name, position] for position in loop.positions if (loop.name, position) in results}
+    values = [result["value"] for result in own.values()]
+    return {
+        **{field: getattr(loop, field) for field in COPIED},
+        "server": loop.knob.server,
+        "knob": loop.knob.name,
+        "setting": loop.knob.setting,
+        "whole_server": loop.knob.whole_server,
+        "legend": loop.legend,
+        "also": loop.also,
+        "obstacle": obstacle,
+        "results": own,
+        "unfinished": {position: each for (name, position), each in unfinished.items() if name == loop.name},
+        "as_promised": values[0] > values[1] if len(values) == 2 else None,
+    }

@@ -1,1 +1,0 @@
-"""`mini up`: the supervisor, its control socket, and what it prints."""

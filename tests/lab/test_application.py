@@ -1,0 +1,315 @@
+"""The user's own processes as nodes of the lab, and the balancer with the project's own lb.toml."""
+
+import asyncio
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from dataclasses import replace
+from pathlib import Path
+from urllib.request import ProxyHandler, build_opener
+
+import psutil
+import pytest
+
+from lab import control
+from lab.examples import EXAMPLES, SOURCES, application_of
+from lab.project import ProjectError, read_project
+from lab.servers import with_dependencies
+from lab.supervisor import Supervisor
+from mini_infra.testing import ServerError
+from tests.waiting import until
+from tooling.processes.child import environment, our_program
+
+WEB = """
+import json, os, sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = json.dumps({**os.environ, "folder": os.getcwd(), "words": sys.argv[2:]}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self):
+        open("posted", "w").close()
+
+HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+PARENT = """
+import os, subprocess, time
+plain = subprocess.Popen(["sleep", "600"])
+without_variables = subprocess.Popen(["sleep", "600"], env={"PATH": os.defpath})
+in_own_session = subprocess.Popen(["sleep", "600"], start_new_session=True)
+time.sleep(600)
+"""
+LB_TOML = """
+[server]
+store = "redis://127.0.0.1:{redis.port}"  # not {nothing.port}, and not 127.0.0.1:6379
+
+[[listeners]]
+listen = "{lb.port}"
+pool = "web"
+
+[pools.web]
+backends = ["127.0.0.1:{web-1.port}", "127.0.0.1:{web-2.port}"]
+"""
+UP = "up -d --port page=0"
+UP_SHOP = f"{UP} --port redis=0 --port lb=0"
+
+
+def command(name, *words, more=""):
+    return f'[{name}]\nkind = "command"\ncommand = {json.dumps([sys.executable, *words])}\n{more}\n'
+
+
+def write_shop(folder):
+    web = command("web", "web.py", "{port}", "$HOME; {redis.port}", more="nodes = 2")
+    (folder / "mini.toml").write_text(f'[redis]\n{web}[lb]\nconfig = "lb.toml"\n')
+    (folder / "lb.toml").write_text(LB_TOML)
+    (folder / "web.py").write_text(WEB)
+
+
+def get(url):
+    with build_opener(ProxyHandler({})).open(url, timeout=30) as response:
+        return json.load(response)
+
+
+def has_ended(process):
+    try:
+        return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+
+
+# Reading
+
+
+@pytest.mark.parametrize(
+    ("table", "message"),
+    [
+        ("", "needs a `command`"),
+        ('command = ""', "expected a program"),
+        ("command = [1]", "expected text"),
+        ('command = "a \'b"', "No closing quotation"),
+        ('command = "a && b"', "no shell runs it, so `&&`"),
+        ('command = "A=1 b"', "begin with `env`"),
+        ('command = "a\\u0000"', "NUL"),
+        ('command = "a {reddis.port}"', "do you mean {redis.port}"),
+        ('command = "a {web.port}"', "{web.port} is no port"),
+        ('command = "a localhost:6379"\n[redis]', "write {redis.port}"),
+        ('command = "a"\nnodes = 2\n[web-2]\nkind = "redis"', "choose another name"),
+        ('command = "a"\n[kafka-2]\nkind = "command"\ncommand = "a"', "choose another name"),
+        ('command = "a"\n["a/b"]\nkind = "command"\ncommand = "a"', "choose another name"),
+    ],
+)
+def test_a_wrong_command_is_refused_with_its_line(tmp_path, table, message):
+    (tmp_path / "mini.toml").write_text(f'[web]\nkind = "command"\n{table}\n')
+    with pytest.raises(ProjectError, match=r"mini.toml, line \d") as refusal:
+        read_project(tmp_path / "mini.toml")
+    assert message in str(refusal.value)
+
+
+def test_a_text_is_split_into_words_and_its_quotes_hold(tmp_path):
+    (tmp_path / "mini.toml").write_text("""[web]\nkind = "command"\ncommand = "a 'b c' '|' --d='e > f'"\n""")
+    (web,) = with_dependencies(["web"], read_project(tmp_path / "mini.toml").servers)
+    assert web.program.words == ("a", "b c", "|", "--d=e > f")
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong", "message"),
+    [
+        ('pool = "web"', 'pool = "wbe"', "lb.toml, line 7"),
+        ("{web-2.port}", "{web-3.port}", "{web-3.port} is no port"),
+        ("{redis.port}", "6379", "write {redis.port}"),
+        ('"{lb.port}"', "8080", 'write listen = "{lb.port}"'),
+    ],
+)
+def test_a_mistake_in_lb_toml_is_refused_by_a_dry_run(mini, tmp_path, right, wrong, message):
+    write_shop(tmp_path)
+    assert "[web]" in mini("run --dry-run")
+    (tmp_path / "lb.toml").write_text(LB_TOML.replace(right, wrong))
+    assert message in mini.refusal("run --dry-run")
+
+
+def test_the_file_of_another_user_runs_no_command(mini, tmp_path, monkeypatch):
+    (tmp_path / "mini.toml").write_text(command("worker", "-c", "open('ran', 'w')"))
+    monkeypatch.setattr(os, "getuid", lambda: tmp_path.stat().st_uid + 1)
+    assert "belongs to another user" in mini.refusal(UP)
+    assert [path.name for path in tmp_path.iterdir()] == ["mini.toml"]
+
+
+def test_an_example_on_a_server_of_the_users_starts_none_and_gets_no_address_as_an_argument():
+    (chat,) = (server for server in application_of("chat", {"redis": "redis://:secret@host"}) if server.program)
+    assert chat.beside == ()
+    assert chat.program.variables["REDIS_URL"] == "redis://:secret@host"
+    assert "secret" not in " ".join(chat.program.words)
+
+
+def test_each_folder_of_the_examples_is_listed():
+    assert sorted(EXAMPLES) == sorted(file.parent.name for file in SOURCES.glob("*/mini.toml"))
+
+
+# Running
+
+
+@pytest.mark.slow
+def test_two_labs_of_a_project_each_have_their_own_service_behind_their_own_balancer(mini, tmp_path, monkeypatch):
+    write_shop(tmp_path)
+    (tmp_path / "below").mkdir()
+    monkeypatch.chdir(tmp_path / "below")
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    for data in (tmp_path / "one", tmp_path / "two"):
+        rows = mini.rows(f"{UP_SHOP} --data {data}")
+        assert sorted(rows) == ["lb", "redis", "web-1", "web-2"]
+        answers = [get(rows["lb"]["url"]) for _ in range(2)]
+        assert {each["MINI_NODE"] for each in answers} == {"web-1", "web-2"}
+        for each in answers:
+            assert (each["REDIS_URL"], each["LB_URL"]) == (rows["redis"]["url"], rows["lb"]["url"])
+            assert (each["MINI_DATA"], each["folder"]) == (str(data), str(tmp_path))
+            assert each["words"] == [f"$HOME; {rows['redis']['port']}"]
+            assert "PYTHONPATH" not in each
+        monkeypatch.setenv("REDIS_URL", rows["redis"]["url"])  # as after `eval "$(mini env)"`
+    assert (tmp_path / "lb.toml").read_text() == LB_TOML
+
+    monkeypatch.setenv("MINI_DATA", str(data))
+    mini("kill web-1")
+    assert {get(rows["lb"]["url"])["MINI_NODE"] for _ in range(2)} == {"web-2"}
+    mini("start web-1")
+    assert "GET /" in mini("logs web")
+    assert "no server is called" in mini.refusal("start chat-lb")  # the dashboard sends the same request
+    assert "needs 2 nodes of demo" in mini.refusal("experiment lb-retries")
+
+    (tmp_path / "lb.toml").write_text(LB_TOML.replace(', "127.0.0.1:{web-2.port}"', ""))
+    mini("lb reload")
+    until(lambda: {get(rows["lb"]["url"])["MINI_NODE"] for _ in range(4)} == {"web-1"})
+
+
+@pytest.mark.slow
+def test_an_experiment_sends_nothing_to_a_service_of_the_users_although_the_demo_backends_run(mini, tmp_path):
+    write_shop(tmp_path)
+    with open("mini.toml", "a") as file:
+        file.write("[demo]\n")
+    mini(f"{UP_SHOP} --port demo=0")
+    assert "demo-1 is not a backend of lb" in mini.run("experiment lb-retries").output
+    assert not Path("posted").exists()
+
+
+@pytest.mark.slow
+def test_the_children_of_a_command_share_its_fate(mini, tmp_path):
+    (tmp_path / "mini.toml").write_text(command("worker", "-c", PARENT))
+
+    def family():
+        parent = psutil.Process(mini.rows()["worker"]["pid"])
+        until(lambda: [child.name() for child in parent.children()] == ["sleep"] * 3)
+        return [parent, *parent.children()]
+
+    mini(UP)
+    assert mini.rows()["worker"]["port"] is None
+    for verb in ("kill", "stop"):
+        processes = family()
+        mini(f"{verb} worker")
+        assert all(map(has_ended, processes))
+        mini("start worker")
+
+    processes = family()
+    processes[0].kill()  # the program ends by itself
+    until(lambda: all(map(has_ended, processes)))
+    mini("start worker")
+
+    processes = family()
+    mini("pause worker")
+    until(lambda: all(each.status() == psutil.STATUS_STOPPED for each in processes))
+    os.kill(control.ask(tmp_path / "data", "ps")["pid"], signal.SIGKILL)
+    until(lambda: all(map(has_ended, processes)))
+
+
+@pytest.mark.slow
+def test_a_command_behind_a_shell_finishes_its_shutdown_while_the_servers_still_run(mini, tmp_path):
+    (tmp_path / "worker.py").write_text(
+        "import os, signal, socket, time\n"
+        "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])\n"
+        "open('waits', 'w').close()\n"
+        "signal.sigwait([signal.SIGTERM])\n"
+        "time.sleep(0.5)\n"
+        "socket.create_connection(('127.0.0.1', int(os.environ['REDIS_PORT'])))\n"
+        "print('has reached redis')\n"
+    )
+    words = json.dumps(["sh", "-c", '"$0" worker.py; true', sys.executable])
+    (tmp_path / "mini.toml").write_text(f'[redis]\n[worker]\nkind = "command"\ncommand = {words}\n')
+    mini(f"{UP} --port redis=0")
+    until(Path("waits").exists)
+    mini("down")
+    assert "has reached redis" in mini("logs worker")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (["./absent"], "web cannot be started: ./absent: No such file or directory"),
+        (["sh", "-c", "echo oh dear; exit 2", "{port}"], "web ended with exit code 2\noh dear"),
+        (["sh", "-c", "echo done"], "web ended with exit code 0\ndone"),
+        (["sh", "-c", "echo hm; sleep 600", "{port}"], "web runs, but does not listen on 127.0.0.1:"),
+    ],
+)
+def test_a_command_that_does_not_start_is_named_with_the_end_of_its_log(tmp_path, words, message):
+    (tmp_path / "mini.toml").write_text(f'[web]\nkind = "command"\ncommand = {json.dumps(words)}\n')
+    (web,) = with_dependencies(["web"], read_project(tmp_path / "mini.toml").servers)
+    if "listen" in message:
+        web = replace(web, start_deadline_s=0.2)
+    said = []
+    (tmp_path / "data").mkdir()
+    assert asyncio.run(Supervisor(tmp_path / "data", [web], say=said.append).run()) == 1
+    assert message in "\n".join(said)
+
+
+@pytest.mark.slow
+def test_a_lab_keeps_its_ports_while_they_are_free(mini, tmp_path):
+    (tmp_path / "web.py").write_text(WEB)
+    (tmp_path / "mini.toml").write_text(command("web", "web.py", "{port}"))
+
+    def port_of_a_start():
+        port = mini.rows(UP)["web"]["port"]
+        mini("down")
+        return port
+
+    first = port_of_a_start()
+    assert port_of_a_start() == first
+    with socket.create_server(("127.0.0.1", first)):
+        second = port_of_a_start()
+    assert second != first
+    assert port_of_a_start() == second
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("verb", ["run", "trace --no-browser"])
+def test_a_run_and_a_trace_start_the_same_file(tmp_path, verb):
+    write_shop(tmp_path)
+    client = ["sh", "-c", 'mini kill web-1 && curl -s --noproxy "*" "$LB_URL"']
+    words = our_program("cli.main", *verb.split(), "--port=redis=0", "--port=lb=0", "--", *client)
+    ran = subprocess.run(words, cwd=tmp_path, env=environment(), capture_output=True, text=True, timeout=120)
+    assert ran.returncode == 0, ran.stderr
+    assert '"MINI_NODE": "web-2"' in ran.stdout
+
+
+@pytest.mark.slow
+def test_the_fixture_takes_the_same_lb_toml(mini, tmp_path, mini_lb):
+    write_shop(tmp_path)
+    ports = {name: row["port"] for name, row in mini.rows(f"{UP} --port redis=0 web").items()}
+    balancer = mini_lb(config="lb.toml", ports=ports)
+    assert {get(balancer.url)["MINI_NODE"] for _ in range(2)} == {"web-1", "web-2"}
+    with pytest.raises(ServerError, match=r"has \{web-2.port\}; give each port"):
+        mini_lb(config="lb.toml", ports={"redis": 1, "web-1": 2})
+
+
+@pytest.mark.slow
+def test_a_copy_of_an_example_runs_under_any_name(mini, tmp_path, monkeypatch):
+    shutil.copytree(SOURCES / "chat", tmp_path / "mine")
+    monkeypatch.chdir(tmp_path / "mine")
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}")
+    assert get(mini.rows(f"{UP_SHOP} --port chat=0")["lb"]["url"] + "/health")

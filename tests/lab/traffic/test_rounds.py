@@ -1,0 +1,320 @@
+"""Settings and rounds: what they measure, what they refuse, and that they leave nothing behind however they end."""
+
+import asyncio
+import json
+import re
+
+import pytest
+
+from lab.members import UNHARMED
+from lab.traffic import Traffic
+from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
+from lab.traffic.client import Failed
+from lab.traffic.snapshots import Holder, read_nodes
+from serving.logs import ROOT
+from tests.lab.traffic.toy_lab import in_toy_lab
+
+
+async def inject_every_fault(stage):
+    await stage.do("cut", "toy-1")
+    await stage.do("pause", "toy-1")
+    await stage.do("kill", "toy-2")
+    await stage.hold(3, "All is broken.")
+
+
+RESTORING = ["heal toy-1", "resume toy-1", "start toy-2"]
+
+
+def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
+    async def story(lab):
+        await lab.play("fast")
+        assert lab.traffic.status()["loops"][0]["as_promised"] is None
+        last = await lab.play("safe")
+        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.setting
+
+    last, loop, asked, setting = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
+    fast, safe = loop["results"].values()
+    assert (fast["value"], safe["value"], loop["as_promised"]) == (30, 0, True)
+    assert (fast["text"], last["text"]) == (
+        "30 are lost, and 0 are refused.",
+        f"0 are lost, and {safe['failed']} are refused.",
+    )
+    assert safe["failed"] > 10 and sum(count for _, count in fast["lost_at"]) == 30
+    assert all(int(fast["fault_from"]) <= second <= fast["fault_to"] for second, _ in fast["lost_at"])
+    assert (asked, setting) == (["cut toy-1", "heal toy-1"] * 2, "fast")
+
+
+def test_the_status_says_whether_a_round_or_the_steady_traffic_has_written_last(tmp_path):
+    async def story(lab):
+        async def after(verb):
+            return (await lab.traffic.act(verb))["round_is_latest"]
+
+        assert not await after("status")
+        await lab.play("fast")
+        assert await after("status")
+        assert await after("stop")  # no traffic has run
+        assert not await after("start")
+        assert not await after("stop")
+
+        await lab.traffic.act("start")
+        await lab.begin("fast")
+        assert await after("stop")
+        await lab.until("done")
+        assert await after("status")
+
+    in_toy_lab(tmp_path, story)
+
+
+def test_a_round_keeps_its_outage_and_three_snapshots_in_which_a_silent_node_is_unknown(tmp_path):
+    async def read(node):
+        await asyncio.sleep(100 if node["cut"] else 0)
+        return Holder(node["name"], "", [])
+
+    async def story(lab):
+        await lab.play("fast")
+        await lab.play("safe")
+        return lab.traffic.status()["loops"][0]["results"].values()
+
+    fast, safe = in_toy_lab(tmp_path, story, holders=lambda stage: read_nodes(stage.nodes()[:1], read))
+    is_unknown = {moment: holders[-1]["copies"] is None for moment, holders in fast["snapshots"].items()}
+    assert is_unknown == {"before": False, "during": True, "after": False}
+    assert re.fullmatch(f"0+{'1' * fast['lost']}0+", fast["marked"])
+    assert fast["longest_outage_s"] == 0 and safe["longest_outage_s"] > 3
+
+
+def test_an_experiment_whose_results_are_equal_does_not_claim_its_lesson(tmp_path):
+    async def story(lab):
+        await lab.play("fast")
+        await lab.play("safe")
+        return lab.traffic.status()["loops"][0]["as_promised"]
+
+    assert in_toy_lab(tmp_path, story, lambda stage: stage.hold(1, "Nothing happens.")) is False
+
+
+def test_a_round_has_fresh_data_of_its_own_which_remove_deletes(tmp_path):
+    async def story(lab):
+        name = (await lab.traffic.act("start"))["name"]
+        await lab.play("fast")
+        first = set(lab.orders[f"{name}-round"])
+        await lab.play("fast")
+        assert first and first.isdisjoint(lab.orders[f"{name}-round"]) and lab.orders[name]
+        status = await lab.traffic.act("remove")
+        return lab.orders, status["round"], status["loops"][0]["results"]
+
+    assert in_toy_lab(tmp_path, story) == ({}, None, {})
+
+
+def test_a_cancelled_round_restores_all_nodes_and_the_setting_and_has_no_result(tmp_path):
+    async def story(lab):
+        await lab.begin("safe")
+        await lab.until("fault")
+        lab.asked.clear()
+        assert lab.setting == "safe"
+        status = await lab.traffic.act("cancel")
+        return status["round"]["phase"], status["loops"][0]["results"], lab.asked, lab.setting
+
+    assert in_toy_lab(tmp_path, story, inject_every_fault) == ("cancelled", {}, RESTORING, "fast")
+
+
+def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(tmp_path):
+    async def fault(stage):
+        await inject_every_fault(stage)
+        raise Failed("it broke")
+
+    async def story(lab):
+        return (await lab.play("safe"))["text"].split("  ")[0], lab.asked[3:], lab.setting
+
+    assert in_toy_lab(tmp_path, story, fault) == ("The round has no result: it broke.", RESTORING, "fast")
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("method", "why"),
+    [
+        ("send", "the orders flow (no)"),
+        ("turn", "the orders flow (a setting cannot be changed: no)"),
+        ("read_back", "all orders"),
+    ],
+)
+def test_a_round_without_evidence_has_no_result(tmp_path, method, why):
+    async def story(lab):
+        lab.errors[method] = Failed("no")
+        return await lab.play("safe"), lab.traffic.status()["loops"][0]["results"]
+
+    last, results = in_toy_lab(tmp_path, story)
+    assert (last["phase"], results) == ("failed", {})
+    assert f"timed out waiting until {why}" in last["text"]
+
+
+WAITS = {
+    "for some time": lambda stage: stage.hold(30, "It is cut off."),
+    "for a condition": lambda stage: stage.until(lambda: False, "toy-2 has noticed"),
+    "for a response": lambda stage: asyncio.Event().wait(),
+}
+
+
+@pytest.mark.parametrize("phase", ["prepare", "fault"])
+@pytest.mark.parametrize("wait", WAITS)
+def test_a_round_ends_at_once_if_somebody_else_causes_a_fault(tmp_path, wait, phase):
+    async def story(lab):
+        await lab.begin("fast")
+        await lab.until(phase)
+        await lab.act("kill", "toy-2")
+        async with asyncio.timeout(0.5):
+            return (await lab.until("failed"))["text"], lab.asked[-1]
+
+    text, last_action = in_toy_lab(tmp_path, story, WAITS[wait])
+    assert text.startswith("The round has no result: something else has happened to toy-2 during the round.")
+    assert last_action == "start toy-2"
+
+
+@pytest.mark.parametrize(
+    ("is_cancelled", "words"),
+    [(False, "something else has happened to toy-1"), (True, "Not all nodes are restored: toy-1 does not run.")],
+)
+def test_a_round_notices_a_fault_while_it_starts_another_node(tmp_path, is_cancelled, words):
+    async def story(lab):
+        lab.start_s = 2
+        await lab.begin("fast")
+        await lab.until("fault" if is_cancelled else "restore")
+        async with asyncio.timeout(5), asyncio.TaskGroup() as tasks:
+            tasks.create_task(lab.traffic.act("cancel" if is_cancelled else "status"))
+            await asyncio.sleep(1)
+            await lab.act("kill", "toy-1")
+            return (await lab.until("failed", "cancelled"))["text"]
+
+    assert words in in_toy_lab(tmp_path, story, inject_every_fault)
+
+
+def test_a_lab_that_ends_in_a_round_puts_the_setting_back_and_waits_for_no_node(tmp_path):
+    async def story(lab):
+        await lab.begin("safe")
+        await lab.until("fault")
+        lab.is_ending, lab.rows[0]["cut"], lab.rows[1]["state"] = True, False, "starting"
+        async with asyncio.timeout(1):
+            await lab.traffic.close()
+        return lab.setting
+
+    assert in_toy_lab(tmp_path, story) == "fast"
+
+
+def test_a_round_is_refused_with_the_reason(tmp_path):
+    async def story(lab):
+        async def refusal():
+            answer = await lab.begin("fast")
+            assert not answer["ok"] and answer["text"].endswith(answer["traffic"]["loops"][0]["obstacle"])
+            return answer["text"].removeprefix("the experiment toy-care cannot run now: ")
+
+        await lab.act("pause", "toy-2")
+        reasons = [await refusal()]
+        await lab.act("resume", "toy-2")
+        await lab.traffic.act("start", knobs={"care": "safe"})
+        reasons.append(await refusal())
+        await lab.traffic.act("stop")
+        await lab.begin("safe")
+        reasons += [await refusal(), (await lab.traffic.answer("start", {"knobs": {"care": "safe"}}))["text"]]
+        await lab.traffic.act("cancel")
+        lab.rows.clear()
+        return [*reasons, await refusal()]
+
+    assert in_toy_lab(tmp_path, story) == [
+        "toy-2 is paused",
+        "the traffic has changed the setting care for the whole server",
+        "a round of toy-care runs",
+        "no setting can be changed while a round runs",
+        "toy is not in this lab",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("verb", "details", "text"),
+    [
+        ("round", {}, "no experiment is called None; there is toy-care"),
+        ("round", {"loop": ["toy-care"]}, "no experiment is called ['toy-care']; there is toy-care"),
+        ("round", {"loop": "toy-care", "position": 1}, "the experiment toy-care has no value 1; it has fast, safe"),
+        ("start", {"knobs": {"car": "safe"}}, "no setting is called 'car'; there is care"),
+        ("start", {"knobs": {"care": []}}, "the setting care has no value []; it has fast, safe"),
+        ("start", {"knobs": "care"}, 'give the settings by their names, as in {"acks": "1"}'),
+        ("stop", {"knobs": {}}, "the traffic's stop takes no 'knobs'"),
+        ("cancel", {}, "no round runs"),
+    ],
+)
+def test_a_bad_request_gets_a_clear_error_and_starts_nothing(tmp_path, verb, details, text):
+    answer = in_toy_lab(tmp_path, lambda lab: lab.traffic.answer(verb, details))
+    assert (answer["ok"], answer["text"], answer["traffic"]["running"], answer["traffic"]["round"]) == (
+        False,
+        text,
+        False,
+        None,
+    )
+
+
+def test_a_setting_lasts_until_the_traffic_stops_or_gets_other_settings(tmp_path):
+    async def story(lab):
+        async def after(verb, **details):
+            position = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
+            await asyncio.sleep(1)
+            assert lab.setting == position
+            return position
+
+        safe = {"care": "safe"}
+        steps = [("start", {}), ("start", {"knobs": safe}), ("start", {}), ("start", {"knobs": {}})]
+        steps += [("start", {"knobs": safe}), ("stop", {}), ("start", {})]
+        return [await after(verb, **details) for verb, details in steps]
+
+    assert in_toy_lab(tmp_path, story) == ["fast", "safe", "safe", "fast", "safe", "fast", "fast"]
+
+
+def test_a_setting_that_cannot_be_put_back_is_reported_and_the_next_stop_tries_again(tmp_path):
+    async def story(lab):
+        await lab.traffic.act("start", knobs={"care": "safe"})
+        await asyncio.sleep(1)
+        lab.errors["turn"] = Failed("no")
+        text = (await lab.traffic.answer("stop"))["text"]
+        lab.errors.clear()
+        await lab.traffic.act("stop")
+        return text.partition(";")[0], lab.setting
+
+    assert in_toy_lab(tmp_path, story) == ("a setting is not yet restored in toy (no)", "fast")
+
+
+# -- the real tables --------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("name", "server", "needed"),
+    [
+        ("kafka-acks", "kafka", 3),
+        ("kafka-min-isr", "kafka", 3),
+        ("kafka-idempotence", "kafka", 2),
+        ("kv-siblings", "kv", 4),
+        ("kv-quorum", "kv", 4),
+        ("lb-retries", "demo", 2),
+    ],
+)
+def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, server, needed):
+    def obstacle(size):
+        servers = ["lb", *[server] * size]
+        rows = [{"name": each, "server": each, "state": "running", "pid": 1, **UNHARMED} for each in servers]
+        loops = Traffic(tmp_path, lambda: rows).status()["loops"]
+        return next(loop["obstacle"] for loop in loops if loop["name"] == name)
+
+    assert obstacle(needed - 1) == f"it needs {needed} nodes of {server}, and this lab has {needed - 1}"
+    assert obstacle(needed) == ""
+
+
+def test_each_setting_has_its_own_name_one_experiment_and_a_row_in_the_manual():
+    declared = {knob for server in CLIENTS for knob in client_of(server).KNOBS}
+    assert declared == set(all_knobs().values()) == {loop.knob for loop in all_loops().values()}
+    manual = (ROOT / "docs/traffic.md").read_text().splitlines()
+    for loop in all_loops().values():
+        knob = loop.knob
+        assert {knob.default, *loop.positions} <= set(knob.positions) and knob in client_of(knob.server).KNOBS
+        assert any(line.startswith(f"| `{loop.name}` |") and f"`{knob.name}`" in line for line in manual), loop.name
+
+
+@pytest.mark.parametrize("name", all_loops())
+def test_each_experiment_links_to_a_heading_of_a_chapter(name):
+    file, anchor = all_loops()[name].chapter.split("#")
+    headings = re.findall(r"(?m)^#+ (.*)", (ROOT / file).read_text())
+    assert anchor in [re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings]

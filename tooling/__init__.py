@@ -1,0 +1,1 @@
+"""What our tools share: child processes, readers of a server's state, and terminal output."""
