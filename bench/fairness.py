@@ -30,7 +30,7 @@ from tooling.processes.peer import running
 
 PROBE_SECONDS = 0.01
 FLOOD_BYTES = 1024 * 1024
-PATIENCE_SECONDS = 60
+TIMEOUT_SECONDS = 60
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "longest": 1}
 
 Start = Callable[[], AbstractContextManager[Any]]
@@ -39,7 +39,7 @@ Start = Callable[[], AbstractContextManager[Any]]
 
 @contextmanager
 def plain_connection(port: int) -> Iterator[socket.socket]:
-    with socket.create_connection(("127.0.0.1", port), PATIENCE_SECONDS) as connection:
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS) as connection:
         yield connection
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from cli.addresses import address_option, json_option, mention_stopped_nodes, password_option
-from cli.status import PATIENCE_S, report
+from cli.status import TIMEOUT_S, report
 from cli.words import PASS_ALL, Group, import_server
 
 
@@ -75,10 +75,10 @@ def status(port: str, password: str, as_json: bool, user: str = "") -> None:
         user = login.user
 
     def read_status() -> dict[str, Any]:
-        figures = read([address], PATIENCE_S, password, user)
-        if info_of(address, PATIENCE_S, password, user).get("cluster_enabled") != "1":
+        figures = read([address], TIMEOUT_S, password, user)
+        if info_of(address, TIMEOUT_S, password, user).get("cluster_enabled") != "1":
             return figures
-        node = node_at(address, PATIENCE_S, password, user)
+        node = node_at(address, TIMEOUT_S, password, user)
         return figures | {"cluster_state": node["state"], "nodes": list(node["view"].values())}
 
     report(read_status, _tables, as_json, f"the server at {address}")

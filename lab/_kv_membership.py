@@ -74,7 +74,7 @@ async def _newest_ring(nodes: list[Member]) -> Ring | None:
 def _ring_at(port: int) -> Ring | None:
     """Return the ring of the node with that HTTP port, or None if it does not answer."""
     try:
-        ring = http(("127.0.0.1", port), "GET", "/admin/ring", patience_s=TIMEOUT_S).json()
+        ring = http(("127.0.0.1", port), "GET", "/admin/ring", timeout_s=TIMEOUT_S).json()
         return Ring(ring["version"], frozenset(member["name"] for member in ring["members"]))
     except (OSError, ValueError, KeyError, TypeError):
         return None

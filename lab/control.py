@@ -148,10 +148,10 @@ async def serve(data: Path, act: Callable[..., Awaitable[Answer]]) -> asyncio.Ab
         return await asyncio.start_unix_server(answer, address)
 
 
-def ask(data: Path, action: str, name: str = "", patience_s: float = ANSWER_DEADLINE_S, **details: Any) -> Answer:
+def ask(data: Path, action: str, name: str = "", timeout_s: float = ANSWER_DEADLINE_S, **details: Any) -> Answer:
     """Send one request and wait for the answer.  Raises NotRunning."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(patience_s)
+        connection.settimeout(timeout_s)
         try:
             with socket_address(data) as address:
                 connection.connect(address)

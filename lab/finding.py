@@ -17,7 +17,7 @@ LABS = (DATA, f"{DATA}/kafka-cluster", f"{DATA}/kv-cluster")
 """The folders of `mini up`, `mini kafka cluster` and `mini kv cluster` in a project."""
 MARKS = (PROJECT_FILE, *(f"{lab}/{control.LOCK}" for lab in LABS))
 """Each of these files makes its folder a project."""
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 
 
 def project_folder() -> Path:
@@ -73,4 +73,4 @@ def nodes_of(data: Path, server: str) -> list[dict[str, Any]]:
 
 
 def _rows(data: Path) -> list[dict[str, Any]]:
-    return list(control.ask(data, "ps", patience_s=PATIENCE_S)["servers"])
+    return list(control.ask(data, "ps", timeout_s=TIMEOUT_S)["servers"])

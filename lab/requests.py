@@ -16,7 +16,7 @@ from tooling.plurals import listed
 from tooling.processes.child import ChildError
 from tooling.terminal import mini
 
-CUT_PATIENCE_S = 3.0
+CUT_TIMEOUT_S = 3.0
 """How long `mini start` waits for a node that is isolated or lacks a majority.  It may need another command first."""
 
 
@@ -137,7 +137,7 @@ async def _until_ready(start: Start, members: Sequence[Member]) -> None:
         wait.add_done_callback(lambda done: done.cancelled() or done.exception())
     clusters = {member.links for member in members if member.server.needs_majority}
     nodes = [node for node in lab.members.values() if node.links in clusters]
-    isolated_deadline = now() + CUT_PATIENCE_S
+    isolated_deadline = now() + CUT_TIMEOUT_S
     for member, wait in zip(members, waits, strict=True):
         while not wait.done() and (now() < isolated_deadline or not lab.obstacle_of(member)):
             await asyncio.wait([wait], timeout=ASK_S)

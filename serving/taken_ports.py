@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from serving.system import BINDS_BESIDE_A_LISTENER
 
-PATIENCE_SECONDS = 0.5
+TIMEOUT_SECONDS = 0.5
 LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
@@ -24,7 +24,7 @@ def is_answered(host: str, port: int) -> bool:
     for family, _, _, _, address in found:
         own = LOOPBACK_OF.get(str(address[0]), address[0])
         with suppress(OSError), socket.socket(family) as probe:
-            probe.settimeout(PATIENCE_SECONDS)
+            probe.settimeout(TIMEOUT_SECONDS)
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind((own, 0, *address[2:]))  # this fails for the address of another machine
             if probe.getsockname()[1] != port:  # or the probe would answer itself

@@ -34,7 +34,7 @@ PARTITIONS = 8
 RECORDS = 100
 VALUE = bytes(100)
 COMPACTED_RECORDS = 400_000
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 def with_librdkafka(kafka: Kafka, producers: int, seconds: float) -> float:
@@ -44,13 +44,13 @@ def with_librdkafka(kafka: Kafka, producers: int, seconds: float) -> float:
         producer.begin_transaction()
         for _ in range(RECORDS):
             producer.produce(TOPIC, VALUE, partition=partition)
-        producer.commit_transaction(PATIENCE_S)
+        producer.commit_transaction(TIMEOUT_S)
 
     def start(partition: int) -> Any:
         settings = {"bootstrap.servers": kafka.bootstrap, "transactional.id": f"librdkafka-{partition}", "log_level": 0}
         producer = confluent().Producer(settings)
-        producer.list_topics(TOPIC, PATIENCE_S)
-        producer.init_transactions(PATIENCE_S)
+        producer.list_topics(TOPIC, TIMEOUT_S)
+        producer.init_transactions(TIMEOUT_S)
         commit(producer, partition)
         return producer
 
@@ -72,7 +72,7 @@ async def connect(kafka: Kafka) -> wire.Connection:
 
 async def ask(connection: wire.Connection, request: Request) -> Any:
     """Repeat a request until it succeeds, and return its result.  Raises RuntimeError, TimeoutError."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while True:
             connection.send(request.key, request.body, request.version)
             error, result = request.read(await connection.receive())
@@ -89,7 +89,7 @@ def with_bare_client(kafka: Kafka, producers: int, seconds: float) -> float:
         name = f"bare-{partition}"
         pairs = [(b"", VALUE)] * RECORDS
         with closing(await connect(kafka)) as connection:
-            await connection.ask(wire.FIND_COORDINATOR, wire.string(name) + TRANSACTION, PATIENCE_S)
+            await connection.ask(wire.FIND_COORDINATOR, wire.string(name) + TRANSACTION, TIMEOUT_S)
             session = Session(name, 2, *await ask(connection, Session(name, 2).init(60_000)))
             since = time.perf_counter()
             done = 0
@@ -110,7 +110,7 @@ async def produce_p90_ms(kafka: Kafka, ended: Callable[[], object]) -> float:
     body = wire.produce_request(TOPIC, 0, wire.batch_of([VALUE], int(time.time() * 1000)), 10_000)
     times: list[float] = []
     with closing(await connect(kafka)) as connection:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while len(times) < 10 or not ended():
                 since = time.perf_counter()
                 await ask(connection, Request(wire.PRODUCE, 7, body, wire.produce))
@@ -128,7 +128,7 @@ def compaction(kafka: Kafka, topic: str) -> dict[str, float]:
     for number in range(1, COMPACTED_RECORDS + 1):
         producer.produce(topic, value, b"key %d" % random.randrange(COMPACTED_RECORDS * 5 // 8))
         if number % 20_000 == 0:
-            producer.flush(PATIENCE_S)
+            producer.flush(TIMEOUT_S)
     os.sync()  # the time to write the topic to the disk is not the cleaner's
 
     def cleaned() -> int:
@@ -142,12 +142,12 @@ def compaction(kafka: Kafka, topic: str) -> dict[str, float]:
     client = admin.AdminClient({"bootstrap.servers": kafka.bootstrap})
     policy = admin.ConfigEntry("cleanup.policy", "compact", incremental_operation=admin.AlterConfigOpType.SET)
     resource = admin.ConfigResource("topic", topic, incremental_configs=[policy])
-    client.incremental_alter_configs([resource])[resource].result(PATIENCE_S)
+    client.incremental_alter_configs([resource])[resource].result(TIMEOUT_S)
     since = time.perf_counter()
     busy_ms = asyncio.run(produce_p90_ms(kafka, cleaned))
     rate = cleaned() / (time.perf_counter() - since)
-    client.delete_topics([topic])[topic].result(PATIENCE_S)
-    wait_gone(kafka, topic, PATIENCE_S)
+    client.delete_topics([topic])[topic].result(TIMEOUT_S)
+    wait_gone(kafka, topic, TIMEOUT_S)
     return {"compacted records/s": rate, "produce p90 ms, idle": idle_ms, "produce p90 ms, while compacting": busy_ms}
 
 

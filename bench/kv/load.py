@@ -68,7 +68,7 @@ class Load:
         await self._connect()
         self.backlog.extend([time.monotonic()] * KEYS)
         self._send_backlog()
-        await self._finish(patience_s=120)
+        await self._finish(timeout_s=120)
 
     async def flat_out(self, seconds: float) -> None:
         """Let every connection send its next request as soon as it has a reply."""
@@ -102,8 +102,8 @@ class Load:
         while self.backlog and self.idle:
             self.idle.popleft().send(self.backlog.popleft())
 
-    async def _finish(self, patience_s: float) -> None:
-        deadline = time.monotonic() + patience_s
+    async def _finish(self, timeout_s: float) -> None:
+        deadline = time.monotonic() + timeout_s
         while len(self.idle) < self._count and time.monotonic() < deadline:  # noqa: ASYNC110  an event would cost each reply
             await asyncio.sleep(0.005)
         self.latencies += [inf] * (self._count - len(self.idle) + len(self.backlog))

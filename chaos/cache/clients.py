@@ -9,7 +9,7 @@ from chaos.cache.site import Page
 from chaos.frame import Streams
 from chaos.lb.wire import BROKEN, message, read_body, read_head
 
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 HABITS: dict[str, dict[str, str]] = {
     "plain": {},
     "reloads": {"cache-control": "no-cache"},
@@ -53,7 +53,7 @@ async def play(visit: Visit, streams: Streams, random: Random) -> None:
     """Send the request of `visit`, and fill in what comes back."""
     (reader, writer), method = streams, METHODS.get(visit.habit, "GET")
     with closing(writer), suppress(*BROKEN):
-        async with asyncio.timeout(random.choice((0.01, 0.05, 0.25)) if visit.habit == "leaves" else PATIENCE_S):
+        async with asyncio.timeout(random.choice((0.01, 0.05, 0.25)) if visit.habit == "leaves" else TIMEOUT_S):
             writer.write(message(f"{method} {visit.page.path} HTTP/1.1", visit.sent, b"", chunked=False)[0])
             line, visit.fields = await read_head(reader)
             visit.status = int(line[1])

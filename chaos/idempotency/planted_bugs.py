@@ -72,7 +72,7 @@ BUGS = [
         verdict="and there was no fault", needs=partial(NO_FAULTS, stops="all"), seed=7),
     Bug("response-not-replayed", "A retry is told to wait, although the response is stored.",
         Change(Handler.duplicate, "if outcome.verdict == Verdict.CONSUMED:", "if False:"),
-        verdict="have no answer", needs=partial(four_workers, patience_s=20.0), seed=1),
+        verdict="have no answer", needs=partial(four_workers, timeout_s=20.0), seed=1),
     Bug("order-not-executed", "The shop confirms an order without executing it.",
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),
         verdict="never done", needs=four_workers, seed=1),
@@ -87,6 +87,6 @@ BUGS = [
         needs=partial(four_workers, fail_open=True, faults=("kill store",), rounds=1, shoppers=0, demands_progress=True)),
     Bug("no-second-connect", "If the store is down at the start, a worker never tries to connect again.",
         NO_REDIAL,
-        verdict="have no answer", needs=partial(NO_FAULTS, store_after_s=5.0, patience_s=20.0), seed=1),
+        verdict="have no answer", needs=partial(NO_FAULTS, store_after_s=5.0, timeout_s=20.0), seed=1),
 ]
 # fmt: on

@@ -134,7 +134,7 @@ class Plan:
     fault_s: tuple[float, float] = (0.1, 6.0)
     request_s: float = 5.0  # the timeout of one request
     store_after_s: float = 0.0  # how long after the workers the store is started; 0 if it is already running
-    patience_s: float = 300.0  # from the end of the last fault until all must have been answered
+    timeout_s: float = 300.0  # from the end of the last fault until all must have been answered
     fail_open: bool = False
     defaults: bool = False
     operations: tuple[str, ...] = ()
@@ -209,10 +209,10 @@ class Run:
                 await asyncio.sleep(self.plan.store_after_s)
                 await self.stage.start(None)
             await self._disturb()
-            async with asyncio.timeout(self.plan.patience_s):
+            async with asyncio.timeout(self.plan.timeout_s):
                 await asyncio.gather(*actors)
         except TimeoutError:
-            seconds = self.plan.patience_s
+            seconds = self.plan.timeout_s
             self.report.violations.append(
                 f"{count_of(self._open, 'requests have')} no answer {seconds:.0f} s after the last fault"
             )
@@ -260,7 +260,7 @@ class Run:
         if not workers or (fault in STORE_FAULTS and not plan.fail_open):
             return
         with suppress(TimeoutError):
-            async with asyncio.timeout(plan.patience_s):
+            async with asyncio.timeout(plan.timeout_s):
                 for number in count():
                     with suppress(*LOST):
                         streams = await self.stage.connect(workers[0])

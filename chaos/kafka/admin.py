@@ -89,7 +89,7 @@ class Operator(Client):
         self._records = 0
         self._is_flushed = False  # whether the brokers guarantee that all they acknowledge is durable
 
-    async def act_during(self, nemesis: Nemesis, patience_s: float, mover: "Mover | None" = None) -> None:
+    async def act_during(self, nemesis: Nemesis, timeout_s: float, mover: "Mover | None" = None) -> None:
         """Run the nemesis, and act until it has ended.  An action may fail because of the faults.  Raises Violated.
 
         mover   acts beside this operator
@@ -105,16 +105,16 @@ class Operator(Client):
                     self.cluster.met("operator", action)
             await faults
             await moves
-            await self._verify(patience_s)
+            await self._verify(timeout_s)
         finally:
             faults.cancel()
             moves.cancel()
             self.close()
 
-    async def _verify(self, patience_s: float) -> None:
+    async def _verify(self, timeout_s: float) -> None:
         """Check the operator's own topic after the faults.  Raises Violated."""
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 while not await self._write_everywhere():
                     await self._create()
                     await self.pause()
@@ -125,9 +125,9 @@ class Operator(Client):
             logs = self.cluster.logs(OWN_TOPIC, 0).values()
             return not any(record.value in self._gone for log in logs for record in wire.records_of(log))
 
-        await wait_until("the records of a deleted topic to be gone", is_clean, patience_s)
+        await wait_until("the records of a deleted topic to be gone", is_clean, timeout_s)
 
-    async def recreate_around_kill(self, patience_s: float) -> None:
+    async def recreate_around_kill(self, timeout_s: float) -> None:
         """Delete the records of its own topic, and then the topic.  Kill a broker, and use the name again.  Raises Violated.
 
         No deletion is repeated, because one that had no response could still arrive, and hit the new topic.
@@ -142,14 +142,14 @@ class Operator(Client):
         await self.pause()
         self.cluster.kill(node)
         self.cluster.start(node)
-        await self._verify(patience_s)
+        await self._verify(timeout_s)
 
         def begins_at_zero() -> bool:
             logs = self.cluster.logs(OWN_TOPIC, 0)
             firsts = [next(wire.records_of(logs.get(each, b"")), None) for each in self.cluster.replicas(OWN_TOPIC)[0]]
             return all(record is not None and record.offset == 0 for record in firsts)
 
-        await wait_until("each replica of a new topic to have its first record", begins_at_zero, patience_s)
+        await wait_until("each replica of a new topic to have its first record", begins_at_zero, timeout_s)
 
     # Each action returns whether it was carried out.
 

@@ -74,9 +74,9 @@ class Mover(Client):
         finally:
             self.close()
 
-    async def verify(self, patience_s: float) -> None:
+    async def verify(self, timeout_s: float) -> None:
         """Check the outcome of the reassignments, once all replicas are in sync.  Raises Violated."""
-        await wait_until("every move to end", lambda: not self.cluster.moving(), patience_s)
+        await wait_until("every move to end", lambda: not self.cluster.moving(), timeout_s)
         for topic, index in self._accepted:
             if topic in self.topics and (topic, index) not in self._cancelled:
                 # Any target will do, because a request without a response may have arrived late.
@@ -93,9 +93,7 @@ class Mover(Client):
                 for index, replicas in enumerate(self.cluster.replicas(topic))
             )
 
-        await wait_until(
-            "the logs of removed replicas to go away", only_replicas_have_logs, patience_s, patience_s / 100
-        )
+        await wait_until("the logs of removed replicas to go away", only_replicas_have_logs, timeout_s, timeout_s / 100)
 
     # Each action returns whether it was carried out.
 

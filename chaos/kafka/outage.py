@@ -68,7 +68,7 @@ def can_work(cluster: Cluster, down: Collection[int], topic: str, index: int | N
     )
 
 
-async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Random, patience_s: float) -> None:
+async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Random, timeout_s: float) -> None:
     """Take brokers down until each demand that the settings allow is met.  Raises Violated.
 
     Nothing happens if no demand can do without any broker.
@@ -78,7 +78,7 @@ async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Rand
         return [each for each in demands if all(can_work(cluster, down, *needed) for needed in each.needs)]
 
     # Choose the brokers.  Larger sets are preferred, since they leave the cluster nothing to spare.
-    await wait_until("every replica to be in sync", cluster.all_in_sync, patience_s)
+    await wait_until("every replica to be in sync", cluster.all_in_sync, timeout_s)
     nodes = cluster.nodes()
     choices = [down for size in range(1, len(nodes)) for down in combinations(nodes, size) if allowed(down)]
     if not choices:
@@ -88,11 +88,11 @@ async def outage(cluster: Cluster, way: str, demands: list[Demand], random: Rand
         _take_down(cluster, node, way)
     cluster.met("fault", f"outage by {way}")
     if way == "stop":
-        await wait_until(f"brokers {down} to stop", lambda: not any(map(cluster.running, down)), patience_s)
+        await wait_until(f"brokers {down} to stop", lambda: not any(map(cluster.running, down)), timeout_s)
 
     # Demand progress, and then end the fault.
     for _ in range(ROUNDS):
-        await demand_progress(allowed(down), f"the outage of brokers {down} by {way}", patience_s)
+        await demand_progress(allowed(down), f"the outage of brokers {down} by {way}", timeout_s)
     cluster.heal()
     for node in down:
         cluster.resume(node)
@@ -110,12 +110,12 @@ def _take_down(cluster: Cluster, node: int, way: str) -> None:
         {"kill": cluster.kill, "stop": cluster.terminate, "pause": cluster.pause}[way](node)
 
 
-async def demand_progress(demands: list[Demand], fault: str, patience_s: float) -> None:
+async def demand_progress(demands: list[Demand], fault: str, timeout_s: float) -> None:
     """Wait until each demand has finished a piece of work that begins after now.  Raises Violated."""
     now = asyncio.get_running_loop().time
-    deadline = now() + patience_s
+    deadline = now() + timeout_s
     begun = [each.begun() for each in demands]
     while waiting := [each.what for each, count in zip(demands, begun, strict=True) if each.done() <= count]:
         if now() > deadline:
-            raise Violated(f"no progress during {fault}: {', '.join(waiting)} waited for {patience_s:g} s")
-        await asyncio.sleep(patience_s / 600)
+            raise Violated(f"no progress during {fault}: {', '.join(waiting)} waited for {timeout_s:g} s")
+        await asyncio.sleep(timeout_s / 600)

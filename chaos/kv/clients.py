@@ -64,14 +64,14 @@ class Workload:
         random: Random,
         hot_keys: int,
         quorums: Sequence[str],
-        patience_s: float,
+        timeout_s: float,
         usual: tuple[Asked, Asked],
     ) -> None:
         self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
         self._address_of = address_of
         self._nodes = nodes
         self._random = random
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
         self._quorums = quorums
         self._now = asyncio.get_running_loop().time
         self._prefix = f"{random.getrandbits(16):04x}"  # so that each seed has its keys in other partitions
@@ -155,7 +155,7 @@ class Workload:
         except OSError:
             return REFUSED, None
         try:
-            async with asyncio.timeout(self._patience_s):
+            async with asyncio.timeout(self._timeout_s):
                 result = ACKNOWLEDGED, await client.call(*command)
         except ReplyError as error:
             if error.code == "ERR" and "too many siblings" not in str(error):
@@ -174,7 +174,7 @@ class Workload:
             if self._idle[name]:
                 return name, self._idle[name].pop()
             try:
-                async with asyncio.timeout(self._patience_s / 4):
+                async with asyncio.timeout(self._timeout_s / 4):
                     return name, Client(await asyncio.open_connection(*self._address_of(name)))
             except OSError:
                 continue

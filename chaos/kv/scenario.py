@@ -61,7 +61,7 @@ class Plan:
     seconds: tuple[float, float] = (3.0, 6.0)
     clients: int = 8
     pause_s: float = 0.01
-    patience_s: float = 6.0
+    timeout_s: float = 6.0
     hot_keys: int = 20
     quorums: tuple[str, ...] = (USUAL,)
     sync: str = "always"
@@ -174,7 +174,7 @@ class Run:
             stage, self._members, Random(random.random()), syncs_always, note, plan.n_val, plan.combined
         )
         self._workload = Workload(
-            stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.patience_s, plan.usual
+            stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.timeout_s, plan.usual
         )
         self._report = Report(faults=self._nemesis.log, happened=self._nemesis.happened)
 

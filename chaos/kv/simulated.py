@@ -38,7 +38,7 @@ def drawn_plan(random: Random) -> Plan:
         seconds=seconds,
         clients=5,
         pause_s=pause_s,
-        patience_s=2.0,
+        timeout_s=2.0,
         hot_keys=random.choice((1, 3, 10)),
         quorums=random.choice(((SLOPPY, STRICT), (SLOPPY, STRICT, WEAK), (STRICT,), (SLOPPY, SLOPPY, SLOPPY, WEAK))),
         sync=random.choice(("everysec", "always")),
@@ -70,7 +70,7 @@ def draw_shape(world: World) -> Plan:
         bad_reads=world.draw("read errors", (False, False, True)),
     )
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
-        return replace(plan, tuned=False, sync="always", patience_s=6.0)
+        return replace(plan, tuned=False, sync="always", timeout_s=6.0)
     plan = replace(
         plan,
         n_val=world.draw("n_val", N_VALUES),

@@ -12,7 +12,7 @@ from chaos.lb.http2 import Http2Client
 from chaos.lb.wire import BROKEN, content_of, message, read_body, read_head
 
 HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
-PATIENCE_S = 150.0
+TIMEOUT_S = 150.0
 """By default, the balancer itself waits a minute for a silent backend."""
 KEEP_ALIVE_S = 30.0
 """A client reuses a connection for this long, which is less than the balancer's default `idle_timeout`."""
@@ -142,7 +142,7 @@ class Clients:
         reusable = False
         unanswered = list(calls)
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 with suppress(*BROKEN):
                     if behaviour == "leaves":
                         writer.write(data[: self._random.choice((len(data), len(data) * 9 // 10))])
@@ -183,7 +183,7 @@ class Clients:
         fields: dict[str, str] = {}
         body = b""
         try:
-            async with asyncio.timeout(self._random.uniform(0, 0.03) if behaviour == "leaves" else PATIENCE_S):
+            async with asyncio.timeout(self._random.uniform(0, 0.03) if behaviour == "leaves" else TIMEOUT_S):
                 async for event in client.response(id):
                     if isinstance(event, ResponseReceived):
                         fields = {str(name): str(value) for name, value in event.headers}

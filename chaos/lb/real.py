@@ -12,7 +12,7 @@ from chaos import timeline
 from chaos.frame import Drill, Note, quiet, wait_until
 from chaos.lb.checker import Fault, lab_name, violations
 from chaos.lb.clients import HABITS
-from chaos.lb.scenario import PATIENCE_S, Plan, Report, Run, lb_toml
+from chaos.lb.scenario import TIMEOUT_S, Plan, Report, Run, lb_toml
 from chaos.real import RealNodes, by_name
 from tooling.processes.child import our_program
 from tooling.processes.lb import accepts, admin_call, distinct_ports, mini_lb_command, running
@@ -108,7 +108,7 @@ class ShortRun(RealRun):
         await wait_until(
             f"{lab_name(watched)} to get requests",
             lambda: {"GET", "POST"} <= self._in_flight(watched, first),
-            PATIENCE_S,
+            TIMEOUT_S,
         )
         self._clients.trouble = "none"
         await super()._kill(fault, watched)

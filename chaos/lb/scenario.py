@@ -42,7 +42,7 @@ BEGINS_TO = {
 """The words of the timeline for each of MISBEHAVIOURS."""
 NOTICED_S = 2.5
 """With an interval of 1 s, a fall of 2 and a timeout of 0.5 s, a silent backend gets nothing new after this time."""
-PATIENCE_S = 40.0
+TIMEOUT_S = 40.0
 POLL_S = 0.05
 PROGRESS_S, PROGRESS_CALLS = 10.0, 120
 """There is no progress if so much time has passed, and so many requests were begun, without a good response."""
@@ -203,7 +203,7 @@ class Run:
         self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
         self._clients.http2 = plan.http2
         self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
-        self._timeout_s = PATIENCE_S + plan.defaults * DEFAULT_TIMEOUT_S
+        self._timeout_s = TIMEOUT_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)
 
     async def run(self) -> Report:

@@ -297,9 +297,9 @@ class Subscription:
             self.place.history.readers.append(reader)
             await self.client.call("basic.consume", 0, self.queue.name, TAG, False, self.gifts, reader.alone, False, {})
 
-    async def take(self, patience_s: float) -> bool:
+    async def take(self, timeout_s: float) -> bool:
         """Wait for a delivery, and return whether one came.  Raises Violated when it violates a guarantee."""
-        received = await self.client.receive(patience_s)
+        received = await self.client.receive(timeout_s)
         if received is None:
             return False
         if received.method == "basic.cancel" and self.queue.home:

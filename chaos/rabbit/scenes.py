@@ -63,7 +63,7 @@ async def work(world: World, worker: str, acks: int) -> list[str]:
     done = list[str]()
     await client.call("basic.qos", 0, 2, False)
     await client.call("basic.consume", 0, QUEUE, worker, False, False, False, False, {})
-    while delivery := await client.receive(patience_s=5):
+    while delivery := await client.receive(timeout_s=5):
         job = delivery.body.decode()
         is_acked = len(done) < acks
         world.note(f"worker {worker} gets {job}, and {'acknowledges' if is_acked else 'holds'} it")

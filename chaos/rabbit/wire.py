@@ -337,12 +337,12 @@ class Client:
         self.send(name, *arguments)
         return await self._expect(f"{name}-ok", "basic.get-empty")
 
-    async def receive(self, patience_s: float | None = None) -> Received | None:
-        """Return the next method that is not a reply, or None if none comes within `patience_s`.
+    async def receive(self, timeout_s: float | None = None) -> Received | None:
+        """Return the next method that is not a reply, or None if none comes within `timeout_s`.
 
         Raises Refused when the server closes, OSError or EOFError when it is gone.
         """
-        return self._waiting.popleft() if self._waiting else await self._next_within(patience_s)
+        return self._waiting.popleft() if self._waiting else await self._next_within(timeout_s)
 
     async def _expect(self, *names: str) -> Received:
         while True:

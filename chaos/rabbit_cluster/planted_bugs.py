@@ -41,7 +41,7 @@ def under(
     **fields: Any,
 ) -> Scenario[object]:
     """Return the scenario with this route, a storm of these faults, an outage, and these `fields` in its plan."""
-    plan = Plan((outage,) if outage else (), routes=(route,), publishers=1, consumers=1, pace=PACE, patience_s=12)
+    plan = Plan((outage,) if outage else (), routes=(route,), publishers=1, consumers=1, pace=PACE, timeout_s=12)
     shape = Shape(
         replace(plan, **fields), 3, snapshot_after, storm, 3 if storm else 0, storm_s=1.0, small_limits=small_limits
     )

@@ -104,7 +104,7 @@ SHORT = Drill(
         outages=(("kill", "leader"), ("split", "leader"), ("pause", "leader")),
         seconds=0.0,
         pauses_max_s={},
-        late_s=LOAD.patience_s,
+        late_s=LOAD.timeout_s,
         pace=replace(LOAD.pace, think_s=0.2),
     ),
     blind_spot="A kill cannot show a missing fsync, or a node that has lost its disk; `mini simulate rabbit-cluster` can.",

@@ -78,7 +78,7 @@ class Plan:
     pauses_max_s    for a fault, the longest pause of confirms that the clients of a majority may see
     pause_after_s   the nodes' setting `cluster_pause_after`
     backlog_limit   the nodes' setting `cluster_backlog_limit`, if there is a flood; otherwise 0
-    patience_s      how long anything may take that must happen
+    timeout_s      how long anything may take that must happen
     late_s          a minority may close its clients this much later than `pause_after_s`
     """
 
@@ -87,7 +87,7 @@ class Plan:
     pauses_max_s: dict[str, float] = field(default_factory=dict)
     pause_after_s: float = 5.0
     backlog_limit: int = 0
-    patience_s: float = 40.0
+    timeout_s: float = 40.0
     routes: tuple[str, ...] = (NEWS,)
     publishers: int = 2
     consumers: int = 2
@@ -116,7 +116,7 @@ class Run(Workload):
     history: History
 
     def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
-        super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.patience_s)
+        super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.timeout_s)
         self.stage = stage
         self.plan = plan
         self.note = note

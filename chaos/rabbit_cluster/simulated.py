@@ -234,7 +234,7 @@ class SimulatedStage(nemesis.Cluster):
             member = self.servers[node].broker.cluster
             member.change(encode_change("delete_vhost", "/"))
             answer = member.change(encode_change("put_vhost", "/", None, "guest"))
-            await wait_until("the answer to a change", lambda: answer.done, Plan.patience_s)
+            await wait_until("the answer to a change", lambda: answer.done, Plan.timeout_s)
             return not isinstance(answer.value, Exception)
 
         return await self.world.spawn(self.host_name(node), propose())

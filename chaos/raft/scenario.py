@@ -102,7 +102,7 @@ class Plan:
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
     think_s: tuple[float, float] = (0.01, 0.2)
     answer_s: float = 1.0  # how long a client waits for one response
-    patience_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
+    timeout_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
     calm_s: float = 60.0  # longer than the slowest fsync that began before
     outage: str = ""  # one of WAYS, or nothing for a run without an outage
     nodes_min: int = 3  # no node is removed from a cluster of this size
@@ -239,8 +239,8 @@ class Client:
             await asyncio.sleep(self._random.uniform(*self._run.plan.think_s))
 
     async def _retry(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
-        """Retry a request until it is "ok" or "refused", and return the response.  After `patience_s` it is "unknown"."""
-        until = asyncio.get_running_loop().time() + self._run.plan.patience_s
+        """Retry a request until it is "ok" or "refused", and return the response.  After `timeout_s` it is "unknown"."""
+        until = asyncio.get_running_loop().time() + self._run.plan.timeout_s
         while True:
             anyone = kind == "read" and self._random.random() < 0.5
             status, value = await asker.ask(kind, content, anyone=anyone)
@@ -437,8 +437,8 @@ class Nemesis(BaseNemesis):
             self._start(new)
 
     async def _established_leader(self, other_than: int | None = None) -> int | None:
-        """Wait for a leader that has committed an entry of its term, and return it.  Return None after `patience_s`."""
-        until = asyncio.get_running_loop().time() + self._plan.patience_s
+        """Wait for a leader that has committed an entry of its term, and return it.  Return None after `timeout_s`."""
+        until = asyncio.get_running_loop().time() + self._plan.timeout_s
         while asyncio.get_running_loop().time() < until:
             leader = self.cluster.leader()
             if leader != other_than and leader in self.cluster.members and self.cluster.voters():
@@ -529,7 +529,7 @@ class Nemesis(BaseNemesis):
     async def _change(self, change: str, node: int) -> bool:
         """Request a membership change, and return whether it was acknowledged."""
         asker = self._asker()
-        until = asyncio.get_running_loop().time() + self._plan.patience_s
+        until = asyncio.get_running_loop().time() + self._plan.timeout_s
         status = ""
         while status != "ok" and asyncio.get_running_loop().time() < until:
             status, _ = await asker.ask("members", change, node)

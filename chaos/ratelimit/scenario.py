@@ -205,7 +205,7 @@ class Plan:
     calm_s: tuple[float, float] = (0.1, 1.5)
     fault_s: tuple[float, float] = (0.05, 2.0)
     think_s: float = 0.05
-    patience_s: float = 3.0  # of a caller
+    caller_timeout_s: float = 3.0
     operations: tuple[str, ...] = ()
     shared: bool = True
     defaults: bool = False
@@ -329,7 +329,7 @@ class Run:
             with suppress(*LOST):
                 streams = await self.stage.connect(limiter)
                 try:
-                    async with asyncio.timeout(self.plan.patience_s):
+                    async with asyncio.timeout(self.plan.caller_timeout_s):
                         if (await self._hits(streams, limiter, f"key-{next(self._newcomers)}", 1)).allowed:
                             return True
                 finally:
@@ -360,7 +360,7 @@ class Run:
         while True:
             node = random.randrange(self.plan.limiters)
             with suppress(*LOST):
-                async with asyncio.timeout(self.plan.patience_s):
+                async with asyncio.timeout(self.plan.caller_timeout_s):
                     streams = await self.stage.connect(node)
                 try:
                     for _ in range(random.choice((1, 5, 20))):
@@ -370,7 +370,7 @@ class Run:
                             count = 1
                         elif random.random() < 0.05:
                             key = NO_ADDRESS
-                        async with asyncio.timeout(self.plan.patience_s):
+                        async with asyncio.timeout(self.plan.caller_timeout_s):
                             hit = await self._hits(streams, node, key, count)
                         if self.plan.narrated:
                             self.note(str(hit))

@@ -18,7 +18,7 @@ SLOTS = 16384
 BATCH = 3  # keys in one MIGRATE
 MIGRATE_MS = 4000  # longer than a simulated fsync may stall
 POLL_S = 0.3
-PATIENCE_S = 5  # for one reply
+TIMEOUT_S = 5  # for one reply
 
 
 @dataclass
@@ -49,7 +49,7 @@ class Admin:
         self.on_new_owner: Callable[[int], None] = lambda slot: None  # `fix` is about to take this slot from its owner
 
     async def ask(self, node: str, *words: Any) -> Any:
-        return await self.cluster.ask(node, *words, patience_s=PATIENCE_S)
+        return await self.cluster.ask(node, *words, timeout_s=TIMEOUT_S)
 
     # -- check ------------------------------------------------------------------------------------------------------
 
@@ -81,37 +81,37 @@ class Admin:
                 raise ValueError(f"{node} has no link to its master")
         return layout
 
-    async def insist(self, step: Callable[[], Awaitable[Any]], patience_s: float) -> Any:
+    async def insist(self, step: Callable[[], Awaitable[Any]], timeout_s: float) -> Any:
         """Repeat `step` until it succeeds, and return its result.  Raises Violated."""
         now = asyncio.get_running_loop().time
-        deadline = now() + patience_s
+        deadline = now() + timeout_s
         while True:
             try:
                 return await step()
             except (ValueError, *FAILURES) as error:
                 if now() > deadline:
-                    raise Violated(f"the nodes do not agree after {patience_s:g} s: {error!r}") from None
-            await asyncio.sleep(max(POLL_S, patience_s / 100))
+                    raise Violated(f"the nodes do not agree after {timeout_s:g} s: {error!r}") from None
+            await asyncio.sleep(max(POLL_S, timeout_s / 100))
 
     # -- create, add-node and del-node ------------------------------------------------------------------------------
 
-    async def create(self, masters: Collection[str], replicas: Mapping[str, str], patience_s: float) -> None:
+    async def create(self, masters: Collection[str], replicas: Mapping[str, str], timeout_s: float) -> None:
         """Form a cluster of empty nodes.  `replicas` has the master of each replica."""
         for index, node in enumerate(masters):
             first, end = (SLOTS * each // len(masters) for each in (index, index + 1))
             await self.ask(node, "CLUSTER", "ADDSLOTSRANGE", first, end - 1)
             await self.ask(node, "CLUSTER", "SET-CONFIG-EPOCH", index + 1)
-            await self.add_node(node, "", patience_s)
+            await self.add_node(node, "", timeout_s)
         for node, master in replicas.items():
-            await self.add_node(node, master, patience_s)
-        await self.insist(self.check, patience_s)
+            await self.add_node(node, master, timeout_s)
+        await self.insist(self.check, timeout_s)
 
-    async def add_node(self, node: str, master: str, patience_s: float) -> None:
+    async def add_node(self, node: str, master: str, timeout_s: float) -> None:
         self.ids[node] = (await self.ask(node, "CLUSTER", "MYID")).decode()
         self.members.append(node)
         await self.ask(node, "CLUSTER", "MEET", *self.addresses[self.members[0]])
         if master:
-            await self.insist(partial(self.ask, node, "CLUSTER", "REPLICATE", self.ids[master]), patience_s)
+            await self.insist(partial(self.ask, node, "CLUSTER", "REPLICATE", self.ids[master]), timeout_s)
 
     async def del_node(self, node: str) -> None:
         """Remove a node that has neither slots nor replicas."""
@@ -198,7 +198,7 @@ class Admin:
         await self.ask(owner, "CLUSTER", "SETSLOT", slot, "STABLE")
         steps: list[list[Any]] = [["DELSLOTS", slot], ["ADDSLOTS", slot], ["BUMPEPOCH"]]
         requests = [["MULTI"], *(["CLUSTER", *step] for step in steps), ["EXEC"]]
-        async with asyncio.timeout(PATIENCE_S), self.cluster.connected(owner) as client:
+        async with asyncio.timeout(TIMEOUT_S), self.cluster.connected(owner) as client:
             await client.pipeline(map(as_bytes, requests))
 
     async def _give_up(self, slot: int, node: str, owner: str) -> None:

@@ -13,7 +13,7 @@ from typing import Any
 
 from chaos.frame import LOST
 from chaos.redis.wire import ReplyError, as_bytes
-from chaos.redis_ha.clients import PATIENCE_S, Cluster
+from chaos.redis_ha.clients import TIMEOUT_S, Cluster
 
 TAGS = {crc_hqx(tag.encode(), 0) % 16384: tag for tag in "abcdefg"}
 """The slots that have keys, and the hash tag of each.  Each of up to five equal ranges has one."""
@@ -97,6 +97,6 @@ class Clients:
 
     async def _send(self, write: Write, asking: bool) -> ReplyError | None:
         """Send `write` to its server, and return the first error.  Raises one of LOST."""
-        async with asyncio.timeout(2 * PATIENCE_S), self.cluster.connected(write.server) as client:
+        async with asyncio.timeout(2 * TIMEOUT_S), self.cluster.connected(write.server) as client:
             replies: list[Any] = await client.pipeline(map(as_bytes, [["ASKING"]] * asking + write.commands))
         return next((reply for reply in replies[asking:] if isinstance(reply, ReplyError)), None)

@@ -55,12 +55,12 @@ class Run:
         self.random = stage.world.random("scenario")
         self.note = stage.world.note
         self.timeout_s = stage.shape.timeout_s
-        self.patience_s = 10 * self.timeout_s + 30
+        self.admin_timeout_s = 10 * self.timeout_s + 30
         self.tasks: list[asyncio.Task[None]] = []
         self.replaced: set[str] = set()  # by a manual failover
 
     async def run(self) -> Report:
-        await self.stage.form(self.patience_s)
+        await self.stage.form(self.admin_timeout_s)
         for slot in TAGS:
             await self.clients.run([slot], think_s=0, count=5)
         for phase in (self._calm, self._outage, self._storm):
@@ -78,7 +78,7 @@ class Run:
             raise errors[0]
 
     async def _agreed(self) -> Layout:
-        layout: Layout = await self.admin.insist(self.admin.check, self.patience_s)
+        layout: Layout = await self.admin.insist(self.admin.check, self.admin_timeout_s)
         return layout
 
     async def _examine(self) -> None:
@@ -89,7 +89,7 @@ class Run:
             await self.admin.check()
 
         if self.checker.allows_losses:
-            await self.admin.insist(fix, self.patience_s)
+            await self.admin.insist(fix, self.admin_timeout_s)
             self.checker.fixed()
         for slot in TAGS:
             await self._demand_write(slot, "after the faults")
@@ -138,7 +138,7 @@ class Run:
         elif operation.startswith("add"):
             self.note(f"operator: {operation}")
             node = await self.stage.start_new()
-            await admin.add_node(node, choice(masters) if operation == "add a replica" else "", self.patience_s)
+            await admin.add_node(node, choice(masters) if operation == "add a replica" else "", self.admin_timeout_s)
             if operation == "add a master":
                 await self._move(choice(list(TAGS)), await self._agreed(), [node])
         elif operation == "remove a node" and len(layout) > 1:

@@ -87,13 +87,13 @@ class SimulatedStage(Stage):
         self._unused = iter(ADDRESSES)
         self._firewalled: set[tuple[str, int]] = set()  # a node, and a bus port that it cannot reach
 
-    async def form(self, patience_s: float) -> None:
+    async def form(self, timeout_s: float) -> None:
         masters = [await self.start_new() for _ in self.shape.replicas]
         replicas = {}
         for master, count in zip(masters, self.shape.replicas, strict=True):
             for _ in range(count):
                 replicas[await self.start_new()] = master
-        await self.admin.create(masters, replicas, patience_s)
+        await self.admin.create(masters, replicas, timeout_s)
 
     async def start_new(self) -> str:
         """Start an empty node, and return its name when it answers."""

@@ -17,7 +17,7 @@ from chaos.redis.wire import Client, Command, ReplyError, as_bytes
 
 NAME = "mymaster"
 FAILURES = (*LOST, ReplyError)
-PATIENCE_S = 1.0  # of a writer; after this time it takes a server or a sentinel for dead
+TIMEOUT_S = 1.0  # of a writer; after this time it takes a server or a sentinel for dead
 WAITAOF_MS = 1500  # longer than `appendfsync everysec` needs
 DATABASES = 2
 OTHER_WRITES = ("SET brief x PX 700", "APPEND brief y", "SADD pool a b c", "SPOP pool", "INCRBYFLOAT sum 0.1")
@@ -59,21 +59,21 @@ class Cluster:
 
     @asynccontextmanager
     async def connected(self, node: str) -> AsyncIterator[Client]:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             reader, writer = await asyncio.open_connection(*self._addresses[node])
         try:
             yield Client((reader, writer))
         finally:
             writer.transport.abort()
 
-    async def ask(self, node: str, *command: str | bytes | int, patience_s: float = 30.0) -> Any:
+    async def ask(self, node: str, *command: str | bytes | int, timeout_s: float = 30.0) -> Any:
         """Send one command on a new connection, and return its reply.  Raises one of FAILURES."""
-        async with asyncio.timeout(patience_s), self.connected(node) as client:
+        async with asyncio.timeout(timeout_s), self.connected(node) as client:
             return await client.call(*command)
 
     async def master(self, sentinel: str) -> str:
         """Return the master that one sentinel names."""
-        _, port = await self.ask(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME, patience_s=PATIENCE_S)
+        _, port = await self.ask(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME, timeout_s=TIMEOUT_S)
         return self.server_at(port)
 
     async def view(self, sentinel: str) -> dict[bytes, bytes]:
@@ -157,7 +157,7 @@ class Writer:
     async def _write_to(self, server: str, think_s: float) -> None:
         """Write until a sentinel names another master.  Raises one of FAILURES."""
         async with self.cluster.connected(server) as client:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 await client.call("SELECT", list_of(self.number)[0])
             while True:
                 await self._write(client, server)
@@ -172,7 +172,7 @@ class Writer:
         commands: Sequence[Command] = [as_bytes(("RPUSH", list_of(self.number)[1], write.number))]
         if self.random.random() < 0.3:
             commands = [(b"MULTI",), *commands, as_bytes(self.random.choice(OTHER_WRITES).split()), (b"EXEC",)]
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             if isinstance(reply := (await client.pipeline(commands))[-1], ReplyError):
                 write.refused = True
                 raise reply
@@ -183,7 +183,7 @@ class Writer:
                 write.copies = copies
         if self.waitaof:
             here, there = self.random.choice(((1, 0), (0, 1), (1, 1), (0, 2)))
-            async with asyncio.timeout(PATIENCE_S + WAITAOF_MS / 1000):
+            async with asyncio.timeout(TIMEOUT_S + WAITAOF_MS / 1000):
                 with suppress(ReplyError):  # a master without an append-only file refuses to wait for it
                     logs: Any = await client.call("WAITAOF", here, there, WAITAOF_MS)
                     write.master_logs, write.replica_logs = logs

@@ -139,7 +139,7 @@ class Nemesis:
             self.stage.cut(victims[0], random.choice([node for node in nodes if node not in victims]))
         elif fault == "abandoned_failover":
             self.strike(random.choice(list(UNDO)), victims[0])
-            if leader := await self._first_to_publish(random.choice(FAILOVER_EVENTS), patience_s=3 * seconds):
+            if leader := await self._first_to_publish(random.choice(FAILOVER_EVENTS), timeout_s=3 * seconds):
                 self.strike(random.choice(list(UNDO)), leader)
                 victims.append(leader)
         else:
@@ -152,7 +152,7 @@ class Nemesis:
         else:
             self.mend(victims)
 
-    async def _first_to_publish(self, event: str, patience_s: float) -> str | None:
+    async def _first_to_publish(self, event: str, timeout_s: float) -> str | None:
         """Return the sentinel that publishes `event` first, or None if none does so in time."""
         publishers: asyncio.Queue[str] = asyncio.Queue()
 
@@ -165,7 +165,7 @@ class Nemesis:
 
         listeners = [asyncio.create_task(listen(sentinel)) for sentinel in self.cluster.sentinels]
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 return await publishers.get()
         except TimeoutError:
             return None
@@ -175,6 +175,6 @@ class Nemesis:
     async def _operate(self, operation: str) -> None:
         server = self.random.choice(self.cluster.servers)
         with suppress(*FAILURES):
-            await self.cluster.ask(server, *(OPERATIONS | SETTING_CHANGES)[operation], patience_s=1.0)
+            await self.cluster.ask(server, *(OPERATIONS | SETTING_CHANGES)[operation], timeout_s=1.0)
             self.note(f"operator: {operation} on {server}")
             self.operations[operation] = None

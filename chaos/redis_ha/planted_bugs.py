@@ -21,7 +21,7 @@ def under(
     outage: str, *storm: str, min_replicas: int = 0, waitaof: bool = False, change_s: float = 0, **fields: Any
 ) -> Scenario[object]:
     """Return the scenario with this outage, a storm of these faults, and these `fields` in its shape."""
-    plan = Plan(((outage, min_replicas),), outage_s=4, patience_s=15, max_lag_s=1, think_s=0.25)
+    plan = Plan(((outage, min_replicas),), outage_s=4, timeout_s=15, max_lag_s=1, think_s=0.25)
     plan = replace(plan, waitaof=waitaof, change_s=change_s)
     if storm:
         plan = replace(plan, storm=storm, storm_faults=3, storm_s=1)
@@ -34,7 +34,7 @@ def under(
 
 def _in_episode(episode: str, servers: int) -> Scenario[object]:
     """Return the scenario that has only this episode."""
-    return partial(judge_shape, shape=Shape(Plan((), patience_s=30, think_s=0.25), servers, episode=episode))
+    return partial(judge_shape, shape=Shape(Plan((), timeout_s=30, think_s=0.25), servers, episode=episode))
 
 
 # fmt: off

@@ -242,7 +242,7 @@ SHORT = Drill(
     "a master with sentinels is killed in the first round, isolated in the second, and frozen in the third: "
     "if the master fails alone, a replica takes over with every write that WAIT has confirmed",
     play_aimed,
-    Plan(outages=(("kill", 0), ("split", 0), ("pause", 0)), patience_s=60.0, think_s=0.03),
+    Plan(outages=(("kill", 0), ("split", 0), ("pause", 0)), timeout_s=60.0, think_s=0.03),
     blind_spot="These faults cannot show a missing fsync; `mini simulate redis-ha` can.",
     bugs=("lowest-offset-wins", "wait-counts-sent"),
 )

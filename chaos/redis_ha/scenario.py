@@ -40,7 +40,7 @@ class Plan:
     outages      a key of OUTAGES for each, with the value of `min-replicas-to-write` during it
     outage_s     the least time for which an outage lasts
     settles      whether the cluster may become stable after an outage, before the next fault
-    patience_s   how long a failover may take, and how long the cluster may need to become stable
+    timeout_s   how long a failover may take, and how long the cluster may need to become stable
     resume_s     nine failovers of ten must be this quick; 0 demands nothing
     waitaof      whether one more writer sends WAITAOF after each write
     change_s     the mean time between two changes of a server's settings; 0 changes none
@@ -49,7 +49,7 @@ class Plan:
     outages: tuple[tuple[str, int], ...]
     outage_s: float = 0.0
     settles: bool = True
-    patience_s: float = 90.0
+    timeout_s: float = 90.0
     resume_s: float = 0.0
     max_lag_s: int = 2
     think_s: float = 0.01
@@ -283,13 +283,13 @@ class Run:
 
     async def _until(self, failure: str, look: Callable[[], Awaitable[T]], poll_s: float = 0.0) -> T:
         """Return the result of `look` as soon as it raises no error.  Raises Violated when the plan's timeout ends."""
-        deadline = self.now() + self.plan.patience_s
+        deadline = self.now() + self.plan.timeout_s
         while True:
             try:
                 return await look()
             except (ValueError, *FAILURES) as error:
                 if self.now() > deadline:
-                    text = f"{failure}, within {self.plan.patience_s:g} s: {error!r}"
+                    text = f"{failure}, within {self.plan.timeout_s:g} s: {error!r}"
                     found = Moment(self.now(), f"{failure}: {str(error) or 'a node does not answer'}")
                     raise Violated(with_story(text, Gravity.ERROR, "The nodes do not recover.", found)) from None
             await asyncio.sleep(poll_s or max(0.2, 4 * self.plan.think_s))

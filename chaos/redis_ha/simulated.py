@@ -81,7 +81,7 @@ def _draw_nodes_and_faults(world: World) -> Shape:
     random = world.random("plan")
     plan = Plan(((outage, 0),), waits=world.draw("WAIT", (True, True, False)), storm=tuple(random.sample(FAULTS, 3)))
     if world.draw("settings", ("defaults", "drawn", "drawn", "drawn", "drawn")) == "defaults":
-        plan = replace(plan, settles=False, patience_s=1600, max_lag_s=10, think_s=1.5, storm_faults=2, storm_s=25)
+        plan = replace(plan, settles=False, timeout_s=1600, max_lag_s=10, think_s=1.5, storm_faults=2, storm_s=25)
         return Shape(plan, servers, sentinels, quorum, chain, tuned=False, persistence="default")
     down_after_s = world.draw("down-after", (1, 1, 2))
     min_replicas = min(world.draw("min-replicas", (0, 0, 1, 2)), servers - 1 - chain)

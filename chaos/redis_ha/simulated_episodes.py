@@ -11,7 +11,7 @@ from typing import Any
 
 from chaos.frame import Violated, wait_until
 from chaos.redis_ha.checker import lost_of
-from chaos.redis_ha.clients import NAME, PATIENCE_S, Write
+from chaos.redis_ha.clients import NAME, TIMEOUT_S, Write
 from chaos.redis_ha.scenario import Run
 from miniredis.sentinel.group import Group
 from miniredis.server import Server
@@ -108,7 +108,7 @@ class Episodes:
     async def kill_master_during_load(self) -> None:
         """A replica starts on an empty disk.  The master dies when that replica has received the whole snapshot."""
         (master, replicas), owed = await self.run.until_stable(), self._acknowledged()
-        await asyncio.sleep(2 * PATIENCE_S)  # the other replicas get these writes too
+        await asyncio.sleep(2 * TIMEOUT_S)  # the other replicas get these writes too
         name = self.random.choice(replicas)
         old = self.servers[name]
         await self._stop([name])
@@ -127,7 +127,7 @@ class Episodes:
         """The master returns without its files, and so soon that no sentinel has missed it."""
         master, replicas = await self.run.until_stable()
         owed = self._acknowledged()
-        await asyncio.sleep(2 * PATIENCE_S)  # the replicas get these writes too
+        await asyncio.sleep(2 * TIMEOUT_S)  # the replicas get these writes too
         links = [self.servers[name].engine.replication.replica for name in replicas]
         sessions = [link.session for link in links if link is not None and link.session is not None]
         self.world.kill(master)
@@ -181,14 +181,14 @@ class Episodes:
     # Waiting and checking
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
-        await wait_until(what, reached, self.run.plan.patience_s)
+        await wait_until(what, reached, self.run.plan.timeout_s)
 
     async def _until_replaced(self, master: str) -> None:
         def is_replaced() -> bool:
             return all(self.cluster.server_at(group.master.address.port) != master for group in self.groups.values())
 
         await self._until(f"a master in place of {master}", is_replaced)
-        await asyncio.sleep(2 * PATIENCE_S)  # a client may have asked just before
+        await asyncio.sleep(2 * TIMEOUT_S)  # a client may have asked just before
 
     def _acknowledged(self) -> list[Write]:
         return [write for writer in self.run.writers for write in writer.writes if write.acknowledged_s is not None]

@@ -14,7 +14,7 @@ import click
 from cli._input import pieces
 from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
 from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
-from cli.kafka.client import PATIENCE_S, bootstrap_option, setting, text_of, with_cluster
+from cli.kafka.client import TIMEOUT_S, bootstrap_option, setting, text_of, with_cluster
 from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Address, Cluster
 from minikafka.client.producer import RECORD_OVERHEAD, Producer, ProducerSettings, Promise
@@ -138,7 +138,7 @@ def produce(
 
     async def work(cluster: Cluster) -> None:
         cancel_at_sigterm()
-        known = await cluster.topic(topic, PATIENCE_S)
+        known = await cluster.topic(topic, TIMEOUT_S)
         # The limit must let each partition fill a batch, or batches would have to wait for the end of --linger-ms.
         pending_max = max(_PENDING_RECORDS, 2 * len(known.partitions) * batch_size // RECORD_OVERHEAD)
         refreshing = asyncio.create_task(cluster.keep_fresh())

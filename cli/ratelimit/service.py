@@ -10,7 +10,7 @@ import click
 from cli._asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
 from cli._reporting import Change, changing, waiting_for
 from cli.addresses import Command, address_option, failure_of, json_option
-from cli.status import PATIENCE_S, limit_option, more, report
+from cli.status import TIMEOUT_S, limit_option, more, report
 from tooling.status import json_api, ratelimit
 from tooling.terminal import table
 
@@ -67,4 +67,4 @@ def status(url: str, limit: int, as_json: bool) -> None:
             f"The store ({store['kind']}) {'answered' if store['answers'] else 'did not answer'} when it was last asked.",
         ]
 
-    report(lambda: ratelimit.read([url], PATIENCE_S, limit), paragraphs, as_json, f"the limiter at {url}")
+    report(lambda: ratelimit.read([url], TIMEOUT_S, limit), paragraphs, as_json, f"the limiter at {url}")

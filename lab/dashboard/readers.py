@@ -20,8 +20,8 @@ Row = dict[str, Any]
 Status = dict[str, Any]
 Reader = Callable[[Sequence[Row], str | None], Status]
 
-PATIENCE_S = 0.4
-PEERS_PATIENCE_S = 0.5  # a node of rabbit-cluster waits this long for the figures of the others
+TIMEOUT_S = 0.4
+PEERS_TIMEOUT_S = 0.5  # a node of rabbit-cluster waits this long for the figures of the others
 PARTITIONS_DRAWN = 6
 TOPICS_LISTED = 60
 RECORDS_DRAWN = 8
@@ -49,13 +49,13 @@ def _password_and_user(rows: Sequence[Row]) -> tuple[str, str]:
 def read_kafka(rows: Sequence[Row], topic: str | None) -> Status:
     """Return the cluster, with the first partitions and the last records of `topic`, or else of the first topic."""
     brokers = addresses(rows)
-    status = kafka.read(brokers, PATIENCE_S, limit=0 if topic is None else TOPICS_LISTED)
+    status = kafka.read(brokers, TIMEOUT_S, limit=0 if topic is None else TOPICS_LISTED)
     if not (names := [each["name"] for each in status["topics"]]):
         return status
     topic = str(topic if topic in names else names[0])
     if len(names) > 1:
-        status["partitions"] = kafka.read(brokers, PATIENCE_S, PARTITIONS_DRAWN, topic)["partitions"]
-    records = kafka.last_records(brokers, topic, RECORDS_DRAWN, PATIENCE_S)
+        status["partitions"] = kafka.read(brokers, TIMEOUT_S, PARTITIONS_DRAWN, topic)["partitions"]
+    records = kafka.last_records(brokers, topic, RECORDS_DRAWN, TIMEOUT_S)
     status |= {"topic": topic, "partitions": status["partitions"][:PARTITIONS_DRAWN], "records": records}
 
     # The view advises a rebalance if a healthy cluster has an empty broker.  Only one that leads nothing can be empty.
@@ -66,7 +66,7 @@ def read_kafka(rows: Sequence[Row], topic: str | None) -> Status:
 
 async def count_replicas(brokers: Sequence[str]) -> Counter[int]:
     """Return how many replicas of all topics each broker has, by its id.  Raises ConnectionError."""
-    with closing(kafka.Nodes(PATIENCE_S)) as nodes:
+    with closing(kafka.Nodes(TIMEOUT_S)) as nodes:
         await nodes.find(brokers)
         partitions = [partition for topic in await nodes.topics() for partition in topic.partitions]
     return Counter(broker for partition in partitions for broker in partition.replica_nodes)
@@ -74,7 +74,7 @@ async def count_replicas(brokers: Sequence[str]) -> Counter[int]:
 
 def read_kv(rows: Sequence[Row], about: str | None) -> Status:
     """Return the store, and the copies of the key that `about` names as BUCKET/KEY."""
-    status = kv.read(addresses(rows), PATIENCE_S, limit=0)
+    status = kv.read(addresses(rows), TIMEOUT_S, limit=0)
     answering = [node["address"] for node in status["nodes"] if node["answers"]]
     if not answering:
         raise ConnectionError("no node answers")
@@ -84,7 +84,7 @@ def read_kv(rows: Sequence[Row], about: str | None) -> Status:
     bucket = bucket or "carts"
     key = key or "cart-0"
     try:
-        found = kv.locate(answering, bucket, key, patience_s=PATIENCE_S)
+        found = kv.locate(answering, bucket, key, timeout_s=TIMEOUT_S)
     except ValueError:  # the nodes refuse such a name
         found = None
     nearby = found and partitions_around(found["partition"], len(found["owners"]), status["ring"])
@@ -106,8 +106,8 @@ def _circle(names: frozenset[str], points: int) -> Ring:
 
 def read_ratelimit(rows: Sequence[Row], _: str | None) -> Status:
     """Return the limiter's counts, and in `denies_with` the HTTP statuses that its denials have now."""
-    status = ratelimit.read(addresses(rows), PATIENCE_S, limit=3)
-    rules = [] if status["store"]["answers"] else json_api.ask(rows[0]["address"], "/rules", PATIENCE_S)["rules"]
+    status = ratelimit.read(addresses(rows), TIMEOUT_S, limit=3)
+    rules = [] if status["store"]["answers"] else json_api.ask(rows[0]["address"], "/rules", TIMEOUT_S)["rules"]
     statuses = {DENIALS[rule["on_failure"]] for rule in rules if rule["on_failure"] in DENIALS}
     return status | {"denies_with": sorted(statuses) or [429]}
 
@@ -117,7 +117,7 @@ def read_rabbit_cluster(rows: Sequence[Row], _: str | None) -> Status:
 
     def read(address: str) -> Status | None:
         with suppress(ConnectionError):
-            status = rabbit.read([address], PATIENCE_S + PEERS_PATIENCE_S, QUEUES_LISTED)
+            status = rabbit.read([address], TIMEOUT_S + PEERS_TIMEOUT_S, QUEUES_LISTED)
             return {**status["cluster"], **{key: status[key] for key in ("alarms", "queues", "totals")}}
         return None
 
@@ -131,11 +131,11 @@ def read_rabbit_cluster(rows: Sequence[Row], _: str | None) -> Status:
 READERS: dict[str, Reader] = {
     "kafka": read_kafka,
     "kv": read_kv,
-    "lb": lambda rows, _: lb.read(sites(rows, "admin"), PATIENCE_S, limit=5),
-    "rabbit": lambda rows, _: rabbit.read(sites(rows, "management"), PATIENCE_S),
-    "redis": lambda rows, _: redis.read(addresses(rows), PATIENCE_S, *_password_and_user(rows)),
+    "lb": lambda rows, _: lb.read(sites(rows, "admin"), TIMEOUT_S, limit=5),
+    "rabbit": lambda rows, _: rabbit.read(sites(rows, "management"), TIMEOUT_S),
+    "redis": lambda rows, _: redis.read(addresses(rows), TIMEOUT_S, *_password_and_user(rows)),
     "ratelimit": read_ratelimit,
-    "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), PATIENCE_S, rows[0]["login"]["password"]),
-    "redis-cluster": lambda rows, _: redis_cluster.read(addresses(rows), PATIENCE_S, *_password_and_user(rows)),
+    "redis-ha": lambda rows, _: redis_ha.read(addresses(rows), TIMEOUT_S, rows[0]["login"]["password"]),
+    "redis-cluster": lambda rows, _: redis_cluster.read(addresses(rows), TIMEOUT_S, *_password_and_user(rows)),
     "rabbit-cluster": read_rabbit_cluster,
 }

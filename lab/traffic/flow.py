@@ -36,8 +36,8 @@ class Pace:
     rate: float = 10.0  # orders a second
     kept: int = 600  # the newest orders, which stay in the server
     kept_max: int = 6000  # the lanes wait when this many orders cannot be retired
-    patience_s: float = 1.0  # for one attempt; it grows with each timeout, so that an order passes a slow link too
-    first_patience_s: float = 4.0  # for the first attempt, which creates topics and queues
+    timeout_s: float = 1.0  # for one attempt; it grows with each timeout, so that an order passes a slow link too
+    first_timeout_s: float = 4.0  # for the first attempt, which creates topics and queues
     retry_s: float = 0.2
     check_s: float = 6.0  # for reading everything back, or for removing it
     lanes: int = 0  # how many clients send at the same time; with 0, the server's client decides
@@ -145,29 +145,29 @@ class Flow:
     async def _run_lane(self, lane: int, interval_s: float) -> None:
         """Send an order every `interval_s`.  After a failure, send the same order again with a new client."""
         number = None
-        patience_s = self._pace.first_patience_s
+        timeout_s = self._pace.first_timeout_s
         while True:
             began = self._now()
             try:
                 async with self.client(lane) as client:
-                    async with asyncio.timeout(patience_s):
+                    async with asyncio.timeout(timeout_s):
                         await client.open()
                     while True:
                         if number is None:
                             await self._wait_for_turn(lane, interval_s)
                             number = await self._next_order(lane)
                         began = self._now()
-                        async with asyncio.timeout(patience_s):
+                        async with asyncio.timeout(timeout_s):
                             await self._send(client, number)
                         self._end_outage(lane)
-                        number, patience_s = None, max(self._pace.patience_s, 2 * (self._now() - began))
+                        number, timeout_s = None, max(self._pace.timeout_s, 2 * (self._now() - began))
             except Exception as error:
                 self._failed += 1
                 if number is not None:
                     self.ledger.note("failed", number)
                 self._counts_of_this_second()[1] += 1
                 self._begin_outage(lane, began, reason(error))
-                patience_s += self._pace.patience_s / 4 if isinstance(error, TimeoutError) else 0
+                timeout_s += self._pace.timeout_s / 4 if isinstance(error, TimeoutError) else 0
                 await asyncio.sleep(self._pace.retry_s)
 
     async def _wait_for_turn(self, lane: int, interval_s: float) -> None:
@@ -205,7 +205,7 @@ class Flow:
                 async with self.client() as client:
                     await client.open()
                     await client.consume()
-            await asyncio.sleep(self._pace.patience_s)
+            await asyncio.sleep(self._pace.timeout_s)
 
     @asynccontextmanager
     async def client(self, lane: int = 0) -> AsyncIterator[Client]:

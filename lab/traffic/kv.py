@@ -24,7 +24,7 @@ STEADY_EVERY = 11  # a prime, so that these orders do not always fall to the sam
 MULTIPLE_CHOICES = 300
 NOT_FOUND = 404
 UNAVAILABLE = 503
-NODE_PATIENCE_S = 1.5
+NODE_TIMEOUT_S = 1.5
 
 CONFLICTS = Knob(
     name="conflicts",
@@ -96,7 +96,7 @@ class KeyValueStore(Client):
         reading.lost = nowhere
 
     async def _orders(self, node: Row, cart: int, query: str) -> set[int]:
-        async with asyncio.timeout(NODE_PATIENCE_S):
+        async with asyncio.timeout(NODE_TIMEOUT_S):
             return set(orders_in((await self._get(node, cart, query)).body))
 
     async def _get(self, node: Row, cart: int, query: str, *allowed: int) -> Response:

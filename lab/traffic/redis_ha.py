@@ -22,7 +22,7 @@ from lab.traffic.knobs import Knob
 from lab.traffic.redis import Redis
 from tooling.processes.redis_ha import HOST, MASTER_NAME, SENTINELS, SERVERS
 
-SENTINEL_PATIENCE_S = 0.5
+SENTINEL_TIMEOUT_S = 0.5
 MAX_LAG_S = 2
 DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 SKIPS = "rewrite-skips"
@@ -56,7 +56,7 @@ class RedisWithSentinels(Redis):
 
     async def _master_port(self, sentinel: Row) -> int | None:
         with suppress(wire.ReplyError, *LOST):
-            async with asyncio.timeout(SENTINEL_PATIENCE_S):
+            async with asyncio.timeout(SENTINEL_TIMEOUT_S):
                 client = wire.Client(await self.connect(sentinel))
                 return int(cast(list[bytes], await client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER_NAME))[1])
         return None

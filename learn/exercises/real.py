@@ -30,7 +30,7 @@ from . import launch, load, module_of
 from .calls import calls_in, folder_beside, mistake_in
 from .exercise import Story
 from .guard import Mistake
-from .real_lab import PATIENCE_S, RealLab
+from .real_lab import TIMEOUT_S, RealLab
 from .stages import Failed, told
 
 
@@ -174,7 +174,7 @@ async def _play(name: str, lab: RealLab) -> str:
 
 async def _lost(lab: RealLab) -> int | None:
     """Return how many acknowledged writes are lost, or None for a server that stores nothing.  Raises Violated."""
-    deadline = asyncio.get_running_loop().time() + PATIENCE_S
+    deadline = asyncio.get_running_loop().time() + TIMEOUT_S
     while True:
         await lab.supervisor.traffic.check()
         match lab.traffic()["check"]:

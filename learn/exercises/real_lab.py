@@ -9,7 +9,7 @@ from lab.supervisor import Supervisor
 
 from .calls import calls_in, folder_beside
 
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class RealLab:
@@ -49,8 +49,8 @@ class RealLab:
         return calls_in(folder_beside(self.supervisor.data))
 
     async def until(self, what: str, reached: Callable[[], bool]) -> None:
-        """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
-        await wait_until(what, reached, PATIENCE_S)
+        """Wait until `reached()` is true.  Raises Violated after TIMEOUT_S."""
+        await wait_until(what, reached, TIMEOUT_S)
 
     async def served(self, count: int = 5) -> None:
         """Wait until `count` more requests of the traffic have succeeded, and no client fails.  Raises Violated."""
@@ -58,4 +58,4 @@ class RealLab:
         try:
             await self.until("", lambda: self.traffic()["acknowledged"] >= wanted and not self.traffic()["error"])
         except Violated:
-            raise Violated(f"The clients were not served for {PATIENCE_S:g} s: {self.traffic()['error']}.") from None
+            raise Violated(f"The clients were not served for {TIMEOUT_S:g} s: {self.traffic()['error']}.") from None

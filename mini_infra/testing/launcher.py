@@ -38,7 +38,7 @@ with our_packages():  # a test's process may import this module too, and may hav
 DEADLINE_S = 60.0
 POLL_S = 0.001
 AS_SERVER = "--as-server"
-PEERS_PATIENCE_S = 1.0
+PEERS_TIMEOUT_S = 1.0
 """How long a start waits for a server that lacks its peers.  The test may start those only afterwards."""
 
 
@@ -94,9 +94,9 @@ class Launcher:
             raise OSError(f"the server did not start{too_late}")
 
     def survives_a_moment(self) -> bool:
-        """Wait until the server is ready, but PEERS_PATIENCE_S at most, and return whether it still runs."""
+        """Wait until the server is ready, but PEERS_TIMEOUT_S at most, and return whether it still runs."""
         ready = self._root / "ready"
-        deadline = time.monotonic() + PEERS_PATIENCE_S
+        deadline = time.monotonic() + PEERS_TIMEOUT_S
         self._wait_for(lambda: ready.exists() or time.monotonic() > deadline)
         return bool(self.pid())
 

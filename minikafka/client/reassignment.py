@@ -29,7 +29,7 @@ RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.ra
 SENDERS = "leader.replication.throttled.replicas"
 RECEIVERS = "follower.replication.throttled.replicas"
 ALL_BROKERS = ""
-SIZES_PATIENCE_S = 2.0
+SIZES_TIMEOUT_S = 2.0
 
 
 async def under_way(cluster: Cluster) -> tuple[Assignment, Assignment]:
@@ -70,7 +70,7 @@ async def backlog(cluster: Cluster, targets: Assignment) -> tuple[int, set[int]]
 
     async def ask(broker: int) -> None:
         with suppress(KafkaError):
-            response = await cluster.ask(broker, DescribeLogDirsRequest(topics=topics), SIZES_PATIENCE_S)
+            response = await cluster.ask(broker, DescribeLogDirsRequest(topics=topics), SIZES_TIMEOUT_S)
             answered.add(broker)
             for log_dir in response.results:
                 for topic in log_dir.topics:

@@ -15,7 +15,7 @@ from typing import cast
 HELLO_BEGINS = b"\x95\xa9"
 """The bytes after the length in the hello of `raft/transport.py`: an array of five, then a string of nine bytes."""
 SIZE_BYTES = 4
-PATIENCE_S = 10.0  # the timeout for the first bytes
+TIMEOUT_S = 10.0  # the timeout for the first bytes
 
 
 class ProtocolDetector(asyncio.Protocol):
@@ -28,7 +28,7 @@ class ProtocolDetector(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
-        self._timeout = asyncio.get_running_loop().call_later(PATIENCE_S, self.transport.abort)
+        self._timeout = asyncio.get_running_loop().call_later(TIMEOUT_S, self.transport.abort)
 
     def connection_lost(self, error: Exception | None) -> None:
         self._timeout.cancel()

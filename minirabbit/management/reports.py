@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from minirabbit.server import Server
 
 PIECE = 500
-PATIENCE_SECONDS = 1.0
+TIMEOUT_SECONDS = 1.0
 """How long a node may stay silent after a question.  One that is heard meanwhile has `cluster_pause_after` to answer."""
 FORGET_SECONDS = 5.0
 """How long the rest of a report waits for its question, unless `cluster_pause_after` is longer."""
@@ -188,7 +188,7 @@ def close_sessions(server: Server, field: str, value: str, reason: str) -> None:
 
 
 async def gather(
-    server: Server, member: Member, subjects: Iterable[str], prefix: str, patience_s: float
+    server: Server, member: Member, subjects: Iterable[str], prefix: str, timeout_s: float
 ) -> dict[str, dict[str, Any]]:
     """Return the reports of the nodes that are online: for each subject, the views by their keys."""
     reports: dict[str, dict[str, Any]] = {subject: {} for subject in subjects}
@@ -197,7 +197,7 @@ async def gather(
         question: Question = (subject, prefix if subject in BY_QUEUE else "")
         with suppress(AmqpError, TimeoutError):
             while True:
-                piece, ticket = await ask(server, member, node, question, patience_s)
+                piece, ticket = await ask(server, member, node, question, timeout_s)
                 reports[subject] |= piece
                 if not ticket:
                     return
@@ -221,12 +221,10 @@ async def tell(server: Server, member: Member, questions: Mapping[str, Question]
     return [name for name, answer in zip(pending, answers, strict=True) if isinstance(answer, Exception)]
 
 
-async def ask(
-    server: Server, member: Member, node: int, question: Question, patience_s: float = PATIENCE_SECONDS
-) -> Any:
+async def ask(server: Server, member: Member, node: int, question: Question, timeout_s: float = TIMEOUT_SECONDS) -> Any:
     """Return a node's answer to one question.  Raises AmqpError or TimeoutError if there is none.
 
-    A node that is only slow gets more time, unless the caller is in a hurry, and names less than PATIENCE_SECONDS.
+    A node that is only slow gets more time, unless the caller is in a hurry, and names less than TIMEOUT_SECONDS.
     """
     server.begin_turn()  # the question leaves at the end of a turn
     answer = member.ask(node, json.dumps(question).encode())
@@ -234,11 +232,11 @@ async def ask(
     while True:
         began_ms = member.running_ms
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 return json.loads(await result_of(answer))
         except TimeoutError:
             is_heard = node in member.peers and member.peers[node].heard_ms > began_ms
-            is_in_a_hurry = patience_s < PATIENCE_SECONDS
+            is_in_a_hurry = timeout_s < TIMEOUT_SECONDS
             if not is_heard or is_in_a_hurry or member.now_ms >= deadline_ms:
                 raise
 

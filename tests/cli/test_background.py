@@ -36,7 +36,7 @@ def test_servers_run_in_the_background_until_down(mini):
     assert "runs already" in mini("up redis --port redis=0").stderr
     assert "Did you mean 'redis'?" in mini("kill reids").stderr
     again = json.loads(mini("restart redis --json").stdout)[0]
-    assert again["pid"] != redis["pid"] and redis_answers(redis["port"], patience_s=30)
+    assert again["pid"] != redis["pid"] and redis_answers(redis["port"], timeout_s=30)
     mini("pause redis")
     assert mini("wait --timeout 0").stderr == "Error: after 0 s: redis is paused\n"
     assert mini("wait ratelimit").exit_code == 0

@@ -23,7 +23,7 @@ def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
     options = ["--hint-interval=0", "--anti-entropy-interval=0", "--allow-mult", "--failure-timeout=1"]
     with Cluster(tmp_path, 4, options) as cluster:
         addresses = [f"127.0.0.1:{ports.http}" for ports in cluster.ports.values()]
-        place = locate(addresses, "carts", "ann", patience_s=30)
+        place = locate(addresses, "carts", "ann", timeout_s=30)
         (a, b, c), (d,), everyone = place["owners"], place["fallbacks"], list(cluster.ports)
         assert (a, b, c, d, int(place["position"] * 1024)) == (*[n["name"] for n in place["nodes"]], place["partition"])
 
@@ -58,6 +58,6 @@ def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
 
         # A frozen node is given up, and so is a port of another kind.
         cluster.children[a].pause()
-        nodes = read([*addresses, f"127.0.0.1:{cluster.ports[b].resp}"], patience_s=1)["nodes"]
+        nodes = read([*addresses, f"127.0.0.1:{cluster.ports[b].resp}"], timeout_s=1)["nodes"]
         assert [node["name"] for node in nodes if not node["answers"]] == [a]
     assert (read(addresses)["ring"], locate(addresses, "carts", "ann")) == (None, None)

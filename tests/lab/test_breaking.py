@@ -57,7 +57,7 @@ def test_demo_backends_play_cut_and_slow_themselves(mini):
     ports = [row["port"] for row in mini.rows("up -d demo --port demo=0").values()]
     mini("partition demo-1")
     assert mini.rows("slow demo-2 0.1s")["demo-2"]["slow_ms"] == 100
-    assert http_status(ports[0], "/health", patience_s=0.2) is None
+    assert http_status(ports[0], "/health", timeout_s=0.2) is None
     since = time.monotonic()
     assert http_status(ports[1], "/", TIMEOUT_S) == 200 and time.monotonic() - since >= 0.19
     assert mini("heal") == "demo-1 and demo-2: healed\n"

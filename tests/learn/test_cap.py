@@ -37,7 +37,7 @@ def test_in_a_split_each_store_gives_up_the_minoritys_writes_or_fresh_reads():
 
 @pytest.mark.heavy
 def test_a_sloppy_quorum_fails_only_writes_whose_client_gives_up_before_a_fallback_is_asked(monkeypatch):
-    monkeypatch.setattr(split, "PATIENCE_S", 4 * peers.SLOW_AFTER_S)
+    monkeypatch.setattr(split, "TIMEOUT_S", 4 * peers.SLOW_AFTER_S)
     history = split.History()
     World(1).run(partial(split.split, store=Dynamo("R", "W"), history=history))
     assert set("".join(map(history.fate_of_writes, split.SIDES))) == {"+"}

@@ -84,7 +84,7 @@ def test_rabbit_replaces_an_isolated_leader_and_keeps_its_messages_when_all_node
     rabbit.heal()
     for node in rabbit.nodes:
         rabbit.start(node)
-    assert [node["name"] for node in rabbit.status(patience_s=60)["cluster"]["nodes"]] == [
+    assert [node["name"] for node in rabbit.status(timeout_s=60)["cluster"]["nodes"]] == [
         "rabbit-1",
         "rabbit-2",
         "rabbit-3",

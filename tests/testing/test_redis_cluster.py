@@ -21,7 +21,7 @@ def mini_settings():
 
 def shape_of(cluster):
     """Return the slots of each master, and the name of the master of each replica."""
-    rows = dict(zip(cluster.nodes, cluster.status(patience_s=60)["nodes"], strict=True))
+    rows = dict(zip(cluster.nodes, cluster.status(timeout_s=60)["nodes"], strict=True))
     names = {row["id"]: node.name for node, row in rows.items()}
     return [row["slots"] or names[row["master"]] for row in rows.values()]
 
@@ -76,7 +76,7 @@ def test_a_jump_of_the_clock_expires_keys_and_starts_no_failover():
     with RedisCluster(2, replicas=1) as cluster, redis.from_url(cluster.url, single_connection_client=True) as master:
         assert master.set(KEY, "milk", ex=3600) and master.wait(1, 0) == 1
         cluster.advance(hours=2)
-        assert [row["keys"] for row in cluster.status(patience_s=60)["nodes"]] == [0, 0]
+        assert [row["keys"] for row in cluster.status(timeout_s=60)["nodes"]] == [0, 0]
         assert shape_of(cluster) == [[[0, 16383]], "redis-1"]
 
         # Forming it again changes nothing, but a node that has lost everything becomes a replica again.

@@ -40,7 +40,7 @@ def test_a_server_outlives_the_thread_that_started_it():
     with ThreadPoolExecutor() as threads:
         server = threads.submit(Redis().__enter__).result()
     try:
-        assert redis_answers(server.port, patience_s=30)
+        assert redis_answers(server.port, timeout_s=30)
     finally:
         server.close()
 

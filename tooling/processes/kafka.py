@@ -96,7 +96,8 @@ def jars() -> Path:
     """Return the folder of Kafka's jars.  Raises PeerMissing."""
     folder = Path(os.environ.get("REAL_KAFKA", ROOT / ".real-kafka"))
     if not any(folder.glob("kafka_2.13-*.jar")):
-        fetch = f"mvn -f {ROOT}/tooling/processes/apache_kafka/pom.xml dependency:copy-dependencies -DoutputDirectory=$REAL_KAFKA"
+        pom = ROOT / "tooling/processes/apache_kafka/pom.xml"
+        fetch = f"mvn -f {pom} dependency:copy-dependencies -DoutputDirectory=$REAL_KAFKA"
         advice = how_to_get("real-kafka", f"export REAL_KAFKA=$HOME/.cache/mini/kafka; {fetch}")
         raise PeerMissing(f"{folder} holds no Apache Kafka; {advice}")
     return folder
@@ -133,10 +134,10 @@ def tool(
     return ended
 
 
-def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
+def kafka_answers(port: int, host: str = "127.0.0.1", timeout_s: float = 2.0) -> bool:
     """Return whether ApiVersions is answered without an error on that port."""
     try:
-        with own_connections.connect(host, port, patience_s) as connection:
+        with own_connections.connect(host, port, timeout_s) as connection:
             connection.sendall(struct.pack(">ihhih", 10, 18, 0, 7, -1))
             answer = connection.recv(10, socket.MSG_WAITALL)
             return len(answer) == 10 and struct.unpack_from(">ih", answer, 4) == (7, 0)
@@ -144,10 +145,10 @@ def kafka_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -
         return False
 
 
-def brokers_alive(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> int:
+def brokers_alive(port: int, host: str = "127.0.0.1", timeout_s: float = 2.0) -> int:
     """Return how many unfenced brokers the Metadata on that port lists, or 0 if nothing answers."""
     try:
-        with own_connections.connect(host, port, patience_s) as connection:
+        with own_connections.connect(host, port, timeout_s) as connection:
             connection.sendall(struct.pack(">ihhihi", 14, 3, 1, 7, -1, 0))
             head = connection.recv(12, socket.MSG_WAITALL)
             return int(struct.unpack_from(">i", head, 8)[0]) if len(head) == 12 else 0

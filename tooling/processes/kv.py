@@ -42,7 +42,7 @@ def http(
     path: str,
     body: bytes = b"",
     headers: Mapping[str, str] | None = None,
-    patience_s: float | None = 30.0,
+    timeout_s: float | None = 30.0,
     on_connected: Callable[[], None] = lambda: None,
     meanwhile: Callable[[], None] | None = None,
 ) -> Response:
@@ -51,7 +51,7 @@ def http(
     on_connected   is called just before the request is sent.  After that, the node may act on it without an answer
     meanwhile      is called every few seconds until the response begins.  That wait has no deadline, unless this raises
     """
-    with closing(HTTPConnection(*address, timeout=patience_s)) as connection:
+    with closing(HTTPConnection(*address, timeout=timeout_s)) as connection:
         try:
             connection.connect()
             on_connected()
@@ -66,10 +66,10 @@ def http(
             raise OSError("the answer is not HTTP") from None
 
 
-def stats_at(port: int, patience_s: float = 2.0) -> dict[str, Any] | None:
+def stats_at(port: int, timeout_s: float = 2.0) -> dict[str, Any] | None:
     """Return `/stats` of the node with that HTTP port, or None if no node answers there."""
     try:
-        stats = dict(http(("127.0.0.1", port), "GET", "/stats", patience_s=patience_s).json())
+        stats = dict(http(("127.0.0.1", port), "GET", "/stats", timeout_s=timeout_s).json())
     except (OSError, ValueError, TypeError):
         return None
     return stats if "ring_members" in stats else None

@@ -50,10 +50,10 @@ def accepts(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def http_status(port: int, path: str, patience_s: float = 0.5) -> int | None:
+def http_status(port: int, path: str, timeout_s: float = 0.5) -> int | None:
     """Return the status of a GET for `path`, or None if there is no response."""
     try:
-        return _call(port, "GET", path, patience_s)[0]
+        return _call(port, "GET", path, timeout_s)[0]
     except (OSError, http.client.HTTPException):
         return None
 
@@ -66,8 +66,8 @@ def admin_call(port: int, method: str, path: str) -> dict[str, Any]:
     return dict(json.loads(body))
 
 
-def _call(port: int, method: str, path: str, patience_s: float) -> tuple[int, bytes]:
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=patience_s)) as connection:
+def _call(port: int, method: str, path: str, timeout_s: float) -> tuple[int, bytes]:
+    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=timeout_s)) as connection:
         connection.request(method, path)
         response = connection.getresponse()
         return response.status, response.read()

@@ -80,10 +80,10 @@ def accepts(port: int) -> bool:
     return False
 
 
-def rabbit_answers(port: int, host: str = "127.0.0.1", patience_s: float = 2.0) -> bool:
+def rabbit_answers(port: int, host: str = "127.0.0.1", timeout_s: float = 2.0) -> bool:
     """Return whether the AMQP protocol header is answered with Connection.Start on that port."""
     try:
-        with own_connections.connect(host, port, patience_s) as connection:
+        with own_connections.connect(host, port, timeout_s) as connection:
             connection.sendall(b"AMQP\0\0\x09\x01")
             return connection.recv(11, socket.MSG_WAITALL)[7:] == b"\0\x0a\0\x0a"
     except OSError:

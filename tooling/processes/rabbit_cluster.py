@@ -72,7 +72,7 @@ def agreed_leader(sites: Iterable[str], nodes: int) -> str | None:
     for site in map(urlsplit, sites):
         login = {"Authorization": "Basic " + b64encode(unquote(f"{site.username}:{site.password}").encode()).decode()}
         with suppress(OSError, ValueError, KeyError):
-            response = http(("127.0.0.1", site.port or 0), "GET", "/api/summary?limit=0", b"", login, patience_s=1.0)
+            response = http(("127.0.0.1", site.port or 0), "GET", "/api/summary?limit=0", b"", login, timeout_s=1.0)
             view = response.json()["cluster"]
             opinions[view["node"]] = view["leader"]
     votes = Counter(opinions.values())

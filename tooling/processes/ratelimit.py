@@ -27,6 +27,6 @@ def ratelimit_command(
     return our_program("cli.main", "ratelimit", "start", str(rules), *options)
 
 
-def ratelimit_answers(port: int, patience_s: float = 0.5) -> bool:
+def ratelimit_answers(port: int, timeout_s: float = 0.5) -> bool:
     """Return whether a limiter shows its rules on that port."""
-    return http_status(port, "/rules", patience_s) == 200
+    return http_status(port, "/rules", timeout_s) == 200

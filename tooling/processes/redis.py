@@ -25,10 +25,10 @@ from tooling.processes.child import our_program
 from tooling.processes.peer import Peer, PeerMissing, how_to_get, running
 
 
-def redis_answers(port: int, host: str = "127.0.0.1", patience_s: float = 0.5) -> bool:
+def redis_answers(port: int, host: str = "127.0.0.1", shutdown_s: float = 0.5) -> bool:
     """Return whether a Redis on that port is ready for commands.  One that is still loading is not."""
     try:
-        with own_connections.connect(host, port, patience_s) as connection:
+        with own_connections.connect(host, port, shutdown_s) as connection:
             connection.sendall(b"*1\r\n$4\r\nPING\r\n")
             return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
     except OSError:
@@ -117,5 +117,5 @@ def floor_server() -> Iterator[Peer]:
 def redis_command(port: int, directory: Path) -> list[str]:
     """Return the command of miniredis in `mini up`, with an append-only file that is synced before each reply."""
     durability = ("--appendonly", "yes")  # so that a `save` in mini.toml does not turn the log off
-    patience = ("--shutdown-timeout", "3")  # a frozen replica must not hold `mini down`
-    return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *patience)
+    shutdown = ("--shutdown-timeout", "3")  # a frozen replica must not hold `mini down`
+    return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *shutdown)

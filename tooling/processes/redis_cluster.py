@@ -32,7 +32,7 @@ SETTINGS = {
 }
 DEADLINE_S = 60.0
 POLL_S = 0.05
-RESTART_PATIENCE_S = 15.0
+RESTART_TIMEOUT_S = 15.0
 
 Ports = Mapping[str, int]
 """The ports of a node: "port" for clients, and "bus" for the other nodes."""
@@ -141,7 +141,7 @@ def redis_cluster_form(
     is_new = form(chosen, replicas, password, user)
     addresses = [f"{HOST}:{ports['port']}" for ports in chosen]
     try:
-        until_agreed(addresses, password, DEADLINE_S if is_new else RESTART_PATIENCE_S, user)
+        until_agreed(addresses, password, DEADLINE_S if is_new else RESTART_TIMEOUT_S, user)
     except TimeoutError as error:
         if is_new:
             raise

@@ -19,19 +19,19 @@ def keys_in(info: dict[str, str]) -> int:
     return sum(int(value.removeprefix("keys=").partition(",")[0]) for value in databases)
 
 
-def info_of(address: str, patience_s: float, password: str = "", user: str = "") -> dict[str, str]:
+def info_of(address: str, timeout_s: float, password: str = "", user: str = "") -> dict[str, str]:
     """Return the fields of INFO.  Raises OSError."""
-    lines = ask(address, ["INFO"], patience_s, password, user).splitlines()
+    lines = ask(address, ["INFO"], timeout_s, password, user).splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def ask(address: str, command: Sequence[object], patience_s: float, password: str = "", user: str = "") -> str:
+def ask(address: str, command: Sequence[object], timeout_s: float, password: str = "", user: str = "") -> str:
     """Send one command whose reply is a text or OK, and return that.  Raises OSError, also for an error reply."""
     host, _, port = address.rpartition(":")
     auth = ["AUTH", user, password] if user else ["AUTH", password]
     try:
         with (
-            own_connections.connect(host.strip("[]"), int(port), patience_s) as link,
+            own_connections.connect(host.strip("[]"), int(port), timeout_s) as link,
             link.makefile("rb") as replies,
         ):
             link.sendall((_encoded(auth) if password else b"") + _encoded(command))
@@ -57,7 +57,7 @@ def _encoded(command: Sequence[object]) -> bytes:
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
 
 
-def node_at(address: str, patience_s: float, password: str = "", user: str = "") -> Node:
+def node_at(address: str, timeout_s: float, password: str = "", user: str = "") -> Node:
     """Return what one node says of itself and of the others.  Raises OSError.
 
     Besides the keys that `parse_line` explains, it has:
@@ -68,10 +68,10 @@ def node_at(address: str, patience_s: float, password: str = "", user: str = "")
     connected    false for a replica that has no link to its master
     view         all nodes that it knows, itself included, by their ids
     """
-    lines = ask(address, ("CLUSTER", "NODES"), patience_s, password, user).splitlines()
+    lines = ask(address, ("CLUSTER", "NODES"), timeout_s, password, user).splitlines()
     myself = next(parse_line(line) for line in lines if " myself," in line)
-    info = info_of(address, patience_s, password, user)
-    cluster_info = ask(address, ("CLUSTER", "INFO"), patience_s, password, user)
+    info = info_of(address, timeout_s, password, user)
+    cluster_info = ask(address, ("CLUSTER", "INFO"), timeout_s, password, user)
     return myself | {
         "address": address,
         "state": "ok" if "cluster_state:ok" in cluster_info else "fail",
@@ -111,10 +111,10 @@ def owner_of(slot: int, node: Node) -> str | None:
     return next(owners, None)
 
 
-def disagreement(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", user: str = "") -> str:
+def disagreement(addresses: Sequence[str], timeout_s: float = 1.0, password: str = "", user: str = "") -> str:
     """Return why the nodes are not one healthy cluster now, or "" if they are."""
     try:
-        nodes = [node_at(address, patience_s, password, user) for address in addresses]
+        nodes = [node_at(address, timeout_s, password, user) for address in addresses]
     except OSError as error:
         return str(error)
     for node in nodes:

@@ -20,7 +20,7 @@ class Refused(OSError):
 def ask(
     address: str,
     path: str,
-    patience_s: float,
+    timeout_s: float,
     method: str = "GET",
     body: Any = None,
     login: str = "",
@@ -39,7 +39,7 @@ def ask(
         if login:
             headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
         kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
-        with closing(kind(url.netloc.rpartition("@")[2], timeout=patience_s)) as connection:
+        with closing(kind(url.netloc.rpartition("@")[2], timeout=timeout_s)) as connection:
             connection.connect()
             on_connected()
             connection.request(method, url.path.rstrip("/") + path, None if body is None else json.dumps(body), headers)

@@ -8,7 +8,7 @@
 All nodes are asked at the same time.  A node that fails is left out of the later steps, so it is waited for only once.
 
 A *voter* is a controller, and one of the voters is the *active* one.  A *move* is the reassignment of a partition.
-Throughout, `patience_s` is the timeout of each request, and `dialler` opens the connections, with TLS and SASL if needed.
+Throughout, `timeout_s` is the timeout of each request, and `dialler` opens the connections, with TLS and SASL if needed.
 """
 
 import asyncio
@@ -67,7 +67,7 @@ _cache: dict[tuple[Address, type], _Cached] = {}
 
 def read(
     addresses: Sequence[str],
-    patience_s: float = 1.0,
+    timeout_s: float = 1.0,
     limit: int = 100,
     topic: str | None = None,
     dialler: Dialler = UNPROTECTED,
@@ -78,14 +78,14 @@ def read(
     `groups_unknown` lists the brokers whose groups may be missing.
     Raises ConnectionError if no broker answers.
     """
-    return asyncio.run(reading(addresses, patience_s, limit, topic, dialler))
+    return asyncio.run(reading(addresses, timeout_s, limit, topic, dialler))
 
 
 async def reading(
-    addresses: Sequence[str], patience_s: float, limit: int, topic: str | None = None, dialler: Dialler = UNPROTECTED
+    addresses: Sequence[str], timeout_s: float, limit: int, topic: str | None = None, dialler: Dialler = UNPROTECTED
 ) -> Status:
     """Return the same as `read`, on the running loop."""
-    with closing(Nodes(patience_s, dialler)) as nodes:
+    with closing(Nodes(timeout_s, dialler)) as nodes:
         await nodes.find(addresses)
         voters_known = await voters_by_broker(nodes)
         controller, status = await asyncio.gather(active_controller(nodes), cluster_of(nodes, limit, topic))
@@ -118,19 +118,19 @@ def _voter_rows(voters_known: dict[int, dict[int, str]]) -> list[Status]:
     return [{"id": voter, "address": address} for voter, address in sorted(addresses.items())]
 
 
-def controller_state(address: str, patience_s: float = 1.0, dialler: Dialler = UNPROTECTED) -> str | None:
+def controller_state(address: str, timeout_s: float = 1.0, dialler: Dialler = UNPROTECTED) -> str | None:
     """Return why the controller at `address` does not vote, "" if it votes, or None if it does not answer."""
-    response = asyncio.run(ask_controller(parse_bootstrap(address)[0], quorum_request(), patience_s, dialler))
+    response = asyncio.run(ask_controller(parse_bootstrap(address)[0], quorum_request(), timeout_s, dialler))
     return None if response is None else response.error_message or ""
 
 
 def last_records(
-    addresses: Sequence[str], topic: str, count: int = 10, patience_s: float = 1.0, dialler: Dialler = UNPROTECTED
+    addresses: Sequence[str], topic: str, count: int = 10, timeout_s: float = 1.0, dialler: Dialler = UNPROTECTED
 ) -> list[Status]:
     """Return the newest `count` committed records of a topic, oldest first.  Raises ConnectionError."""
 
     async def fetch_tails() -> list[Consumed]:
-        with closing(Nodes(patience_s, dialler)) as nodes:
+        with closing(Nodes(timeout_s, dialler)) as nodes:
             await nodes.find(addresses)
             matching = [each for each in await nodes.topics() if each.name == topic]
             fetches = [tails_of(nodes, broker, each, count) for each in matching for broker in nodes.brokers]
@@ -156,8 +156,8 @@ def last_records(
 class Nodes:
     """A connection to each node that answers.  Unlike a client, it never retries, since a failure is a result here."""
 
-    def __init__(self, patience_s: float, dialler: Dialler = UNPROTECTED) -> None:
-        self.patience_s = patience_s
+    def __init__(self, timeout_s: float, dialler: Dialler = UNPROTECTED) -> None:
+        self.timeout_s = timeout_s
         self.dialler = dialler
         self._refusal = ""  # why TLS or authentication failed
         self.brokers: dict[int, Any] = {}  # as DescribeCluster lists them, with the fenced ones
@@ -180,12 +180,12 @@ class Nodes:
                 self._connections[address] = None  # so that a failed attempt is not repeated
                 self._connections[address] = await self._connect(address)
             if (connection := self._connections[address]) is not None:
-                return await connection.ask(request, self.patience_s)
+                return await connection.ask(request, self.timeout_s)
         return None
 
     async def _connect(self, address: Address) -> ClientConnection:
         try:
-            return await connect(*address, "mini-status", lambda _: None, self.patience_s, self.dialler)
+            return await connect(*address, "mini-status", lambda _: None, self.timeout_s, self.dialler)
         except NotAdmitted as error:
             self._refusal = f": {error}"
             raise
@@ -280,7 +280,7 @@ async def active_controller(nodes: Nodes) -> Status | None:
         usable = [voters[broker]] if broker in voters else voters.values()
         for address in usable:
             addresses.update(parse_bootstrap(address))
-    questions = [ask_controller(address, quorum_request(), nodes.patience_s, nodes.dialler) for address in addresses]
+    questions = [ask_controller(address, quorum_request(), nodes.timeout_s, nodes.dialler) for address in addresses]
     responses = await asyncio.gather(*questions)
 
     # A single broker names no voters, and Apache Kafka's controllers do not answer this way.  Then a broker is asked.
@@ -305,15 +305,15 @@ def quorum_request() -> DescribeQuorumRequest:
 
 
 async def ask_controller(
-    address: Address, request: DescribeQuorumRequest, patience_s: float, dialler: Dialler = UNPROTECTED
+    address: Address, request: DescribeQuorumRequest, timeout_s: float, dialler: Dialler = UNPROTECTED
 ) -> Any:
     """Return a controller's response, which has no topics if it is not the active one.  Return None if it fails."""
     with suppress(OSError, KafkaError):
         dialling = dial(ClientConnection, *address, "mini-status", lambda _: None, dialler)
-        with closing(await asyncio.wait_for(dialling, patience_s)) as connection:
+        with closing(await asyncio.wait_for(dialling, timeout_s)) as connection:
             # A controller takes requests only inside an Envelope, as brokers forward them.  Its version is not negotiated.
             connection.versions[EnvelopeRequest.__api_key__] = (0, 0)
-            envelope = await connection.ask(wrap(request), patience_s)
+            envelope = await connection.ask(wrap(request), timeout_s)
         if envelope.error_code == ErrorCode.NOT_CONTROLLER:
             reason = str(envelope.response_data or b"", errors="replace")
             return DescribeQuorumResponse(topics=[], error_message=reason)
@@ -508,7 +508,7 @@ async def offsets_of(
     for name, index in places:
         topics[name].append(Topic.Partition(partition_index=index, timestamp=when))
     asked = [Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
-    request = ListOffsetsRequest(replica_id=asker, topics=asked, timeout_ms=int(nodes.patience_s * 1000))
+    request = ListOffsetsRequest(replica_id=asker, topics=asked, timeout_ms=int(nodes.timeout_s * 1000))
     response = await nodes.ask(broker, request) if asked else None
     if not response:
         return {}

@@ -19,7 +19,7 @@ ACTORS_OF_A_PROCESS = 2**40
 """A process begins at a random number of 63 bits, and makes fewer actors than this."""
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 64) -> Document:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, limit: int = 64) -> Document:
     """Return the ring, the state of each member, and the pairs of nodes whose Merkle trees differ.
 
     ring         version, stable, n_val, r, w, claimant, points, and the partitions' `first_owners`; None if no node answers
@@ -27,7 +27,7 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 64) -> 
                  hints_for, disk_bytes, refilling, counts, and in `sees` its belief about each member: alive, suspect or dead
     differing    the two `nodes`, the `count` of partitions in which they differ, and the first `limit` of these `partitions`
     """
-    responses, _ = _ask_all(addresses, "/admin/status", "trees", patience_s)
+    responses, _ = _ask_all(addresses, "/admin/status", "trees", timeout_s)
     if not responses:
         return {"ring": None, "nodes": [], "differing": []}
     ring = dict(max((response["ring"] for response in responses.values()), key=lambda ring: ring["version"]))
@@ -47,7 +47,7 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 64) -> 
 
 
 def locate(
-    addresses: Sequence[str], bucket: str, key: str, bucket_type: str = "default", patience_s: float = 1.0
+    addresses: Sequence[str], bucket: str, key: str, bucket_type: str = "default", timeout_s: float = 1.0
 ) -> Document | None:
     """Return where a key belongs, and what each node holds of it.  Return None if no node answers.
 
@@ -59,7 +59,7 @@ def locate(
 
     Raises ValueError if the nodes refuse the names.
     """
-    responses, refusals = _ask_all(addresses, key_path(bucket_type, bucket, key) + "/copy", "vector", patience_s)
+    responses, refusals = _ask_all(addresses, key_path(bucket_type, bucket, key) + "/copy", "vector", timeout_s)
     if refusals and not responses:
         raise ValueError(refusals[0])
     if not responses:
@@ -94,7 +94,7 @@ def key_path(bucket_type: str, bucket: str, key: str) -> str:
 
 
 def _ask_all(
-    addresses: Sequence[str], path: str, field: str, patience_s: float
+    addresses: Sequence[str], path: str, field: str, timeout_s: float
 ) -> tuple[dict[str, Document], list[str]]:
     """Ask all nodes at once.  Return by node the responses that have `field`, and the texts of all 4xx errors."""
     refusals = []
@@ -102,7 +102,7 @@ def _ask_all(
     def ask(address: str) -> Document:
         host, _, port = address.rpartition(":")
         try:
-            response = http((host.strip("[]"), int(port)), "GET", path, patience_s=patience_s)
+            response = http((host.strip("[]"), int(port)), "GET", path, timeout_s=timeout_s)
             if 400 <= response.status < 500:
                 refusals.append(response.body[:200].decode(errors="replace").strip())
             return dict(response.json(), address=address)

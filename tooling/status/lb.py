@@ -9,9 +9,9 @@ from tooling.status.json_api import ask
 ADDRESSES_MAX = 100
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 100) -> dict[str, Any]:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, limit: int = 100) -> dict[str, Any]:
     """Return the pools, each with its `limit` backends of the highest weight, and the `addresses` of all.  Raises OSError."""
-    status = ask(addresses[0], "/api/status", patience_s)
+    status = ask(addresses[0], "/api/status", timeout_s)
     members = dict.fromkeys(backend["address"] for pool in status["pools"] for backend in pool["backends"])
     return with_shares(status, limit) | {"addresses": list(members)[:ADDRESSES_MAX]}
 

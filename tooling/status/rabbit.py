@@ -10,7 +10,7 @@ from tooling.status.json_api import Refused, ask
 TOTALS = ("exchanges", "bindings", "queues", "ready", "unacked", "connections", "published", "dead_lettered")
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 50) -> dict[str, Any]:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, limit: int = 50) -> dict[str, Any]:
     """Return at most `limit` exchanges, bindings and queues, and the totals.  Raises OSError if no node answers.
 
     An address may be a URL with a user and a password.  The default user is guest.  The first node that serves clients
@@ -20,7 +20,7 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 50) -> 
     errors = []
     for address in addresses:
         try:
-            found = _read_one(address, patience_s, limit)
+            found = _read_one(address, timeout_s, limit)
         except OSError as error:
             errors.append(error)
             continue
@@ -32,9 +32,9 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, limit: int = 50) -> 
     return paused[0]
 
 
-def _read_one(address: str, patience_s: float, limit: int) -> dict[str, Any]:
+def _read_one(address: str, timeout_s: float, limit: int) -> dict[str, Any]:
     try:
-        return dict(ask(address, f"/api/summary?limit={limit}", patience_s, login="guest:guest"))
+        return dict(ask(address, f"/api/summary?limit={limit}", timeout_s, login="guest:guest"))
     except Refused as refusal:
         if refusal.status == 404:
             raise OSError("this server has no /api/summary, as minirabbit has; try `mini rabbit queues`") from None

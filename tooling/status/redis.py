@@ -19,13 +19,13 @@ FIGURES = {
 """Our name of each figure, and that of INFO."""
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
     """Return the role, the number of keys, and FIGURES.  A figure that the server lacks is None.  Raises OSError.
 
     A replica also has the address of its `master`, and its `master_link`, which is up or down.  A sentinel has
     `masters`, each with its name, status (ok, sdown or odown), address, and the numbers of its replicas and sentinels.
     """
-    info = info_of(addresses[0], patience_s, password, user)
+    info = info_of(addresses[0], timeout_s, password, user)
     figures = {ours: int(info[name]) if name in info else None for ours, name in FIGURES.items()}
     if "sentinel_masters" in info:
         masters = [_monitored(info[f"master{index}"]) for index in range(int(info["sentinel_masters"]))]

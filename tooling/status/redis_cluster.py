@@ -7,12 +7,12 @@ from typing import Any
 from tooling.processes.redis_queries import Node, node_at
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
     """Return the `nodes` that answer, each as `node_at` returns it.  Raises ConnectionError if none answers."""
 
     def try_node(address: str) -> Node | OSError:
         try:
-            return node_at(address, patience_s, password, user)
+            return node_at(address, timeout_s, password, user)
         except OSError as error:
             return error
 

@@ -7,7 +7,7 @@ from typing import Any
 from tooling.processes.redis_queries import info_of
 
 
-def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
+def read(addresses: Sequence[str], timeout_s: float = 1.0, password: str = "", user: str = "") -> dict[str, Any]:
     """Return the `nodes` that answer, each with its address and role.  Raises ConnectionError if none answers.
 
     master      `offset`, the length of its replication stream in bytes
@@ -18,7 +18,7 @@ def read(addresses: Sequence[str], patience_s: float = 1.0, password: str = "", 
 
     def ask(address: str) -> dict[str, Any] | None:
         try:
-            return {"address": address, **_node(info_of(address, patience_s, password, user))}
+            return {"address": address, **_node(info_of(address, timeout_s, password, user))}
         except OSError:
             return None
 

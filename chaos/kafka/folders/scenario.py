@@ -50,7 +50,7 @@ SEGMENT_BYTES_MAX = 1200
 SMALL_SEGMENTS = {"segment.index.bytes": "36", "index.interval.bytes": "0"}
 TOPIC_EXISTS = 36
 UNKNOWN_TOPIC = 3
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 LOOK_S = 0.05
 ANSWER_S = 3.0
 EARLIEST = -2
@@ -373,8 +373,8 @@ class Operator:
         await asyncio.sleep(self.random.uniform(least_s, most_s) * self.slowness)
 
     async def until(self, what: str, reached: Callable[[], bool]) -> None:
-        """Wait until `reached()` is true.  Raises Violated after PATIENCE_S."""
-        await wait_until(what, reached, PATIENCE_S * self.slowness, LOOK_S * self.slowness)
+        """Wait until `reached()` is true.  Raises Violated after TIMEOUT_S."""
+        await wait_until(what, reached, TIMEOUT_S * self.slowness, LOOK_S * self.slowness)
 
     async def in_sync(self) -> None:
         await self.until("every replica to be in sync", self.cluster.all_in_sync)
@@ -407,12 +407,12 @@ class Operator:
             connection.close()
 
     async def done(self, what: str, attempt: Callable[[], Coroutine[Any, Any, bool]]) -> None:
-        """Try again until it works.  Raises Violated after PATIENCE_S."""
+        """Try again until it works.  Raises Violated after TIMEOUT_S."""
         loop = asyncio.get_running_loop()
-        end = loop.time() + PATIENCE_S * self.slowness
+        end = loop.time() + TIMEOUT_S * self.slowness
         while not await attempt():
             if loop.time() > end:
-                raise Violated(f"timed out after {PATIENCE_S * self.slowness:g} s of trying to {what}")
+                raise Violated(f"timed out after {TIMEOUT_S * self.slowness:g} s of trying to {what}")
             await asyncio.sleep(LOOK_S * self.slowness)
 
     def anyone(self) -> int:

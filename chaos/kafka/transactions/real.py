@@ -40,7 +40,7 @@ SETTINGS = {
     "log.cleaner.max.compaction.lag.ms": "3000",
     "log.cleaner.delete.retention.ms": "30000",
 }
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 EVERY_S = 0.02
 
 
@@ -119,7 +119,7 @@ class Course:
             self.worker.kill()
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
-        await self.cluster.wait_until(what, reached, PATIENCE_S)
+        await self.cluster.wait_until(what, reached, TIMEOUT_S)
 
     async def _feed_and_read(self) -> None:
         kafka = confluent()
@@ -168,7 +168,7 @@ class Course:
     async def _coordinator(self, kind: bytes) -> int | None:
         streams = await asyncio.open_connection("127.0.0.1", self.cluster.ports[1])
         with closing(wire.Connection(streams, "nemesis")) as connection:
-            response = await connection.ask(wire.FIND_COORDINATOR, wire.string(NAME) + kind, PATIENCE_S)
+            response = await connection.ask(wire.FIND_COORDINATOR, wire.string(NAME) + kind, TIMEOUT_S)
         error, node = wire.find_coordinator(response)
         return None if error else node
 

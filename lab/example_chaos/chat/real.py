@@ -41,7 +41,7 @@ PATTERNS = {
 }
 NAMES, GROUP = ("ann", "bob", "cat", "dan"), ("ann", "bob", "dan")  # the last user polls
 PAUSE_S = 0.05
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 MESSAGES_EACH_FAULT = 10
 
 
@@ -112,12 +112,12 @@ async def one_round(stage: Stage, report: Report, fault: str, users: list[User],
         await asyncio.sleep(random.uniform(0.2, 1.0))
         victim = await begin_fault(stage, fault, users, random)
         wanted = len(report.readers) + MESSAGES_EACH_FAULT
-        await wait_until("new messages", lambda: len(report.readers) >= wanted, PATIENCE_S)
+        await wait_until("new messages", lambda: len(report.readers) >= wanted, TIMEOUT_S)
     finally:
         await cancel([talking])
-    await wait_until("acknowledgements", lambda: not any(user.outbox for user in users), PATIENCE_S)
+    await wait_until("acknowledgements", lambda: not any(user.outbox for user in users), TIMEOUT_S)
     with suppress(Violated):  # `check` names what is missing
-        await wait_until("", lambda: all(report.meant_for(user) <= {*user.seen} for user in users), PATIENCE_S / 2)
+        await wait_until("", lambda: all(report.meant_for(user) <= {*user.seen} for user in users), TIMEOUT_S / 2)
     check(report, users)
 
     if fault == "break pub/sub":
@@ -168,7 +168,7 @@ async def play(
         work = [*(user.use_websocket() for user in users[:-1]), users[-1].poll(), users[-1].post()]
         tasks = [asyncio.create_task(each) for each in work]
         try:
-            await wait_until("the first updates", lambda: all(user.node for user in users), PATIENCE_S)
+            await wait_until("the first updates", lambda: all(user.node for user in users), TIMEOUT_S)
             for number in timeline.rounds_of(plan, rounds, seconds):
                 note(f"round {number + 1}: {(fault := FAULTS[number % len(FAULTS)])}")
                 report.faults[fault] += 1

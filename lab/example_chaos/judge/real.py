@@ -41,7 +41,7 @@ PATTERNS = {
 }
 PUZZLES = ("prime", "anagram", "anagram", "flaky", "broken")
 PAUSE_S = 0.1
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 VERDICTS_EACH_FAULT = 5
 
 
@@ -96,7 +96,7 @@ async def one_fault(stage: Stage, fault: str, random: Random) -> None:
         victim = random.choice(stage.services if fault == "kill a service" else stage.servers)
         (stage.pause if fault.startswith("freeze") else stage.kill)(victim)
     wanted = len(verdicts_in(stage)) + VERDICTS_EACH_FAULT
-    await wait_until(f"verdicts without {victim}", lambda: len(verdicts_in(stage)) >= wanted, PATIENCE_S, 0.2)
+    await wait_until(f"verdicts without {victim}", lambda: len(verdicts_in(stage)) >= wanted, TIMEOUT_S, 0.2)
     if fault.startswith("freeze"):
         stage.resume(victim)
         await stage.ready(victim)
@@ -108,7 +108,7 @@ async def until_all_have_ended(stage: Stage, report: Report) -> None:
     """Read the verdicts and the dead-letter queue, until they have every confirmed submission or the time is over."""
     now = asyncio.get_running_loop().time
     aio_pika = import_module("aio_pika")
-    deadline = now() + PATIENCE_S / 2
+    deadline = now() + TIMEOUT_S / 2
     async with await aio_pika.connect(stage.variables["AMQP_URL"]) as connection:
         dead = await (await connection.channel()).get_queue("dead")
         while (open_ids := report.confirmed - report.verdicts.keys() - report.dead) and now() < deadline:

@@ -45,7 +45,7 @@ WISHES = (("ada", "pen"), ("ada", "pen"), ("cleo", "pen"), ("bob", "piano"))  # 
 USERS = 2
 PAUSE_S = 0.15
 ORDERS_EACH_FAULT = 4
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 ENDS = ("confirmed", "cancelled")
 
 
@@ -106,9 +106,9 @@ async def new_sagas_end(stage: Stage, report: Report, when: str) -> None:
     """Wait until some more orders have been placed, and their sagas have ended.  Raises Violated."""
     first = len(report.orders)
     last = len(report.orders) + ORDERS_EACH_FAULT
-    await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, PATIENCE_S)
+    await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, TIMEOUT_S)
     new = list(report.orders)[first:last]
-    await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), PATIENCE_S)
+    await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), TIMEOUT_S)
 
 
 async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
@@ -142,14 +142,14 @@ async def complete_view(stage: Stage) -> dict[str, Any]:
         documents.update((order_id, json.loads(text)) for order_id, text in rows)
         return {key for key, each in documents.items() if each["state"] != "pending"} == set(checker.states(stage.data))
 
-    await wait_until("the end of every saga in the view", is_complete, PATIENCE_S / 2, poll_s=0.2)
+    await wait_until("the end of every saga in the view", is_complete, TIMEOUT_S / 2, poll_s=0.2)
     return documents
 
 
 async def check(stage: Stage, report: Report, before: dict[str, tuple[int, int]]) -> None:
     """Wait for the end of all sagas, check the books and the view, and rebuild the view.  Raises Violated."""
     try:
-        await wait_until("the end of every saga", lambda: have_ended(stage, list(report.orders)), PATIENCE_S / 2)
+        await wait_until("the end of every saga", lambda: have_ended(stage, list(report.orders)), TIMEOUT_S / 2)
     finally:
         states = checker.states(stage.data)
         report.unfinished = [each for each in report.orders if states.get(each) not in ENDS]
@@ -193,7 +193,7 @@ async def play(
                 report.faults[fault] += 1
                 await one_fault(stage, report, fault, random)
             stop.set()
-            await wait_until("the last answers", lambda: all(user.done() for user in users), PATIENCE_S)
+            await wait_until("the last answers", lambda: all(user.done() for user in users), TIMEOUT_S)
             await check(stage, report, before)
         except Violated as violation:
             report.violations.append(str(violation))

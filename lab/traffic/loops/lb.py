@@ -72,6 +72,6 @@ LOOPS = (
         seconds=6,
         nodes_min={"demo": 2},
         check=require_demo_backends,
-        pace=Pace(rate=60, lanes=USERS, patience_s=30, first_patience_s=30),  # no user gives up before the kill
+        pace=Pace(rate=60, lanes=USERS, timeout_s=30, first_timeout_s=30),  # no user gives up before the kill
     ),
 )

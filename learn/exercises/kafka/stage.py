@@ -25,7 +25,7 @@ SETTINGS: dict[str, object] = {
 """Short timeouts, because the heartbeats of each simulated second cost real time."""
 NODES = 4
 PRODUCE_MS = 300
-PATIENCE_S = 8.0
+TIMEOUT_S = 8.0
 LOOK_S = 0.05
 
 
@@ -44,7 +44,7 @@ class Stage:
 
     async def until(self, reached: Callable[[], bool], otherwise: str) -> None:
         """Wait until `reached()` is true.  `otherwise` says what a client sees if that does not happen."""
-        for _ in range(int(PATIENCE_S / LOOK_S)):
+        for _ in range(int(TIMEOUT_S / LOOK_S)):
             if reached():
                 return
             await asyncio.sleep(LOOK_S)

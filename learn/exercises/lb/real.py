@@ -14,7 +14,7 @@ REQUESTS = 30
 
 def backends_of(lab: "RealLab") -> list[dict[str, Any]]:
     """Return the rows of `mini lb status` for demo-1, demo-2 and demo-3."""
-    status = lb.read([f"127.0.0.1:{lab.nodes()[0]['other_ports']['admin']}"], patience_s=30)
+    status = lb.read([f"127.0.0.1:{lab.nodes()[0]['other_ports']['admin']}"], timeout_s=30)
     return sorted(status["pools"][0]["backends"], key=lambda row: int(row["address"].rpartition(":")[2]))
 
 

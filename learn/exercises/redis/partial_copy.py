@@ -53,7 +53,7 @@ HINTS = (
 SETTINGS = "--hz 2 --repl-backlog-size 16384 --repl-ping-replica-period 3600 --repl-diskless-sync-delay 0"
 FULL_COPY_S = 5
 QUICK_S = 3
-PATIENCE_S = 12
+TIMEOUT_S = 12
 
 
 class Stage:
@@ -97,7 +97,7 @@ class Stage:
     async def must_follow(self, replica: str, master: str, quickly: bool = False) -> None:
         """Wait until a replica shows the cart of its master.  With `quickly`, there is no time for a full resync."""
         wanted = await self.cart(master)
-        for half_seconds in range(2 * PATIENCE_S):
+        for half_seconds in range(2 * TIMEOUT_S):
             if (seen := await self.cart(replica)) == wanted:
                 if quickly and half_seconds > 2 * QUICK_S:
                     raise Violated(
@@ -105,7 +105,7 @@ class Stage:
                     )
                 return
             await asyncio.sleep(0.5)
-        self.story.say(f"Nothing changes in the next {PATIENCE_S} s.")
+        self.story.say(f"Nothing changes in the next {TIMEOUT_S} s.")
         raise Violated(f"A client read {seen} from {replica}, but its master has {wanted}.")
 
 

@@ -18,7 +18,7 @@ SIDES = ("minority", "majority")
 WHOLE_S = 3
 SPLIT_S = 10
 HEALING_S = 14
-PATIENCE_S = 0.24  # a write and a read of each client fit into one second
+TIMEOUT_S = 0.24  # a write and a read of each client fit into one second
 
 OPENING = f"""\
 Each store keeps three copies of a collection.  After {WHOLE_S} s the network splits.
@@ -31,7 +31,7 @@ Once a second, each client adds a value and then reads the collection.  After
 {SPLIT_S} s of the split, they stop.  The network heals, and we look at what is left.
 
 A row is one client, and a letter is one second.  The split begins at the gap.
-A client waits only {PATIENCE_S} s for a reply."""
+A client waits only {TIMEOUT_S} s for a reply."""
 CLOSING = f"""\
 No store gives both sides writes and fresh reads.  Redis and Kafka with acks=1
 take writes on both sides, and then lose those of the minority.  A sloppy quorum
@@ -42,7 +42,7 @@ it asks a stand-in.  Later it knows who is silent, and does not wait.
 The others lose nothing, because the minority gets no acknowledgement.  Even so,
 a Kafka leader that is cut off goes on answering reads from its old log."""
 
-FAILED = f"an error, or no reply in {PATIENCE_S} s"
+FAILED = f"an error, or no reply in {TIMEOUT_S} s"
 WRITES: dict[str, tuple[Tone, str]] = {
     "+": ("green", "acknowledged and kept"),
     "L": ("red", "acknowledged and lost"),
@@ -89,11 +89,11 @@ async def write_and_read(store: Store, host: str, side: str, history: History) -
     written = None
     letter = "-"
     with suppress(*FAILURES):
-        await asyncio.wait_for(store.write(host, value), PATIENCE_S)
+        await asyncio.wait_for(store.write(host, value), TIMEOUT_S)
         written = value
     history.writes[side].append(written)
     with suppress(*FAILURES):
-        versions = await asyncio.wait_for(store.read(host), PATIENCE_S)
+        versions = await asyncio.wait_for(store.read(host), TIMEOUT_S)
         letter = "+" if history.acknowledged() <= set().union(*versions) else "s"
     history.reads[side] += letter
 

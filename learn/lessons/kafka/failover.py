@@ -20,7 +20,7 @@ from ..picture import Cell, Line, Part, Table
 
 TOPIC = "orders"
 LOOK_S = 0.002
-PATIENCE_S = 30.0
+TIMEOUT_S = 30.0
 UNTIL_S = 120.0
 LEADER_ALONE = 1
 EVERYBODY = -1
@@ -117,7 +117,7 @@ class Stage:
 
     async def until(self, reached: Callable[[], bool]) -> None:
         """Wait until `reached()` is true."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while not reached():  # noqa: ASYNC110 — the brokers set no event
                 await asyncio.sleep(LOOK_S)
 
@@ -128,7 +128,7 @@ class Stage:
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader:
         connection = wire.Connection(await asyncio.open_connection(name_of(node), CLIENTS), "stage")
         try:
-            return await connection.ask(key, body, PATIENCE_S)
+            return await connection.ask(key, body, TIMEOUT_S)
         finally:
             connection.close()
 

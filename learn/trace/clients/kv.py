@@ -9,7 +9,7 @@ TEXT = {"Content-Type": "text/plain"}
 
 
 def _owners_of_cart(lab: Lab) -> list[str]:
-    place = locate([f"{HOST}:{lab.ports['kv-1']}"], "carts", "alice", patience_s=DEADLINE_S)
+    place = locate([f"{HOST}:{lab.ports['kv-1']}"], "carts", "alice", timeout_s=DEADLINE_S)
     assert place is not None
     return sorted(place["owners"])
 

@@ -6,7 +6,7 @@ import signal
 from collections.abc import Callable
 from typing import NoReturn
 
-PATIENCE_S = 20
+TIMEOUT_S = 20
 """In real seconds.  A late import of a large library is one callback too, and a machine may be busy."""
 
 
@@ -33,7 +33,7 @@ class Watchdog:
         self._last, self._seconds = now, self._seconds + 1 if now == self._last else 0
         if self._stuck:
             # Code in C may never let this handler run.  Then a thread in C prints the stack and ends the process.
-            faulthandler.dump_traceback_later(3 * PATIENCE_S, exit=True, file=2)
-            if self._seconds >= PATIENCE_S:
+            faulthandler.dump_traceback_later(3 * TIMEOUT_S, exit=True, file=2)
+            if self._seconds >= TIMEOUT_S:
                 self._seconds = 0
-                self._stuck(PATIENCE_S)
+                self._stuck(TIMEOUT_S)

@@ -144,7 +144,7 @@ def test_the_order_of_a_stalled_lane_is_neither_deleted_nor_forgotten_while_the_
         await sleep_until(60.5)
         return await server.checked("lost", "unreadable"), min(server.orders) > 40
 
-    assert play(story, lanes=3, kept=2, first_patience_s=NEVER) == ((gone, 0), True)
+    assert play(story, lanes=3, kept=2, first_timeout_s=NEVER) == ((gone, 0), True)
 
 
 def test_the_other_lanes_wait_when_a_stalled_lane_has_filled_the_ledger():
@@ -157,7 +157,7 @@ def test_the_other_lanes_wait_when_a_stalled_lane_has_filled_the_ledger():
         return full, server.figures("error", "lost"), max(server.orders) > 25
 
     full = list(range(10)), ("waits until its old orders can be read back", 80)
-    assert play(story, lanes=2, kept=2, kept_max=10, first_patience_s=NEVER) == (full, ("", 0), True)
+    assert play(story, lanes=2, kept=2, kept_max=10, first_timeout_s=NEVER) == (full, ("", 0), True)
 
 
 def test_an_order_that_was_pending_at_a_stop_is_not_lost_and_does_not_hold_back_the_next_run():

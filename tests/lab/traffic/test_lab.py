@@ -87,7 +87,7 @@ class Lab:
         return AdminClient({"bootstrap.servers": self.nodes("kafka")[0]["address"], "log_level": 0})
 
     def kafka_status(self):
-        return kafka_status.read([node["address"] for node in self.nodes("kafka")], patience_s=5)
+        return kafka_status.read([node["address"] for node in self.nodes("kafka")], timeout_s=5)
 
     def rabbit(self, virtual_host):
         return pika.BlockingConnection(
@@ -231,7 +231,7 @@ async def test_a_message_that_another_client_holds_is_not_lost(lab, tmp_path):
 
 
 async def test_an_order_that_is_sent_again_to_a_frozen_server_is_duplicated(lab, tmp_path):
-    async with sending(lab, tmp_path, ["redis"], Pace(rate=200, patience_s=0.2, retry_s=0.01)) as (traffic, _):
+    async with sending(lab, tmp_path, ["redis"], Pace(rate=200, timeout_s=0.2, retry_s=0.01)) as (traffic, _):
         await lab.act("pause", "redis")
         failed = traffic.status()["servers"]["redis"]["failed"]
         await asyncio.to_thread(until, lambda: traffic.status()["servers"]["redis"]["failed"] > failed + 1)
@@ -262,7 +262,7 @@ async def what_a_former_leader_lacks_is_not_lost(lab, tmp_path):
         await lab.act("cut", "kafka-1")
 
         def has_failed_over():
-            state = kafka_status.read([node["address"] for node in lab.nodes("kafka")[1:]], patience_s=5, topic=name)
+            state = kafka_status.read([node["address"] for node in lab.nodes("kafka")[1:]], timeout_s=5, topic=name)
             return all(1 not in partition["isr"] for partition in state["partitions"])
 
         await asyncio.to_thread(until, has_failed_over)

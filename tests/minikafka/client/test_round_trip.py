@@ -125,7 +125,7 @@ async def test_a_producer_learns_why_a_record_is_refused_and_goes_on(kafka):
 async def test_a_topic_that_is_not_there_is_an_error_or_is_made(kafka):
     async with client(kafka, auto_create=False) as cluster:
         with pytest.raises(KafkaError) as refused:
-            await cluster.topic("absent", patience_s=0.3)
+            await cluster.topic("absent", timeout_s=0.3)
         assert refused.value.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
     async with client(kafka) as cluster, Producer(cluster, CLOCK) as producer:
         promise = await producer.send("made-by-asking", b"x", partition=2)

@@ -190,11 +190,11 @@ def test_a_protected_cluster_survives_the_kill_of_its_controller():
 
         # Kill the active controller between two transactions, and bring it back.
         commit(b"before")
-        controller = cluster.nodes[cluster.status(patience_s=TIMEOUT_S)["controller"]["id"] - 1]
+        controller = cluster.nodes[cluster.status(timeout_s=TIMEOUT_S)["controller"]["id"] - 1]
         cluster.kill(controller)
         commit(b"after")
         cluster.start(controller)
-        until(lambda: not cluster.status(patience_s=TIMEOUT_S)["totals"]["under_replicated"], TIMEOUT_S)
+        until(lambda: not cluster.status(timeout_s=TIMEOUT_S)["totals"]["under_replicated"], TIMEOUT_S)
         assert knows_bob(controller)
 
         with closing(confluent_kafka.Consumer(as_bob | {"group.id": "readers"})) as consumer:

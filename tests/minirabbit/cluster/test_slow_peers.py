@@ -6,7 +6,7 @@ import pytest
 
 from chaos.frame import wait_until
 from minirabbit.cluster.consensus import SETTINGS
-from minirabbit.management.reports import PATIENCE_SECONDS, gather
+from minirabbit.management.reports import TIMEOUT_SECONDS, gather
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes
 
 pytestmark = pytest.mark.heavy
@@ -37,7 +37,7 @@ def test_the_management_api_waits_for_a_slow_node_but_not_for_a_frozen_one():
         reports = []
 
         def ask():
-            reports.append(asyncio.create_task(gather(server, server.broker.cluster, ["totals"], "", PATIENCE_SECONDS)))
+            reports.append(asyncio.create_task(gather(server, server.broker.cluster, ["totals"], "", TIMEOUT_SECONDS)))
 
         await nodes.on("n1", ask)
         await asyncio.sleep(2.5)

@@ -76,7 +76,7 @@ async def test_fixture(sim, redis_url):
 
 @pytest.fixture
 def impatient(monkeypatch):
-    monkeypatch.setattr("mini_infra.testing.simulating.watchdog.PATIENCE_S", 3)
+    monkeypatch.setattr("mini_infra.testing.simulating.watchdog.TIMEOUT_S", 3)
 
 @once
 async def test_busy(sim, impatient):
