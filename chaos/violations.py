@@ -19,7 +19,7 @@ NO_FAULT: Sequence[Moment] = ()
 """The `set_up_by` of a violation that needs no fault, such as a wrong route."""
 
 
-class Gravity(IntEnum):
+class Severity(IntEnum):
     """The kinds of violations, the gravest first."""
 
     LOST = 1  # something that was acknowledged is gone
@@ -31,7 +31,7 @@ class Gravity(IntEnum):
 class Violation(str):
     """The text of a violation, which also carries its story."""
 
-    gravity: Gravity
+    severity: Severity
     sentence: str
     moments: Sequence[Moment]
     set_up_by: Sequence[Moment] | None = None
@@ -47,7 +47,7 @@ class Violation(str):
 
 
 def with_story(
-    text: str, gravity: Gravity, title: str, *moments: Moment, set_up_by: Sequence[Moment] | None = None
+    text: str, severity: Severity, title: str, *moments: Moment, set_up_by: Sequence[Moment] | None = None
 ) -> Violation:
     """Return `text` with a story.
 
@@ -56,35 +56,35 @@ def with_story(
     set_up_by  the moments in whose round the harm was done, if the checker knows them; the story shows that round's faults
     """
     violation = Violation(text)
-    violation.gravity = gravity
+    violation.severity = severity
     violation.sentence = title
     violation.moments = moments
     violation.set_up_by = set_up_by
     return violation
 
 
-def found_now(text: str, gravity: Gravity, title: str, found: str) -> Violation:
+def found_now(text: str, severity: Severity, title: str, found: str) -> Violation:
     """Return `text` with a story whose only moment is the present one."""
-    return with_story(text, gravity, title, *timeline.present(found))
+    return with_story(text, severity, title, *timeline.present(found))
 
 
 def join_violations(violations: Sequence[str], *details: str) -> Violation:
     """Return one text with a line for each violation and each detail.  Its story is that of the gravest violation."""
     text = "\n".join([*violations, *details])
-    gravest = min(violations, key=gravity_of)
+    gravest = min(violations, key=severity_of)
     if isinstance(gravest, Violation):
-        return with_story(text, gravest.gravity, gravest.sentence, *gravest.moments, set_up_by=gravest.set_up_by)
-    return with_story(text, Gravity.ERROR, gravest)
+        return with_story(text, gravest.severity, gravest.sentence, *gravest.moments, set_up_by=gravest.set_up_by)
+    return with_story(text, Severity.ERROR, gravest)
 
 
-def gravity_of(violation: str) -> Gravity:
-    return violation.gravity if isinstance(violation, Violation) else Gravity.ERROR
+def severity_of(violation: str) -> Severity:
+    return violation.severity if isinstance(violation, Violation) else Severity.ERROR
 
 
 def story_of(violations: Sequence[str], faults_by_round: Sequence[Sequence[Moment]]) -> list[str]:
     """Return the lines that tell the gravest violation.  Of equally grave ones, one that a fault explains is preferred."""
-    gravity = min(map(gravity_of, violations))
-    candidates = [each for each in violations if gravity_of(each) is gravity]
+    severity = min(map(severity_of, violations))
+    candidates = [each for each in violations if severity_of(each) is severity]
     explained = (each for each in candidates if _is_hit_by_a_fault(each, faults_by_round))
     gravest = next(explained, candidates[0])
     if not isinstance(gravest, Violation):

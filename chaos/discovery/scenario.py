@@ -27,7 +27,7 @@ from chaos.lb.wire import message, read_body, read_head
 from chaos.losses import Harm, Losses
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 BALANCER = "lb"
 OUTAGES = {
@@ -243,7 +243,7 @@ class Run:
             for name in sorted(self._protected.keys() - self._listed):
                 removed = f"was removed {self._protected[name]}"
                 found = Moment(self._now(), f"the pool of lb lacks {lab_name(name)}")
-                raise Violated(with_story(f"{name} {removed}", Gravity.WRONG, f"A backend {removed}.", found))
+                raise Violated(with_story(f"{name} {removed}", Severity.WRONG, f"A backend {removed}.", found))
             await asyncio.sleep(LOOK_S)
 
     async def _call(self) -> None:

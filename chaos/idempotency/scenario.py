@@ -41,7 +41,7 @@ from typing import NamedTuple, Protocol
 
 from chaos import frame
 from chaos.frame import LOST, Action, Note, cancel, fork, next_fault, quiet
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -323,7 +323,7 @@ class Run:
             self.told.setdefault(key, []).append(response)
         elif response.status not in (409, 503):
             title = f"A valid request with the key {key} got the status {response.status}."
-            self.report.violations.append(with_story(f"{key} was answered {response!r}", Gravity.WRONG, title))
+            self.report.violations.append(with_story(f"{key} was answered {response!r}", Severity.WRONG, title))
             return True
         return response.final
 

@@ -27,7 +27,7 @@ from chaos import timeline
 from chaos.frame import Violated
 from chaos.kafka.wire import Stored, batches_from, records_of
 from chaos.timeline import Moment
-from chaos.violations import NO_FAULT, Gravity, found_now, with_story
+from chaos.violations import NO_FAULT, Severity, found_now, with_story
 from tooling.plurals import listed
 
 READ_AND_GONE = "A record that a consumer has read is gone."
@@ -128,7 +128,7 @@ class History:
             found = (
                 f"offset {record.offset} of partition {partition} has {quoted(record.value)}, and had {quoted(before)}"
             )
-            raise Violated(found_now(text, Gravity.LOST, READ_AND_GONE, found))
+            raise Violated(found_now(text, Severity.LOST, READ_AND_GONE, found))
 
     def was_told_end(self, partition: int, epoch: int, end: int, by: int, before: tuple[int, int]) -> None:
         """Note that broker `by`, the leader in `epoch`, lets consumers read up to `end`.
@@ -196,12 +196,12 @@ class History:
                 # The logs have parted where the older of the two epochs ended.
                 election = self.election_after(partition, epoch=min(left.epoch, right.epoch))
                 text = f"{head}{left} and {right}"
-                return with_story(text, Gravity.WRONG, title, *election, *found, set_up_by=election or None)
+                return with_story(text, Severity.WRONG, title, *election, *found, set_up_by=election or None)
         lengths = f"{len(stored[one])} and {len(stored[other])} records"
         contents = lengths
         if len(stored[one]) == len(stored[other]):
             contents = "the same records, but not the same bytes"
-        return found_now(head + lengths, Gravity.WRONG, title, f"kafka-{one} and kafka-{other} have {contents}")
+        return found_now(head + lengths, Severity.WRONG, title, f"kafka-{one} and kafka-{other} have {contents}")
 
     def _verify_partition(self, partition: int, log: list[Stored]) -> None:
         at = {record.offset: record for record in log}
@@ -213,7 +213,7 @@ class History:
                     f"{'nothing' if found is None else repr(found.value)}: a committed record is lost"
                 )
                 lacks = f"partition {partition} no longer has {quoted(value)} at offset {offset}"
-                raise Violated(found_now(text, Gravity.LOST, READ_AND_GONE, lacks))
+                raise Violated(found_now(text, Severity.LOST, READ_AND_GONE, lacks))
         offsets_of: dict[bytes, list[int]] = {}
         for record in log:
             offsets_of.setdefault(record.value, []).append(record.offset)
@@ -264,7 +264,7 @@ def _verify_producer(
         if sent.ordered and found[0] < last_first:
             text = f"{where}: {value!r} at {found[0]} comes before what was sent earlier: reordered"
             early = f"{quoted(value)} is at offset {found[0]}, and the record that was sent before it at {last_first}"
-            raise Violated(found_now(text, Gravity.WRONG, "The records of a producer are out of order.", early))
+            raise Violated(found_now(text, Severity.WRONG, "The records of a producer are out of order.", early))
         last_first = found[0]
 
 
@@ -283,7 +283,7 @@ def _moved(text: str, sent: Sent, number: int, offset: int, at: dict[int, Stored
     later = [each for each in elections if each.partition == sent.partition and each.at > acknowledged.at]
     election = [each.moment() for each in later[:1] if each.epoch <= written_in]
     title = "A record is not at its acknowledged offset."
-    return with_story(text, Gravity.WRONG, title, acknowledged, *election, *found, set_up_by=election or NO_FAULT)
+    return with_story(text, Severity.WRONG, title, acknowledged, *election, *found, set_up_by=election or NO_FAULT)
 
 
 def quoted(value: bytes) -> str:

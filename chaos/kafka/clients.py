@@ -25,7 +25,7 @@ from chaos.frame import Violated
 from chaos.kafka import wire
 from chaos.kafka.checker import Commits, History, Sent
 from chaos.kafka.wire import LOST, Connection, LeaderAndIsr
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 
 TOPIC = "chaos"
 TIMESTAMP_MS = 1_700_000_000_000
@@ -344,7 +344,7 @@ class Reading(Client):
                 found = (
                     f"a fetch returns offset {record.offset}, although the high watermark is {fetched.high_watermark}"
                 )
-                raise Violated(found_now(text, Gravity.WRONG, "A consumer has read an uncommitted record.", found))
+                raise Violated(found_now(text, Severity.WRONG, "A consumer has read an uncommitted record.", found))
             if record.offset >= self.positions[partition]:
                 self.took(partition, record)
         return True
@@ -452,4 +452,4 @@ class Consumer(Reading):
 def _fatal(text: str, client: str, partition: int, error: int) -> str:
     """Return the violation `text`, with a story that names the error."""
     found = f"the leader of partition {partition} answers with the error {FATAL.get(error, error)}"
-    return found_now(text, Gravity.ERROR, f"A {client} gets an error that no retry can fix.", found)
+    return found_now(text, Severity.ERROR, f"A {client} gets an error that no retry can fix.", found)

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.node import Node
 from minikafka.replication.partition import Partition
@@ -71,7 +71,7 @@ class Invariants:
         def violated(text: str, title: str) -> InvariantViolated:
             leads = f"broker {number} leads {partition.topic}-{partition.index} in epoch {epoch}"
             found = f"{leads}; its high watermark is {watermark}, and its log ends at {end}"
-            return InvariantViolated(found_now(text, Gravity.WRONG, title, found))
+            return InvariantViolated(found_now(text, Severity.WRONG, title, found))
 
         first = self._leaders.setdefault((key, epoch), number)
         if first != number:
@@ -132,7 +132,7 @@ class Invariants:
                         f"{self._committed[key]} is committed; the ISR is {registration.isr}, epoch {epoch}"
                     )
                     title = "An in-sync replica lacks committed records."
-                    raise InvariantViolated(found_now(text, Gravity.LOST, title, text.removeprefix("in sync: ")))
+                    raise InvariantViolated(found_now(text, Severity.LOST, title, text.removeprefix("in sync: ")))
 
 
 def waits_for_nothing(leader: Partition) -> bool:

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from weakref import WeakKeyDictionary
 
 from chaos.kafka.invariants import InvariantViolated
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from minikafka.log.partition_log import PartitionLog
 from minikafka.log.segment import Segment
 from minikafka.node import Node
@@ -51,7 +51,7 @@ def verify_derived(log: PartitionLog, name: str) -> None:
         if held != rebuilt:
             text = f"rebuilt: the {what} of {name} has {held}, but the batches give {rebuilt}"
             title = f"The batches of {name} do not agree with its {what}."
-            raise InvariantViolated(with_story(text, Gravity.WRONG, title))
+            raise InvariantViolated(with_story(text, Severity.WRONG, title))
 
 
 def _derived(log: PartitionLog) -> Iterator[Found]:

@@ -21,7 +21,7 @@ from chaos.frame import Violated, wait_until
 from chaos.kafka import admin, wire
 from chaos.kafka.clients import Client, Pace, Place
 from chaos.kafka.nemesis import Nemesis
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 from tooling.plurals import listed
 
 ACTIONS = ("add_broker", "move", "cancel", "throttle")
@@ -84,7 +84,7 @@ class Mover(Client):
                 if replicas not in targets:
                     text = f"{topic}-{index} has ended on the brokers {replicas}, not on one of {targets}"
                     found = f"{topic}-{index} is on the brokers {listed(replicas)}, which nobody has asked for"
-                    raise Violated(found_now(text, Gravity.WRONG, "A reassignment has missed its target.", found))
+                    raise Violated(found_now(text, Severity.WRONG, "A reassignment has missed its target.", found))
 
         def only_replicas_have_logs() -> bool:
             return all(

@@ -17,7 +17,7 @@ from chaos.kafka.clients import Batch, Consumer, Pace, Producer
 from chaos.kafka.real_clients import Outages
 from chaos.kafka.wire import Connection
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 PACE = Pace(
     think_s=(0.01, 0.04), answer_s=1.0, record_bytes=0, fetch_wait_ms=100, fetch_bytes=1_000_000, group_chance=0.0
@@ -184,7 +184,7 @@ class Committer(Consumer):
                 now, f"kafka-{coordinator} is the coordinator, and tells the group to resume at offset {commits.told}"
             )
             title = "An acknowledged offset commit is lost."
-            raise Violated(with_story(str(lost), Gravity.LOST, title, acknowledged, found)) from None
+            raise Violated(with_story(str(lost), Severity.LOST, title, acknowledged, found)) from None
         if is_answered and self._acknowledged_by not in (None, coordinator):
             timeline.reaction(f"kafka-{coordinator} coordinates the group, and has its last commit")
         return is_answered

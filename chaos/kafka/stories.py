@@ -7,7 +7,7 @@ from chaos.kafka.checker import History, Sent, quoted
 from chaos.kafka.real_observer import FRESH_S
 from chaos.kafka.wire import Stored
 from chaos.timeline import Moment
-from chaos.violations import Gravity, Violation, with_story
+from chaos.violations import Severity, Violation, with_story
 from tooling.plurals import listed
 
 
@@ -38,7 +38,7 @@ def _lost(history: History, sent: Sent, number: int, in_its_place: bytes | None,
     election = history.election_after(sent.partition, at=acknowledged.at)
     return with_story(
         f"partition {sent.partition}: the acknowledged record {record} is lost",
-        Gravity.LOST,
+        Severity.LOST,
         "An acknowledged record is lost.",
         acknowledged,
         *election,
@@ -56,7 +56,7 @@ def _duplicated(history: History, sent: Sent, number: int, copies: Sequence[int]
     election = [each for each in next_election if each.at < acknowledged.at + FRESH_S]
     return with_story(
         f"partition {sent.partition}: the record {record} is duplicated",
-        Gravity.DUPLICATED,
+        Severity.DUPLICATED,
         "A record of an idempotent producer is stored twice.",
         first_try,
         acknowledged,

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import listed
 
 ACKNOWLEDGED = "acknowledged"
@@ -102,7 +102,7 @@ class Anomaly:
     last_seen    for a lost write, the last read that still found its value
     """
 
-    gravity: Gravity
+    severity: Severity
     text: str
     read: Read
     write: Write | None = None
@@ -117,11 +117,11 @@ class Anomaly:
             text = f"{key}: {text}"
         found = f"a read of {key} finds {_quoted(read.values)}"
         if self.write is None:
-            return with_story(text, self.gravity, f"{self.text.capitalize()}.", Moment(read.ended, found))
+            return with_story(text, self.severity, f"{self.text.capitalize()}.", Moment(read.ended, found))
 
         did = "the delete of" if self.write.value is None else f"the write of {_quoted([self.write.value])} to"
         acknowledged = f"{did} {key} is acknowledged"
-        if self.gravity is Gravity.LOST:
+        if self.severity is Severity.LOST:
             title = "An acknowledged write is missing, although no client has replaced it."
         else:
             title = "A value is back after it was deleted or replaced."
@@ -137,7 +137,7 @@ class Anomaly:
             other = _quoted([self.concurrent.value])
             lost = _quoted([self.write.value])
             moments.append(Moment(self.concurrent.began, f"a client that has not read {lost} writes {other}"))
-        return with_story(text, self.gravity, title, *moments, set_up_by=[last_right, wrong_read])
+        return with_story(text, self.severity, title, *moments, set_up_by=[last_right, wrong_read])
 
 
 def _quoted(values: Sequence[bytes]) -> str:
@@ -157,9 +157,9 @@ def anomalies_of(history: History, timeline: Timeline) -> Iterator[Anomaly]:
     is_constant = len(history.writes) == 1 and history.writes[0].ended <= timeline.settled[0]
     for read in history.reads:
         if len(set(read.values)) < len(read.values):
-            yield Anomaly(Gravity.DUPLICATED, "one write has become two siblings", read)
+            yield Anomaly(Severity.DUPLICATED, "one write has become two siblings", read)
         if any(value not in by_value or by_value[value].outcome == REFUSED for value in read.values):
-            yield Anomaly(Gravity.WRONG, "a value was never written, or was refused", read)
+            yield Anomaly(Severity.WRONG, "a value was never written, or was refused", read)
         elif read.quorum == STRICT or is_constant:  # all owners have a constant key, so any quorum must find it
             not_lost = _not_lost(read, history.writes, by_value)
             for write in history.writes:
@@ -168,9 +168,9 @@ def anomalies_of(history: History, timeline: Timeline) -> Iterator[Anomaly]:
                 if is_lost and timeline.is_owed(write, read):
                     concurrent = by_value[read.values[-1]] if read.values else None
                     last_seen = _last_read_with(write, history.reads, before=read.began)
-                    yield Anomaly(Gravity.LOST, f"lost {write}", read, write, concurrent, last_seen)
+                    yield Anomaly(Severity.LOST, f"lost {write}", read, write, concurrent, last_seen)
                 elif revived and timeline.is_owed(write, read):
-                    yield Anomaly(Gravity.DUPLICATED, f"revived {revived} against {write}", read, write)
+                    yield Anomaly(Severity.DUPLICATED, f"revived {revived} against {write}", read, write)
 
 
 def _last_read_with(write: Write, reads: Sequence[Read], before: float) -> Read | None:

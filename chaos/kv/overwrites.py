@@ -10,7 +10,7 @@ from itertools import count
 
 from chaos.kv.checker import ACKNOWLEDGED, OPEN
 from chaos.kv.clients import Workload
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 
 CLIENTS = 6
 
@@ -33,6 +33,6 @@ async def set_and_get(workload: Workload, is_done: Callable[[], bool], pause_s: 
         outcome, found = await workload.call(None, "GET", key)
         if outcome == ACKNOWLEDGED and found != last_value:
             text = f"{key}: GET returns {found!r} after the SET of {last_value!r}"
-            violations.append(found_now(text, Gravity.LOST, "A GET misses the last acknowledged SET.", text))
+            violations.append(found_now(text, Severity.LOST, "A GET misses the last acknowledged SET.", text))
             return
         await asyncio.sleep(pause_s)

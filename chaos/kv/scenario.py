@@ -27,7 +27,7 @@ from chaos.kv.nemesis import Nemesis, Stage
 from chaos.kv.outage import Outage, OwnersOf
 from chaos.losses import Harm, Losses
 from chaos.summary import Summary
-from chaos.violations import Gravity, Violation, found_now, with_story
+from chaos.violations import Severity, Violation, found_now, with_story
 from tooling.plurals import listed
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
@@ -219,7 +219,7 @@ class Run:
         for key, history in workload.histories.items():
             for anomaly in anomalies_of(history, self._nemesis.timeline):
                 report.violations.append(anomaly.told(key))
-                if anomaly.write and anomaly.gravity is Gravity.LOST:
+                if anomaly.write and anomaly.severity is Severity.LOST:
                     report.missed.add(anomaly.write.value)
             recording.lost(lost := lost_values(history, self._nemesis.timeline))
             report.lost += len(lost)
@@ -288,7 +288,7 @@ class Run:
                 text = f"the cluster has not settled within {CONVERGE_S:.0f} s: {reason}"
                 title = f"The nodes have not converged within {CONVERGE_S:.0f} s."
                 found = reason.sentence if isinstance(reason, Violation) else reason
-                raise Violated(found_now(text, Gravity.ERROR, title, found))
+                raise Violated(found_now(text, Severity.ERROR, title, found))
             await asyncio.sleep(LOOK_S)
 
     async def _why_not_converged(self, without_tombstones: bool) -> str | None:
@@ -302,7 +302,7 @@ class Run:
             if wrong := {figure: stats[figure] for figure, value in wanted.items() if stats[figure] != value}:
                 figures = listed(f"`{figure}`" for figure in wrong)
                 return with_story(
-                    f"{name} has {wrong}", Gravity.ERROR, f"the stats of {name} are still wrong in {figures}"
+                    f"{name} has {wrong}", Severity.ERROR, f"the stats of {name} are still wrong in {figures}"
                 )
             if stats.get("operations"):  # if the fsync of an owner is slow, an answered write may still leave a hint
                 return f"{name} still waits for the replicas of a request"
@@ -327,6 +327,6 @@ class Run:
                 text = f"{key}: the replicas are not {n} equal ones: {held}"
                 found = f"the copies of {key} differ" if len(held) == n else f"{key} is on {len(held)} of the nodes"
                 self._report.violations.append(
-                    found_now(text, Gravity.WRONG, f"A key lacks {n} equal replicas.", found)
+                    found_now(text, Severity.WRONG, f"A key lacks {n} equal replicas.", found)
                 )
             history.reads.append(Read(held[0][1] if held else [], STRICT, self._now(), self._now()))

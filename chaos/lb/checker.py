@@ -19,7 +19,7 @@ from math import inf
 
 from chaos.lb.clients import Call
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import listed
 
 PRIMARIES = ("a", "b", "c")
@@ -56,27 +56,27 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
             seen_by[call.number].append(backend)
         if what == "damaged":
             title = f"{lab_name(backend)} got a request with a corrupt body."
-            yield _told(f"backend {backend} got a corrupt body", call, Gravity.WRONG, title)
+            yield _told(f"backend {backend} got a corrupt body", call, Severity.WRONG, title)
         outages = (fault for fault in faults if fault.outage)
         if backend == STANDBY and not any(
             each.began - 1 <= call.ended and call.began <= each.healed_at for each in outages
         ):
             title = "The standby got a request while a primary was healthy."
-            yield _told("the standby got a request while a primary was healthy", call, Gravity.WRONG, title)
+            yield _told("the standby got a request while a primary was healthy", call, Severity.WRONG, title)
     for call in calls:
         meanwhile = _during(call, faults)
         if len(backends := seen_by[call.number]) > 1 and not _may_be_seen_twice(call, meanwhile):
             text = f"a request was sent twice that must not be, to {' and to '.join(backends)}"
             title = f"One {call.method} reached {listed(map(lab_name, backends))}, so it may be executed twice."
-            yield _told(text, call, Gravity.DUPLICATED, title, backends)
+            yield _told(text, call, Severity.DUPLICATED, title, backends)
         if call.wrong:
-            yield _told(f"a client {call.wrong}", call, Gravity.WRONG, f"A client {call.wrong}.")
+            yield _told(f"a client {call.wrong}", call, Severity.WRONG, f"A client {call.wrong}.")
         elif is_failure_forbidden(call, faults) and (backends or not _turned_away(call, faults)):
             title = "A request failed, although a healthy backend could have answered it."
-            yield _told("a request failed that should not have", call, Gravity.ERROR, title, backends)
+            yield _told("a request failed that should not have", call, Severity.ERROR, title, backends)
 
 
-def _told(text: str, call: Call, gravity: Gravity, title: str, seen_by: Sequence[str] = ()) -> str:
+def _told(text: str, call: Call, severity: Severity, title: str, seen_by: Sequence[str] = ()) -> str:
     """Return a violation, with the story of its request.  `seen_by` are the backends that have received the request."""
     request = f"a client sends {call.method} /{call.number}"
     if call.repeatable:
@@ -93,7 +93,7 @@ def _told(text: str, call: Call, gravity: Gravity, title: str, seen_by: Sequence
     if others and call.backend:
         got += ", which has received it too"
     sent = Moment(call.began, request)
-    return with_story(f"{text}: {call}", gravity, title, sent, Moment(call.ended, f"the client gets {got}"))
+    return with_story(f"{text}: {call}", severity, title, sent, Moment(call.ended, f"the client gets {got}"))
 
 
 def lab_name(backend: str) -> str:

@@ -16,7 +16,7 @@ from h2.errors import ErrorCodes
 from chaos.frame import Violated
 from chaos.lb import grpc_peers
 from chaos.restarts import restart_in_order, until_sigterm
-from chaos.violations import Gravity, join_violations, with_story
+from chaos.violations import Severity, join_violations, with_story
 from simulation.world import Host, World
 
 BACKENDS = ("grpc-a", "grpc-b", "grpc-c")
@@ -124,7 +124,7 @@ class GrpcRun:
             outcome = "its deadline"
         if outcome not in self._allowed:
             text = f"the gRPC call {path} was lost: it has ended with {outcome}, {call.fields}"
-            self._violations.append(with_story(text, Gravity.ERROR, f"The gRPC call {path} was lost."))
+            self._violations.append(with_story(text, Severity.ERROR, f"The gRPC call {path} was lost."))
         elif outcome == "0" and body != sent:
             self._violations.append(f"the gRPC call {path} got a corrupt response")
 

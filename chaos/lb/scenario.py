@@ -25,7 +25,7 @@ from chaos.lb.visitors import VISITS, Visitors
 from chaos.losses import Harm, Losses
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import NO_FAULT, Gravity, gravity_of, with_story
+from chaos.violations import NO_FAULT, Severity, severity_of, with_story
 from tooling.plurals import count_of
 
 OPERATIONS = ("drain", "disable", "remove")
@@ -136,7 +136,7 @@ class Report(frame.Report):
     def summary(self) -> Summary:
         forbidden = sum(is_failure_forbidden(call, self.faults) for call in self.calls)
         excused = sum(map(failed, self.calls)) - forbidden
-        twice = sum(gravity_of(each) is Gravity.DUPLICATED for each in self.violations)
+        twice = sum(severity_of(each) is Severity.DUPLICATED for each in self.violations)
         harms = [Harm("failed", forbidden)]
         if twice:
             harms.insert(0, Harm("sent twice", twice))
@@ -278,7 +278,7 @@ class Run:
         except Violated as timed_out:
             title = "lb counts work that has ended."
             found = Moment(self._now(), "lb still counts a connection or a request as active")
-            raise Violated(with_story(str(timed_out), Gravity.ERROR, title, gone, found, set_up_by=NO_FAULT)) from None
+            raise Violated(with_story(str(timed_out), Severity.ERROR, title, gone, found, set_up_by=NO_FAULT)) from None
 
     # Faults
 
@@ -372,7 +372,7 @@ class Run:
         if more:
             text = f"{what} got new requests"
             found = Moment(self._now(), f"lb has sent it {count_of(more, 'more requests')}")
-            raise Violated(with_story(text, Gravity.WRONG, f"{text.capitalize()}.", noticed, found))
+            raise Violated(with_story(text, Severity.WRONG, f"{text.capitalize()}.", noticed, found))
         timeline.reaction(f"lb has passed no request to {name} for 2 s")
 
     def _row(self, status: dict[str, Any], name: str) -> dict[str, Any]:
@@ -387,7 +387,7 @@ class Run:
             if self._now() > deadline:
                 text = f"timed out after {seconds:g} s of waiting until {what}"
                 found = Moment(self._now(), f"the test has {text}")
-                raise Violated(with_story(f"{text}: {status}", Gravity.ERROR, "lb did not react in time.", found))
+                raise Violated(with_story(f"{text}: {status}", Severity.ERROR, "lb did not react in time.", found))
             await asyncio.sleep(POLL_S)
 
 

@@ -17,7 +17,7 @@ from typing import Any
 from chaos.frame import Violated
 from chaos.lb.checker import PRIMARIES
 from chaos.lb.wire import BROKEN, content_of, message, read_head
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 VISITS = ("bad_request", "departure", "slow_receiver")
 READMITTED_S = 2.5
@@ -61,7 +61,7 @@ class Visitors:
             if later.get("x-backend") != first["x-backend"] or "set-cookie" in later:
                 text = f"one bad request moved a session from {first} to {later}"
                 title = f"One bad request has moved a sticky session away from the backend {first['x-backend']}."
-                raise Violated(with_story(text, Gravity.WRONG, title))
+                raise Violated(with_story(text, Severity.WRONG, title))
 
         # The sessions have shown that their backends work.  After a second bad request, only a check can show it.
         await self._ask("crash")
@@ -106,7 +106,7 @@ class Visitors:
                 if method != "GET":
                     text = f"the body of one client reached another, whose method became {method}"
                     title = "A backend has taken one client's body for the start of another client's request."
-                    raise Violated(with_story(text, Gravity.WRONG, title))
+                    raise Violated(with_story(text, Severity.WRONG, title))
 
     async def _ask(self, action: str, **fields: str) -> dict[str, str]:
         """Send one request, and return the fields of its response."""

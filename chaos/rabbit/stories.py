@@ -3,23 +3,23 @@
 import re
 
 from chaos.rabbit.queues import MARKET, Queue, Route
-from chaos.violations import Gravity
+from chaos.violations import Severity
 
-Kind = tuple[Gravity, str]
+Kind = tuple[Severity, str]
 """How grave a violation is, and the title of its story."""
-LOST_MESSAGE = Gravity.LOST, "A confirmed message is lost."
-LOST_QUEUE = Gravity.LOST, "A durable queue is lost."
-LOST_ROUTE = Gravity.LOST, "A route that had worked does not work any more."
-MESSAGE_IS_BACK = Gravity.DUPLICATED, "A message is back after it had left its queue."
-QUEUE_IS_BACK = Gravity.DUPLICATED, "A deleted queue is back."
-WRONG_ROUTE = Gravity.WRONG, "A message was routed wrongly."
-WRONG_QUEUE = Gravity.WRONG, "A queue has a message that it must not have."
-WRONG_FLAG = Gravity.WRONG, "The flag `redelivered` is wrong."
-EXPIRED_LATE = Gravity.WRONG, "A message has outlived its time to live."
-WRONG_DEAD_LETTER = Gravity.WRONG, "A message was dead-lettered without a reason."
-WRONG_ORDER = Gravity.WRONG, "Messages were delivered out of order."
-WRONG_PRIORITY = Gravity.WRONG, "A message has overtaken one of a higher priority."
-WRONG_COUNT = Gravity.WRONG, "A quorum queue has miscounted the deliveries of a message."
+LOST_MESSAGE = Severity.LOST, "A confirmed message is lost."
+LOST_QUEUE = Severity.LOST, "A durable queue is lost."
+LOST_ROUTE = Severity.LOST, "A route that had worked does not work any more."
+MESSAGE_IS_BACK = Severity.DUPLICATED, "A message is back after it had left its queue."
+QUEUE_IS_BACK = Severity.DUPLICATED, "A deleted queue is back."
+WRONG_ROUTE = Severity.WRONG, "A message was routed wrongly."
+WRONG_QUEUE = Severity.WRONG, "A queue has a message that it must not have."
+WRONG_FLAG = Severity.WRONG, "The flag `redelivered` is wrong."
+EXPIRED_LATE = Severity.WRONG, "A message has outlived its time to live."
+WRONG_DEAD_LETTER = Severity.WRONG, "A message was dead-lettered without a reason."
+WRONG_ORDER = Severity.WRONG, "Messages were delivered out of order."
+WRONG_PRIORITY = Severity.WRONG, "A message has overtaken one of a higher priority."
+WRONG_COUNT = Severity.WRONG, "A quorum queue has miscounted the deliveries of a message."
 
 
 def name_of(queue: Queue) -> str:

@@ -17,7 +17,7 @@ from chaos.rabbit.checker import History
 from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher, Subscription
 from chaos.rabbit.queues import Queue, count_consumers, count_ready, reachable
 from chaos.rabbit.wire import Client
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 RETRY_S = 1.5  # a queue that holds dead letters tries again within this time
 POLL_S = 2 * RECONNECT_S
@@ -128,7 +128,7 @@ class Workload:
                 timed_out = f"timed out after {self.calm_s:g} s of waiting for {what}"
                 text = f"{timed_out}; last error: {last_error!r}"
                 title = timed_out if last_error is None else f"{timed_out}; the last connection was lost"
-                raise Violated(with_story(text, Gravity.ERROR, title))
+                raise Violated(with_story(text, Severity.ERROR, title))
             await asyncio.sleep(POLL_S)
 
     async def _wait_for_expiry(self) -> None:

@@ -17,7 +17,7 @@ from chaos.rabbit.records import Message
 from chaos.rabbit.wire import Client
 from chaos.rabbit_cluster.queues import PULSE, QUEUES, QUORUM
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 KINDS: dict[str, tuple[bool, bool, dict[str, object]]] = {
     "quorum": (True, False, QUORUM),
@@ -111,12 +111,14 @@ class Prober:
             text = f"the binding of {name!r} was answered, and a message for it came back as unroutable"
             bound = Moment(bound_at, f"rabbit-{node} answers that a new {kind} queue is bound")
             found = Moment(answered_at, f"rabbit-{other_node} then returns a message for it as unroutable")
-            raise Violated(with_story(text, Gravity.WRONG, "A binding does not hold on every node.", bound, found))
+            raise Violated(with_story(text, Severity.WRONG, "A binding does not hold on every node.", bound, found))
         if answer == "basic.ack" and (await owner.call("basic.get", 0, name, True)).method != "basic.get-ok":
             text = f"a message for {name!r} was confirmed, and is not there"
             confirmed = Moment(answered_at, f"rabbit-{other_node} confirms a message for a new {kind} queue")
             found = Moment(self.place.now(), f"a client then asks rabbit-{node} for it, and the queue is empty")
-            raise Violated(with_story(text, Gravity.LOST, "A confirmed message is not in its queue.", confirmed, found))
+            raise Violated(
+                with_story(text, Severity.LOST, "A confirmed message is not in its queue.", confirmed, found)
+            )
         unbinds = self.random.random() < 0.5
         if unbinds:
             await owner.call("queue.unbind", 0, name, "amq.direct", name, {})

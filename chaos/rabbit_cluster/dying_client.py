@@ -14,7 +14,7 @@ from chaos.rabbit.queues import count_ready
 from chaos.rabbit.wire import Client
 from chaos.rabbit_cluster.queues import QUORUM
 from chaos.rabbit_cluster.scenario import Stage
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 
 JOBS = "jobs of a dying worker"
 RESULTS = "results of a dying worker"
@@ -51,7 +51,7 @@ async def check_dying_client(stage: Stage, random: Random, note: Note) -> None:
     if (jobs, results) not in ((0, RESULT_COUNT), (1, 0)):
         found = f"{results} of its {RESULT_COUNT} messages are there, and its job is {'back' if jobs else 'gone'}"
         text = f"a client died inside its commit, and a part of the transaction stays: {found}"
-        raise Violated(found_now(text, Gravity.WRONG, "A transaction counts only in part.", found))
+        raise Violated(found_now(text, Severity.WRONG, "A transaction counts only in part.", found))
 
 
 async def _work(worker: Client) -> None:

@@ -38,7 +38,7 @@ from chaos.rabbit_cluster.clients import Prober, Witness
 from chaos.rabbit_cluster.fuzzer import Fuzzer
 from chaos.rabbit_cluster.queues import PULSE, QUEUES, QUORUM, declare
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 FAULTS = {
     "kill": "killed",
@@ -281,11 +281,11 @@ class Run(Workload):
                 text = f"node {witness.node} has confirmed a message without a majority"
                 first = next(each for each in witness.messages if each.answer == "ack" and each.sent_at > began)
                 found = Moment(first.answered_at, f"rabbit-{witness.node} confirms a message that no majority can have")
-                raise Violated(with_story(text, Gravity.LOST, "A minority has confirmed a message.", found))
+                raise Violated(with_story(text, Severity.LOST, "A minority has confirmed a message.", found))
             if not isinstance(witness.error, Refused) or witness.error.code != CONNECTION_FORCED:
                 text = f"node {witness.node} has no majority, and sends {witness.error!r} in place of CONNECTION_FORCED"
                 title = f"rabbit-{witness.node} has no majority, but does not close its clients with CONNECTION_FORCED."
-                raise Violated(with_story(text, Gravity.ERROR, title))
+                raise Violated(with_story(text, Severity.ERROR, title))
             if await self.serves(witness.node):
                 raise Violated(f"node {witness.node} admits a client without a majority")
             timeline.reaction(f"rabbit-{witness.node} has confirmed nothing, and has closed its clients")
@@ -318,7 +318,7 @@ class Run(Workload):
 
     def _stalled(self, text: str, found: str) -> Violated:
         title = "The majority does not take over from a failed node."
-        return Violated(with_story(text, Gravity.ERROR, title, Moment(self.now(), found)))
+        return Violated(with_story(text, Severity.ERROR, title, Moment(self.now(), found)))
 
     async def _check_survivor(self, witness: Witness) -> None:
         """Raise Violated if a client of the majority was closed or nacked.  Then let it acknowledge what it has held."""

@@ -25,7 +25,7 @@ from chaos.lost_disk import lose_disk
 from chaos.raft import scenario
 from chaos.raft.invariants import Report, WatchedHost
 from chaos.simulated import Nodes, stop_request
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from durable.journal import SEGMENT_BYTES, CorruptJournal
 from raft.example_server import Client, ReplicatedTable
 from raft.host import Host as RaftHost
@@ -236,7 +236,7 @@ async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None
         heading, *calls = str(error).splitlines()
         title = f"The replies to {len(calls)} calls are not linearizable: {heading.removesuffix(':')}."
         advice = "`--replay` without `--story` lists the calls."
-        raise NotLinearizable(with_story(str(error), Gravity.WRONG, f"{title} {advice}")) from None
+        raise NotLinearizable(with_story(str(error), Severity.WRONG, f"{title} {advice}")) from None
     return report
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from chaos.ratelimit.scenario import BUCKETS, Hit, Limit, excesses
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 CLOCK_RATE = 1.001  # Redis counts by the wall clock, which may run a little faster than our monotonic one
 
@@ -25,7 +25,7 @@ def check_closed(admitted: list[Hit], killed_at: float) -> Iterator[str]:
         if hit.asked > killed_at:
             text = f"the rule fails closed, and yet {hit} at {hit.answered:.3f} s"
             found = Moment(hit.answered, f"{lab_name(hit.node)} admits a request, although its rule fails closed")
-            yield with_story(text, Gravity.WRONG, "A request was admitted without being counted.", found)
+            yield with_story(text, Severity.WRONG, "A request was admitted without being counted.", found)
 
 
 def check_bounded(admitted: list[Hit], limit: Limit) -> Iterator[str]:
@@ -44,4 +44,4 @@ def check_bounded(admitted: list[Hit], limit: Limit) -> Iterator[str]:
         first = Moment(excess.since, f"{limit.algorithm} admits a request; its limit is {allowed}")
         found = f"{lab_name(hit.node)} admits number {excess.admitted} within {excess.seconds:.2f} s"
         last = Moment(excess.until, f"{found}, but only {excess.bound} may pass")
-        yield with_story(str(excess), Gravity.WRONG, "A caller got more than its limit.", first, last)
+        yield with_story(str(excess), Severity.WRONG, "A caller got more than its limit.", first, last)

@@ -29,7 +29,7 @@ from chaos.ratelimit.scenario import BUCKETS, Hit, Limit
 from chaos.real import RealServer
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 from tooling.processes.child import Child, reserved_port
 from tooling.processes.ratelimit import PATIENT, ratelimit_answers, ratelimit_command
@@ -217,7 +217,7 @@ class Run:
             await wait_until("a hit", is_over, self.plan.recovery_timeout_s)
         except Violated:
             found = Moment(self.now(), failure)
-            raise Violated(with_story(failure, Gravity.ERROR, "The limiters do not recover.", found)) from None
+            raise Violated(with_story(failure, Severity.ERROR, "The limiters do not recover.", found)) from None
         self.report.verify()
 
     # The caller

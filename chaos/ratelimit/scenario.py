@@ -51,7 +51,7 @@ from typing import NamedTuple, Protocol
 
 from chaos import frame
 from chaos.frame import LOST, Note, cancel, fork, next_fault, quiet
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 LIMITER_FAULTS = ("kill", "pause", "cut")
@@ -475,7 +475,7 @@ class Run:
             for limit, hits in checks:
                 if text := self._too_many(limit.share(nodes), hits):
                     title = f"The caller {who[0]} got more than its limit: {text}."
-                    broken.append(with_story(f"{' '.join(map(str, who))}: {text}", Gravity.WRONG, title))
+                    broken.append(with_story(f"{' '.join(map(str, who))}: {text}", Severity.WRONG, title))
 
     def _during_fault(self, hit: Hit) -> bool:
         return any(

@@ -5,20 +5,20 @@ from textwrap import shorten
 
 from chaos.redis.model import SCRIPT
 from chaos.redis.wire import Command, Reply
-from chaos.violations import Gravity
+from chaos.violations import Severity
 
 SHOWN_MAX = 120  # characters of a command or a reply
 
-Kind = tuple[Gravity, str]
+Kind = tuple[Severity, str]
 """How grave a violation is, and the title of its story."""
-LOST_WRITE = Gravity.LOST, "An acknowledged write is lost."
-EXPIRED_EARLY = Gravity.LOST, "A key is gone before its deadline."
-APPLIED_TWICE = Gravity.DUPLICATED, "A write was applied twice."
-POP_UNDONE = Gravity.DUPLICATED, "A value is back after it was popped."
-EXPIRED_LATE = Gravity.WRONG, "A key has outlived its deadline."
-CHANGED_KEY = Gravity.WRONG, "A key does not hold what was written to it."
-HALF_TRANSACTION = Gravity.WRONG, "Only half of a transaction has survived."
-WRONG_REPLY = Gravity.WRONG, "A command got a wrong reply."
+LOST_WRITE = Severity.LOST, "An acknowledged write is lost."
+EXPIRED_EARLY = Severity.LOST, "A key is gone before its deadline."
+APPLIED_TWICE = Severity.DUPLICATED, "A write was applied twice."
+POP_UNDONE = Severity.DUPLICATED, "A value is back after it was popped."
+EXPIRED_LATE = Severity.WRONG, "A key has outlived its deadline."
+CHANGED_KEY = Severity.WRONG, "A key does not hold what was written to it."
+HALF_TRANSACTION = Severity.WRONG, "Only half of a transaction has survived."
+WRONG_REPLY = Severity.WRONG, "A command got a wrong reply."
 
 
 def as_typed(commands: Sequence[Command]) -> str:

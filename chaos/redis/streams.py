@@ -23,7 +23,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from chaos.redis.wire import Client, ReplyError, as_bytes
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 
 JOBS = b"stream:jobs"
@@ -109,7 +109,7 @@ class StreamHistory:
             *self._check_consumers(groups.get(WORKERS, {}), must_stand),
             *self._check_libraries(libraries, must_stand),
         ]
-        return [with_story(text, Gravity.ERROR, _with_ids_as_in_redis(text)) for text in violations]
+        return [with_story(text, Severity.ERROR, _with_ids_as_in_redis(text)) for text in violations]
 
     def _check_entries(self, entries: dict[Id, bytes], mirror: set[bytes], must_stand: MustStand) -> Iterator[str]:
         for fact in (*self.added, *self.delivered[WORKERS], *self.delivered[AUDIT]):

@@ -13,7 +13,7 @@ from typing import Any
 from chaos.redis.wire import Client
 from chaos.redis_cluster.clients import TAGS, Write
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 KEYS_MAX = 10**9
 
@@ -102,9 +102,9 @@ class History:
             copies = contents.marks[key, number]
             place = f"{key.decode()} on {contents.node}"
             if copies > 1:
-                self._report(write, Gravity.DUPLICATED, "A write was applied twice.", f"{place} has {copies} copies")
+                self._report(write, Severity.DUPLICATED, "A write was applied twice.", f"{place} has {copies} copies")
             elif copies and write.outcome == "refused":
-                self._report(write, Gravity.WRONG, "A refused write was applied.", f"{place} has {number}")
+                self._report(write, Severity.WRONG, "A refused write was applied.", f"{place} has {number}")
             elif not copies and is_due:
                 self._note_loss(write, f"{place} lacks {number}")
 
@@ -119,15 +119,15 @@ class History:
         if contents.counter > len(increments):
             found += f", but only {len(increments)} INCRs were sent"
             self.violations.append(
-                with_story(found, Gravity.DUPLICATED, "A write was applied twice.", Moment(self.now(), found))
+                with_story(found, Severity.DUPLICATED, "A write was applied twice.", Moment(self.now(), found))
             )
 
     def _note_loss(self, write: Write, found: str) -> None:
         if write not in self.lost and not self.may_lose(write):
-            self._report(write, Gravity.LOST, "A write is lost that was not near a failover.", found)
+            self._report(write, Severity.LOST, "A write is lost that was not near a failover.", found)
         self.lost.add(write)
 
-    def _report(self, write: Write, gravity: Gravity, title: str, found: str) -> None:
+    def _report(self, write: Write, severity: Severity, title: str, found: str) -> None:
         moments = [Moment(self.now(), found)]
         if write in self.acknowledged_at:
             commands = "; ".join(" ".join(words) for words in write.commands)
@@ -136,7 +136,7 @@ class History:
         # Of all rounds since the write, the one that matters has replaced its master.
         elections = self._elections_after(write)
         text = f"write {write.number}: {found}"
-        self.violations.append(with_story(text, gravity, title, *moments, *elections, set_up_by=elections or None))
+        self.violations.append(with_story(text, severity, title, *moments, *elections, set_up_by=elections or None))
 
     def _elections_after(self, write: Write) -> list[Moment]:
         """Return the first election that has replaced the master of an acknowledged write, if there is one."""

@@ -24,7 +24,7 @@ from chaos.redis_cluster.checker import Contents, Failover, History, read_slot
 from chaos.redis_cluster.clients import TAGS, Clients, Write
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 from tooling.processes.child import Child, ChildError, free_ports
 from tooling.processes.links import Links
@@ -257,7 +257,7 @@ class Run:
             raise Violated(str(error)) from None
         except Violated as violated:
             found = Moment(self.now(), failure)
-            raise Violated(with_story(str(violated), Gravity.ERROR, "The nodes do not recover.", found)) from None
+            raise Violated(with_story(str(violated), Severity.ERROR, "The nodes do not recover.", found)) from None
         return result
 
     def _tally(self) -> None:

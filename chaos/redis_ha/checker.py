@@ -14,7 +14,7 @@ from itertools import pairwise
 
 from chaos.redis_ha.clients import Write, list_of
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 
 LAG_SLACK_S = 2.0
 
@@ -62,7 +62,7 @@ def told_as_lost(text: str, write: Write, read_s: float, promotion: Moment | Non
         moments.append(promotion)
 
     # The lists are read in each round, so the harm was done in the round of this read.
-    return with_story(text, Gravity.LOST, "An acknowledged write is lost.", *moments, set_up_by=[found])
+    return with_story(text, Severity.LOST, "An acknowledged write is lost.", *moments, set_up_by=[found])
 
 
 def check_order(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> Iterator[str]:
@@ -72,7 +72,7 @@ def check_order(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> Iter
             text = f"the list of writer {writer} has a number twice or out of order: {numbers}"
             before, after = next((one, other) for one, other in pairwise(numbers) if one >= other)
             title = f"A client has pushed 1, 2, 3 and so on, once each, but its list has {after} after {before}."
-            yield with_story(text, Gravity.DUPLICATED, title)
+            yield with_story(text, Severity.DUPLICATED, title)
         possible = {write.number for write in writes if write.writer == writer and not write.refused}
         if invented := set(numbers) - possible:
             yield f"the list of writer {writer} has numbers that were refused or never sent: {sorted(invented)}"
@@ -92,4 +92,4 @@ def check_outage(outcome: Outcome, max_lag_s: int) -> Iterator[str]:
         text = f"{outcome.master} had no replica, and yet it acknowledged writes for {outcome.went_on_s:.1f} s"
         title = f"A master goes on without a replica, although min-replicas-max-lag is {max_lag_s} s."
         last_write = Moment(outcome.began_s + outcome.went_on_s, f"{outcome.master} still acknowledges a write")
-        yield with_story(text, Gravity.WRONG, title, last_write)
+        yield with_story(text, Severity.WRONG, title, last_write)

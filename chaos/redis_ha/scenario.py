@@ -25,7 +25,7 @@ from chaos.redis_ha.clients import FAILURES, Write, Writer
 from chaos.redis_ha.nemesis import OUTAGES, Nemesis, Stage
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 
 T = TypeVar("T")
@@ -291,5 +291,5 @@ class Run:
                 if self.now() > deadline:
                     text = f"{failure}, within {self.plan.timeout_s:g} s: {error!r}"
                     found = Moment(self.now(), f"{failure}: {str(error) or 'a node does not answer'}")
-                    raise Violated(with_story(text, Gravity.ERROR, "The nodes do not recover.", found)) from None
+                    raise Violated(with_story(text, Severity.ERROR, "The nodes do not recover.", found)) from None
             await asyncio.sleep(poll_s or max(0.2, 4 * self.plan.think_s))

@@ -14,7 +14,7 @@ from chaos.losses import Harm, Losses, percent
 from chaos.mechanisms import hint_at_tests
 from chaos.summary import Summary
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from cli import chaos
 from cli.main import main
 from tooling.processes.child import ChildError, our_program
@@ -134,7 +134,7 @@ def test_a_pass_names_the_other_commands_for_its_server(name, last_lines, ends_w
 
 def test_a_failure_tells_one_story_and_the_json_keeps_everything(ends_with, tmp_path):
     lost = with_story(
-        "b'k' is missing", Gravity.LOST, "A write is lost.", Moment(4, "it is acked"), Moment(9, "it is gone")
+        "b'k' is missing", Severity.LOST, "A write is lost.", Moment(4, "it is acked"), Moment(9, "it is gone")
     )
     ends_with("redis", Report(lost=1, violations=["timed out", lost, "refused"]))
     assert mini_chaos(f"redis --report {tmp_path}/r.json").output.splitlines()[-7:] == [

@@ -11,7 +11,7 @@ from chaos.frame import Violated
 from chaos.planted import bugs_of
 from chaos.promises import PROMISES
 from chaos.timeline import Moment
-from chaos.violations import Gravity, join_violations, with_story
+from chaos.violations import Severity, join_violations, with_story
 from cli.simulate import simulate
 from simulation import runner
 
@@ -148,7 +148,7 @@ def test_failed_seeds_are_told_in_the_words_of_the_checker_and_lead_to_a_story(m
 
 
 def test_a_failed_seed_tells_the_story_of_its_gravest_violation_and_keeps_the_exact_text(monkeypatch):
-    lost = with_story("lost Write(value=b'v')", Gravity.LOST, "A write is lost.", Moment(4, "it is acknowledged"))
+    lost = with_story("lost Write(value=b'v')", Severity.LOST, "A write is lost.", Moment(4, "it is acknowledged"))
     result = failed_seed(1, Violated(join_violations(["timed out", lost], "with Plan()")))
     assert "Violated: timed out\nlost Write(value=b'v')\nwith Plan()\n" in result.failure
     assert printed_for([result], monkeypatch)[1:-1] == [

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from chaos.frame import Violated
 from chaos.kafka.wire import Stored
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 from tooling.plurals import count_of
 
 
@@ -77,7 +77,7 @@ class GroupHistory:
             if owner != member:
                 found = f"partition {partition} belongs to {owner} and to {member} in generation {generation}"
                 title = "Two members of a group have the same partition."
-                raise Violated(found_now(f"group {self.name}: {found}", Gravity.WRONG, title, found))
+                raise Violated(found_now(f"group {self.name}: {found}", Severity.WRONG, title, found))
         if generation > self.generation:  # a known generation is no proof: a replaced coordinator can repeat it
             self.generation = generation
             self._proved(broker, asked)
@@ -98,7 +98,7 @@ class GroupHistory:
             )
             text = f"group {self.name}: broker {broker} {taken}"
             title = "A commit of an old generation is accepted."
-            raise Violated(found_now(text, Gravity.WRONG, title, f"kafka-{broker} {taken}"))
+            raise Violated(found_now(text, Severity.WRONG, title, f"kafka-{broker} {taken}"))
         self._acknowledged += 1
         commit.answered = self._acknowledged
         commit.by = broker
@@ -122,7 +122,7 @@ class GroupHistory:
                 f"kafka-{broker} tells {member} to resume partition {partition} at offset {offset}, "
                 f"although the last commit is {known.offset}"
             )
-            raise Violated(found_now(text, Gravity.LOST, "A member does not resume at the last commit.", found))
+            raise Violated(found_now(text, Severity.LOST, "A member does not resume at the last commit.", found))
 
     def _known(self, partition: int, count: int, broker: int = -1) -> Commit:
         """Return the newest among the first `count` acknowledged commits and those that `broker` has acknowledged."""
@@ -164,4 +164,4 @@ class GroupHistory:
                     f"the group has committed offset {self.committed(partition)} of partition {partition}, "
                     f"but no member has read offset {missed[0].offset}"
                 )
-                raise Violated(found_now(text, Gravity.LOST, "A consumer group has skipped a record.", found))
+                raise Violated(found_now(text, Severity.LOST, "A consumer group has skipped a record.", found))

@@ -19,7 +19,7 @@ from chaos.kafka.own_load import PACE, OwnLoad
 from chaos.kafka.real_cluster import RealCluster
 from chaos.kafka.wire import Stored
 from chaos.timeline import Moment
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import listed, words_for
 
 MEMBERS = MemberSettings(session_s=2.0, rebalance_s=2.0, heartbeat_s=0.2)
@@ -136,7 +136,7 @@ class VanishingMember:
         )
         text = f"group {self._group.name}: nobody has got {unread} after the session of member-1"
         title = "No other member gets the partitions of a member that has vanished."
-        return with_story(text, Gravity.ERROR, title, expiry, found, set_up_by=[expiry])
+        return with_story(text, Severity.ERROR, title, expiry, found, set_up_by=[expiry])
 
     async def _verify_nothing_skipped(self) -> None:
         """Wait until the group has committed more than the victim had read.  It must have read all below its commits."""

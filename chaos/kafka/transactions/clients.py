@@ -32,7 +32,7 @@ from chaos.kafka.transactions.wire import (
     plain_commit,
     stable_offset,
 )
-from chaos.violations import Gravity, found_now, with_story
+from chaos.violations import Severity, found_now, with_story
 
 INPUT = "input"
 OUTPUT = ("output", 0)
@@ -131,11 +131,11 @@ class Transactor(Client):
             if error == OUT_OF_ORDER_SEQUENCE:
                 text = f"a batch of {self.session} to {target} is out of order: {responses}"
                 found = f"{target} answers {self.session.name} with OUT_OF_ORDER_SEQUENCE_NUMBER"
-                raise Violated(found_now(text, Gravity.ERROR, "A producer's batches are out of order.", found))
+                raise Violated(found_now(text, Severity.ERROR, "A producer's batches are out of order.", found))
             # OFFSET_OUT_OF_RANGE comes from a former leader that is still catching up.  The verdict finds real losses.
             if error and error not in RETRIABLE and error != OUT_OF_RANGE:
                 meets = f"meets the fatal error {error} at {target}"
-                raise Violated(with_story(f"{self.session} {meets}", Gravity.ERROR, f"{self.session.name} {meets}"))
+                raise Violated(with_story(f"{self.session} {meets}", Severity.ERROR, f"{self.session.name} {meets}"))
 
     async def find_leader(self, place: Place) -> None:
         """Fetch until the leader of a partition answers, so that `locate` knows it."""
@@ -208,7 +208,7 @@ class Worker(Transactor):
                     if responses and not responses[0][0]:
                         text = f"the zombie {zombie} has committed after {self.session} began"
                         title = f"The producer {self.session.name} has committed in an epoch that was fenced."
-                        raise Violated(with_story(text, Gravity.WRONG, title))
+                        raise Violated(with_story(text, Severity.WRONG, title))
                 await self._transform((INPUT, partition))
                 zombie = self.session
 

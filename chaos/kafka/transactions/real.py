@@ -27,7 +27,7 @@ from chaos.kafka.transactions.clients import GROUP, TRANSACTION
 from chaos.kafka.transactions.real_worker import INPUT, NAME, OUTPUT
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
-from chaos.violations import Gravity, with_story
+from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 from tooling.processes.child import Child, our_program
 
@@ -78,9 +78,9 @@ class Report(frame.Report):
         for what, wrong in (("missing", expected - self.outputs), ("too many", self.outputs - expected)):
             if wrong:
                 counted = f"{count_of(wrong.total(), 'outputs are')} {what}"
-                gravity = Gravity.LOST if what == "missing" else Gravity.DUPLICATED
+                severity = Severity.LOST if what == "missing" else Severity.DUPLICATED
                 title = f'{counted}, such as "{min(wrong).decode(errors="replace")}".'
-                self.violations.append(with_story(f"{counted}, such as {min(wrong)!r}", gravity, title))
+                self.violations.append(with_story(f"{counted}, such as {min(wrong)!r}", severity, title))
 
 
 class Course:

@@ -46,7 +46,7 @@ from chaos.kafka.transactions.clients import (
     table_row,
 )
 from chaos.kafka.transactions.wire import Pair, Place, Request, fetch_committed
-from chaos.violations import Gravity, found_now
+from chaos.violations import Severity, found_now
 
 if TYPE_CHECKING:
     from chaos.kafka.simulated_flushing import FlushChanges
@@ -372,6 +372,6 @@ def _wrong_table(node: int, missing: Sequence[Pair], surplus: Sequence[Pair]) ->
     record = "the tombstone" if value is None else f"the value {value!r}"
     if missing:
         found = f"broker {node} lacks {record} of the key {key!r}, which compaction must keep"
-        return found_now(text, Gravity.LOST, "A compacted topic has lost the newest record of a key.", found)
+        return found_now(text, Severity.LOST, "A compacted topic has lost the newest record of a key.", found)
     found = f"broker {node} has {record} of the key {key!r}"
-    return found_now(text, Gravity.WRONG, "A compacted topic has a key that should be gone.", found)
+    return found_now(text, Severity.WRONG, "A compacted topic has a key that should be gone.", found)

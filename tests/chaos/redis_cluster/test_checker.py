@@ -7,7 +7,7 @@ import pytest
 from chaos.redis_cluster.checker import Contents, Failover, History
 from chaos.redis_cluster.clients import TAGS, Write
 from chaos.timeline import Moment
-from chaos.violations import Gravity, story_of
+from chaos.violations import Severity, story_of
 
 SLOT = next(iter(TAGS))
 
@@ -42,7 +42,7 @@ def test_only_the_failed_master_may_lose_a_write_and_only_near_its_failover(kind
 
 @pytest.mark.parametrize("kind", ["list", "counter"])
 def test_a_failover_excuses_no_duplicate(kind):
-    assert [each.gravity for each in checked(2, 5.0, kind=kind).violations] == [Gravity.DUPLICATED]
+    assert [each.severity for each in checked(2, 5.0, kind=kind).violations] == [Severity.DUPLICATED]
 
 
 @pytest.mark.parametrize(("outcome", "copies", "violations"), [("unknown", 0, 0), ("unknown", 1, 0), ("refused", 1, 1)])
