@@ -1,4 +1,4 @@
-"""What all scenarios share: the violation of a guarantee, the report, the chaos test (`Drill`), and the steps of a run.
+"""What all scenarios share: the violation of a guarantee, the report, the chaos test (`ChaosTest`), and the steps of a run.
 
 A scenario uses only the clock of the running event loop and the `Random` that it is given.  So the same scenario runs on
 real processes (real.py) and on simulated hosts (simulated.py).
@@ -79,7 +79,7 @@ def counted(counts: dict[str, int]) -> str:
 
 
 @dataclass(frozen=True)
-class Drill:
+class ChaosTest:
     """A scenario against real processes: one row of `mini chaos list`.
 
     doc         what happens, then a colon, and then what must hold

@@ -10,7 +10,7 @@ import threading
 from dataclasses import replace
 from typing import Any, Self
 
-from chaos.frame import Drill, Report
+from chaos.frame import ChaosTest, Report
 
 REASONS = {signal.SIGHUP: "its terminal was closed", signal.SIGTERM: "it was asked to stop"}
 
@@ -48,18 +48,18 @@ class Hangup:
             if self._task is not None:
                 self._task.get_loop().call_soon_threadsafe(self._task.cancel)
 
-    def ends(self, drill: Drill) -> Drill:
-        """Return a chaos test that plays `drill`, and raises HungUp if a signal has come."""
+    def ends(self, chaos_test: ChaosTest) -> ChaosTest:
+        """Return a chaos test that plays `chaos_test`, and raises HungUp if a signal has come."""
 
         async def play(*arguments: Any, **options: Any) -> Report:
             self._task = asyncio.current_task()
             try:
                 if self.signal is None:
-                    report = await drill.play(*arguments, **options)
+                    report = await chaos_test.play(*arguments, **options)
             finally:
                 self._task = None
                 if self.signal is not None:
                     raise HungUp(self.signal)
             return report
 
-        return replace(drill, play=play)
+        return replace(chaos_test, play=play)

@@ -9,7 +9,7 @@ from collections.abc import Collection
 from textwrap import fill
 
 from chaos import mechanisms
-from chaos.frame import Drill, Report
+from chaos.frame import ChaosTest, Report
 from chaos.losses import headlines_of
 from chaos.planted import Bug
 from chaos.violations import story_of
@@ -32,9 +32,9 @@ def wrapped(line: str, indent: int = 0) -> str:
     return filled.replace(NO_BREAK, " ")
 
 
-def opening(drill: Drill) -> list[str]:
+def opening(chaos_test: ChaosTest) -> list[str]:
     """Return the lines that say what will happen, and what must hold."""
-    happens, _, guarantee = drill.doc.partition(": ")
+    happens, _, guarantee = chaos_test.doc.partition(": ")
     return [wrapped(f"Guarantee: {guarantee}."), wrapped(f"Test: {happens}."), ""]
 
 

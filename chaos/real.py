@@ -4,8 +4,8 @@ A chaos test covers what the simulator cannot: the kernel, uvloop, real fsync, f
 cannot cut the power.  Nor can it repeat a run exactly: a seed fixes the workload and the faults, but not the timing of the
 machine.
 
-Each real.py in a folder below this one has its tests: SHORT, which is named like its server, and a table DRILLS of longer
-ones.  `drills_by_server` finds these files.
+Each real.py in a folder below this one has its tests: SHORT, which is named like its server, and a table CHAOS_TESTS of longer
+ones.  `chaos_tests_by_server` finds these files.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from random import Random
 from typing import Any, Generic, TypeVar
 
 from chaos import recording, timeline
-from chaos.frame import LOST, Drill, Note, Report, Streams, Violated, quiet
+from chaos.frame import LOST, ChaosTest, Note, Report, Streams, Violated, quiet
 from chaos.launcher import planting
 from tooling.processes.child import Child, ChildError
 from tooling.processes.relays import Relay
@@ -43,59 +43,63 @@ class SetupFailed(ChildError):
     """A chaos test has ended before its first fault, so it says nothing about the guarantees."""
 
 
-def by_name(*drills: Drill) -> dict[str, Drill]:
+def by_name(*chaos_tests: ChaosTest) -> dict[str, ChaosTest]:
     """Return a table of chaos tests, with their names as its keys."""
-    return {drill.name: drill for drill in drills}
+    return {chaos_test.name: chaos_test for chaos_test in chaos_tests}
 
 
-def drills_by_server() -> dict[str, list[Drill]]:
+def chaos_tests_by_server() -> dict[str, list[ChaosTest]]:
     """Return the chaos tests of each server, its short one first.  The examples count as one more server."""
     here = Path(__file__).parent
-    found: dict[str, list[Drill]] = {server: [] for server in (*SERVERS, *CLUSTERS)}
+    found: dict[str, list[ChaosTest]] = {server: [] for server in (*SERVERS, *CLUSTERS)}
     for path in sorted(here.glob("*/**/real.py")):
         folder, *subfolders = path.parent.relative_to(here).parts
         module = import_module(".".join(["chaos", folder, *subfolders, "real"]))
         server = SERVER_OF_FOLDER.get(folder, folder.replace("_", "-"))
-        drills = found.setdefault(server, [])
-        drills += getattr(module, "DRILLS", {}).values()
+        chaos_tests = found.setdefault(server, [])
+        chaos_tests += getattr(module, "CHAOS_TESTS", {}).values()
         if hasattr(module, "SHORT"):
-            drills.insert(0, module.SHORT)
+            chaos_tests.insert(0, module.SHORT)
     return found
 
 
-def all_drills() -> dict[str, Drill]:
+def all_chaos_tests() -> dict[str, ChaosTest]:
     """Return the chaos tests of all servers, by their names."""
-    return {drill.name: drill for drills in drills_by_server().values() for drill in drills}
+    return {
+        chaos_test.name: chaos_test for chaos_tests in chaos_tests_by_server().values() for chaos_test in chaos_tests
+    }
 
 
-def run(drill: Drill, *, seed: int = 1, note: Note = quiet, **options: Any) -> Report:
-    """Run a chaos test in a temporary folder, and return its report.  `options` are some of `drill.options`.
+def run(chaos_test: ChaosTest, *, seed: int = 1, note: Note = quiet, **options: Any) -> Report:
+    """Run a chaos test in a temporary folder, and return its report.  `options` are some of `chaos_test.options`.
 
     Raises SetupFailed if the servers do not come up, ChildError if one does not start again after a fault, and PeerMissing if
     a program or a library is not installed.
     """
     with tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
-        return run_in(Path(folder), drill, seed=seed, note=note, **options)
+        return run_in(Path(folder), chaos_test, seed=seed, note=note, **options)
 
 
-def run_in(folder: Path, drill: Drill, *, seed: int, note: Note, bug: str | None = None, **options: Any) -> Report:
+def run_in(
+    folder: Path, chaos_test: ChaosTest, *, seed: int, note: Note, bug: str | None = None, **options: Any
+) -> Report:
     """Run a chaos test as `run` does, but in an empty `folder`.  The logs of the servers stay there.
 
     `bug` names a planted bug of the server whose short test this is.
     """
     with (
-        planting(drill.name, bug) if bug else nullcontext(),
+        planting(chaos_test.name, bug) if bug else nullcontext(),
         asyncio.Runner(loop_factory=timeline.LoopFromZero) as runner,
         timeline.Timeline(note, runner.get_loop().time) as told,
     ):
-        playing = drill.play(drill.plan, folder, Random(seed), timeline.step, **options)
+        playing = chaos_test.play(chaos_test.plan, folder, Random(seed), timeline.step, **options)
         try:
             report = runner.run(playing, context=copy_context())  # the runner's own context is older than the timeline
         except (ChildError, Violated, *LOST) as error:
             reason = str(error) or type(error).__name__
             if any(told.faults_by_round):
-                raise ChildError(f"{drill.name}: {reason}") from error
-            raise SetupFailed(f"{drill.name} could not be set up: {reason}") from error
+                raise ChildError(f"{chaos_test.name}: {reason}") from error
+            raise SetupFailed(f"{chaos_test.name} could not be set up: {reason}") from error
     report.faults_by_round = told.faults_by_round
     return report
 

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from chaos import printing, real
-from chaos.frame import Drill, Note, Report, quiet
+from chaos.frame import ChaosTest, Note, Report, quiet
 from chaos.hangup import HungUp
 from chaos.planted import bugs_of
 from cli import chaos_worker
@@ -23,8 +23,8 @@ from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 from tooling.terminal import mini
 
-DRILLS_BY_SERVER = real.drills_by_server()
-ALL_DRILLS = real.all_drills()
+CHAOS_TESTS_BY_SERVER = real.chaos_tests_by_server()
+ALL_CHAOS_TESTS = real.all_chaos_tests()
 BROKEN = 1
 NO_VERDICT = 3
 ENDINGS = {
@@ -120,19 +120,19 @@ def chaos() -> None:
 
 
 @chaos.command("list")
-def list_drills() -> None:
+def list_chaos_tests() -> None:
     """List the server chaos tests, with the bugs that they can plant."""
     click.echo(printing.wrapped(f"`{mini()} chaos NAME` runs a test. The first one of each server is short."))
-    width = max(map(len, ALL_DRILLS)) + 4
-    for server, drills in DRILLS_BY_SERVER.items():
+    width = max(map(len, ALL_CHAOS_TESTS)) + 4
+    for server, chaos_tests in CHAOS_TESTS_BY_SERVER.items():
         click.echo()
-        if server not in ALL_DRILLS:
+        if server not in ALL_CHAOS_TESTS:
             click.echo(server)
-        for drill in drills:
-            name = drill.name if drill.name == server else f"  {drill.name}"
-            needs = f" (needs {drill.needs})" if drill.needs else ""
-            click.echo(printing.wrapped(f"{name:{width}}{drill.doc}{needs}", indent=width))
-            for bug in drill.bugs:
+        for chaos_test in chaos_tests:
+            name = chaos_test.name if chaos_test.name == server else f"  {chaos_test.name}"
+            needs = f" (needs {chaos_test.needs})" if chaos_test.needs else ""
+            click.echo(printing.wrapped(f"{name:{width}}{chaos_test.doc}{needs}", indent=width))
+            for bug in chaos_test.bugs:
                 click.echo(f"{'':{width}}--bug {bug}")
 
 
@@ -143,10 +143,10 @@ def run_all(seed: int, **options: Any) -> None:
     details = []
     click.echo(ROW_OF_ALL.format("server", "verdict", "took", "headline"))
     for server in real.SERVERS:
-        drill = ALL_DRILLS[server]
+        chaos_test = ALL_CHAOS_TESTS[server]
         began = time.monotonic()
         try:
-            report = _play(drill, None, seed, quiet, _given_to(drill, options))
+            report = _play(chaos_test, None, seed, quiet, _given_to(chaos_test, options))
         except Unfinished as error:
             _print_row(server, "unknown", began, "The test did not finish")
             details += ["", error.message]
@@ -168,15 +168,15 @@ def _print_row(server: str, verdict: str, began: float, result: str) -> None:
     click.echo(printing.wrapped(row, indent=len(row) - len(result)))
 
 
-def _run_one(drill: str, seed: int, file: Path | None = None, bug: str | None = None, **options: Any) -> None:
-    """Run the chaos test with the name `drill`, print its timeline and its report, and exit."""
-    chosen = ALL_DRILLS[drill]
+def _run_one(chaos_test: str, seed: int, file: Path | None = None, bug: str | None = None, **options: Any) -> None:
+    """Run the chaos test with the name `chaos_test`, print its timeline and its report, and exit."""
+    chosen = ALL_CHAOS_TESTS[chaos_test]
     given = _given_to(chosen, options)
     lines = printing.opening(chosen)
     if bug is not None:
         _check_bug(chosen, bug, given)
         given["bug"] = bug
-        lines += printing.planted(bugs_of(drill)[bug])
+        lines += printing.planted(bugs_of(chaos_test)[bug])
     _print(lines)
 
     report = _play(chosen, file, seed, lambda line: click.echo(printing.wrapped(line)), given)
@@ -188,7 +188,7 @@ def _run_one(drill: str, seed: int, file: Path | None = None, bug: str | None = 
         click.echo("This run has not caught the bug. Try more --rounds, or another --seed.")
     else:
         _print(_untested_by(chosen))
-    last_line, exit_code = ENDINGS[outcome_of(report, drill)["verdict"]]
+    last_line, exit_code = ENDINGS[outcome_of(report, chaos_test)["verdict"]]
     click.echo(last_line)
     sys.exit(exit_code)
 
@@ -203,10 +203,10 @@ class NotSetUp(Unfinished):
     exit_code = NO_VERDICT
 
 
-def _play(drill: Drill, file: Path | None, seed: int, note: Note, options: dict[str, Any]) -> Report:
+def _play(chaos_test: ChaosTest, file: Path | None, seed: int, note: Note, options: dict[str, Any]) -> Report:
     """Run a chaos test, and return its report.  Raises Unfinished, and exits after SIGHUP or SIGTERM."""
     try:
-        return run_and_report(drill, file, seed=seed, note=note, **options)
+        return run_and_report(chaos_test, file, seed=seed, note=note, **options)
     except (real.SetupFailed, PeerMissing) as error:
         reason, *log = str(error).splitlines()
         raise NotSetUp(f"{reason} ({log[-1].strip()})" if log else reason) from None
@@ -218,37 +218,37 @@ def _play(drill: Drill, file: Path | None, seed: int, note: Note, options: dict[
         sys.exit(hung_up.exit_code)
 
 
-def _given_to(drill: Drill, options: dict[str, Any]) -> dict[str, Any]:
+def _given_to(chaos_test: ChaosTest, options: dict[str, Any]) -> dict[str, Any]:
     """Return the options that the user has typed.  Raises BadOptionUsage if the chaos test cannot use one."""
     given = {name: value for name, value in options.items() if value is not None and value is not False}
     for name, value in given.items():
-        if name not in drill.options:
-            raise click.BadOptionUsage(name, f"--{name} means nothing to {drill.name}")
+        if name not in chaos_test.options:
+            raise click.BadOptionUsage(name, f"--{name} means nothing to {chaos_test.name}")
         if isinstance(value, float) and math.isnan(value):  # no time is longer than that, so any outage would pass
             raise click.BadOptionUsage(name, f"--{name} must be a number")
     return given
 
 
-def _check_bug(drill: Drill, bug: str, given: dict[str, Any]) -> None:
+def _check_bug(chaos_test: ChaosTest, bug: str, given: dict[str, Any]) -> None:
     """Raise ClickException unless this bug can be planted."""
     if "real" in given:
         raise click.BadOptionUsage("bug", "--bug changes our source, so it cannot be used with --real")
-    if bug in drill.bugs:
-        check_plantable(bugs_of(drill.name)[bug])
+    if bug in chaos_test.bugs:
+        check_plantable(bugs_of(chaos_test.name)[bug])
         return
-    if drill.bugs:
-        refusal = f"{drill.name} has no bug {bug!r}; it offers {', '.join(drill.bugs)}"
+    if chaos_test.bugs:
+        refusal = f"{chaos_test.name} has no bug {bug!r}; it offers {', '.join(chaos_test.bugs)}"
     else:
-        refusal = f"{drill.name} offers no bug; `mini chaos list` shows the tests that do"
-    raise click.BadOptionUsage("bug", f"{refusal}.{who_plants(bug, drill.name)}")
+        refusal = f"{chaos_test.name} offers no bug; `mini chaos list` shows the tests that do"
+    raise click.BadOptionUsage("bug", f"{refusal}.{who_plants(bug, chaos_test.name)}")
 
 
-def _untested_by(drill: Drill) -> list[str]:
+def _untested_by(chaos_test: ChaosTest) -> list[str]:
     """Return the lines that say what a chaos test cannot show, and which commands can."""
-    for first, *others in DRILLS_BY_SERVER.values():
-        if any(drill.name == other.name for other in others):
-            return printing.untested(drill.blind_spot or first.blind_spot, first.name, is_short=False)
-    return printing.untested(drill.blind_spot, drill.name, is_short=True)
+    for first, *others in CHAOS_TESTS_BY_SERVER.values():
+        if any(chaos_test.name == other.name for other in others):
+            return printing.untested(chaos_test.blind_spot or first.blind_spot, first.name, is_short=False)
+    return printing.untested(chaos_test.blind_spot, chaos_test.name, is_short=True)
 
 
 def _print(lines: list[str]) -> None:
@@ -256,21 +256,21 @@ def _print(lines: list[str]) -> None:
         click.echo(line)
 
 
-def _command_of(drill: Drill) -> click.Command:
+def _command_of(chaos_test: ChaosTest) -> click.Command:
     """Return the command `mini chaos NAME`.  It has only the options that this chaos test takes."""
-    happens, _, guarantee = drill.doc.partition(": ")
+    happens, _, guarantee = chaos_test.doc.partition(": ")
     paragraphs = [f"Test: {happens}.", f"Guarantee: {guarantee}."]
-    taken = {*drill.options, "seed", "file"}
-    if drill.bugs:
+    taken = {*chaos_test.options, "seed", "file"}
+    if chaos_test.bugs:
         taken.add("bug")
-        paragraphs.append("\n  ".join(["\b\nBugs:", *drill.bugs]))
+        paragraphs.append("\n  ".join(["\b\nBugs:", *chaos_test.bugs]))
     return click.Command(
-        drill.name,
-        callback=partial(_run_one, drill.name),
+        chaos_test.name,
+        callback=partial(_run_one, chaos_test.name),
         params=[option for name, option in OPTIONS.items() if name in taken],
         help="\n\n".join(paragraphs),
         short_help=f"{happens[0].upper()}{happens[1:]}.",
-        hidden=drill.name not in DRILLS_BY_SERVER,  # `mini chaos list` has the longer tests
+        hidden=chaos_test.name not in CHAOS_TESTS_BY_SERVER,  # `mini chaos list` has the longer tests
         epilog=EXIT_CODES,
     )
 
@@ -278,9 +278,12 @@ def _command_of(drill: Drill) -> click.Command:
 run = click.Command(
     "server",
     callback=_run_one,
-    params=[click.Argument(["drill"], type=ChaosTestName(sorted(ALL_DRILLS)), metavar="NAME"), *OPTIONS.values()],
+    params=[
+        click.Argument(["chaos_test"], type=ChaosTestName(sorted(ALL_CHAOS_TESTS)), metavar="NAME"),
+        *OPTIONS.values(),
+    ],
     help="Run any test of the list.  `mini chaos NAME` does the same.",
     epilog=EXIT_CODES,
 )
-for _command in (run, chaos_worker.explore, chaos_worker.worker, *map(_command_of, ALL_DRILLS.values())):
+for _command in (run, chaos_worker.explore, chaos_worker.worker, *map(_command_of, ALL_CHAOS_TESTS.values())):
     chaos.add_command(_command)

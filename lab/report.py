@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from chaos import real
-from chaos.frame import Drill, Note, Report
+from chaos.frame import ChaosTest, Note, Report
 from chaos.hangup import Hangup
 from chaos.losses import headlines_of
 from chaos.recording import Recording
@@ -37,7 +37,7 @@ PAGE = """<!doctype html>
 NO_END = "The chaos test has begun, and has not reported its end.  It still runs, or it was killed with SIGKILL."
 
 
-def run_and_report(drill: Drill, file: Path | None, *, seed: int, note: Note, **options: Any) -> Report:
+def run_and_report(chaos_test: ChaosTest, file: Path | None, *, seed: int, note: Note, **options: Any) -> Report:
     """Run a chaos test as `real.run` does, and write its report to `file`, also if the chaos test breaks off.
 
     Raises HungUp after SIGHUP or SIGTERM.  By then the servers are stopped, and the temporary folder is deleted.
@@ -52,7 +52,7 @@ def run_and_report(drill: Drill, file: Path | None, *, seed: int, note: Note, **
 
     def save(outcome: dict[str, Any], timeline: dict[str, Any]) -> None:
         if file is not None:
-            about = {"drill": drill.name, "doc": drill.doc, "seed": seed, "options": options}
+            about = {"drill": chaos_test.name, "doc": chaos_test.doc, "seed": seed, "options": options}
             write(file, {**about, **outcome, "timeline": timeline})
 
     with Hangup() as hangup, tempfile.TemporaryDirectory(prefix="mini-chaos-") as folder:
@@ -60,8 +60,8 @@ def run_and_report(drill: Drill, file: Path | None, *, seed: int, note: Note, **
         save(unfinished(NO_END, 0), {"from": time.time(), "to": time.time(), "events": [], "rates": []})
         try:
             with recording:
-                report = real.run_in(Path(folder), hangup.ends(drill), seed=seed, note=note_and_record, **options)
-            outcome = outcome_of(report, drill.name)
+                report = real.run_in(Path(folder), hangup.ends(chaos_test), seed=seed, note=note_and_record, **options)
+            outcome = outcome_of(report, chaos_test.name)
             return report
         except BaseException as error:
             outcome = unfinished(str(error) or type(error).__name__, len(recording.losses))

@@ -17,8 +17,8 @@ from minirabbit.definitions.loading import read_definitions
 from minirabbit.definitions.stored import WouldDrop
 from minirabbit.settings.environment import REFERENCE
 from minirabbit.settings.typed_settings import RabbitSettings
-from minirabbit.store.data_folder import DamagedFolder, DataFolder
-from minirabbit.store.errors import DamagedLog
+from minirabbit.store.data_folder import CorruptFolder, DataFolder
+from minirabbit.store.errors import CorruptLog
 from minirabbit.store.message_log import Timer
 
 logger = logging.getLogger("minirabbit")
@@ -52,7 +52,7 @@ def open_folder(
         return DataFolder(disk, path, later=later, on_broken=on_broken, accept_data_loss=settings.accept_data_loss)
     except BlockingIOError:
         raise in_use(path) from None
-    except (OSError, DamagedFolder, DamagedLog) as error:
+    except (OSError, CorruptFolder, CorruptLog) as error:
         raise unusable(path, error) from error
 
 
@@ -64,7 +64,7 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
     policies_are_new = folder is not None and not folder.had_identity and not broker.settings.accept_data_loss
     try:
         left_out = broker.recover(read_definitions(disk, broker.settings), policies_are_new=policies_are_new)
-    except (OSError, DamagedLog, WouldDrop) as error:
+    except (OSError, CorruptLog, WouldDrop) as error:
         raise unusable(path, error) from error
     except BadDefinitions as error:
         raise CannotStart(f"{source}: {error}") from None

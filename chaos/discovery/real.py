@@ -9,7 +9,7 @@ from typing import Any
 
 from chaos import timeline
 from chaos.discovery.scenario import BALANCER, Plan, Report, Run, lb_toml
-from chaos.frame import Drill, Note, quiet
+from chaos.frame import ChaosTest, Note, quiet
 from chaos.lb.checker import lab_name
 from chaos.real import RealNodes, by_name
 from tooling.processes.child import Child, our_program
@@ -73,8 +73,8 @@ async def play(
         return report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "lb-kill-registry",
         "kill -9 of the registry, which returns empty, and of a backend meanwhile: no request fails, and only the dead "
         "backend is removed, two leases later",

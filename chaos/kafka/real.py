@@ -23,7 +23,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, cancel, counted
+from chaos.frame import ChaosTest, Note, Violated, cancel, counted
 from chaos.kafka import aimed
 from chaos.kafka.checker import History
 from chaos.kafka.nemesis import Nemesis, NemesisSettings
@@ -52,7 +52,7 @@ BROKEN_STOP_S = 2.0
 
 
 @dataclass
-class DrillNemesis(Nemesis):
+class RealNemesis(Nemesis):
     """The simulation's nemesis, run for `seconds` or `rounds`.  It causes one fault at a time, and each kind in its turn."""
 
     seconds: float | None = 120.0
@@ -121,7 +121,7 @@ class Plan:
 
     faults: tuple[str, ...]
     seconds: float = 120.0
-    nemesis: type[DrillNemesis] = DrillNemesis
+    nemesis: type[RealNemesis] = RealNemesis
     ballast_mb: int = 0  # what each partition gets before the faults begin
 
 
@@ -360,7 +360,7 @@ def count(history: History, partition: int, log: list[Stored], report: Report) -
             report.moved += moved
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "kafka",
     "the leaders among three brokers are killed while a follower lags, and round 6 ends a member of a consumer group: "
     "no record that was acknowledged with acks=all is lost, nor is an offset commit, an idempotent producer's records "
@@ -376,20 +376,20 @@ SHORT = Drill(
         "session-never-expires",
     ),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "kafka-kill-leader",
         "kill -9 and SIGSTOP for leaders and controllers: nothing lost, order kept, no outage over 5 s",
         play,
         Plan(("kill_leader", "pause_leader", "kill_controller", "pause_controller")),
     ),
-    Drill(
+    ChaosTest(
         "kafka-isolate-controller",
         "the active controller is isolated from the other nodes, but not from clients: nothing lost, no outage over 5 s",
         play,
         Plan(("isolate_controller", "silence_controller")),
     ),
-    Drill(
+    ChaosTest(
         "kafka-rolling-restart",
         "SIGTERM to one broker after the other, each time that all are in sync: nothing lost, no outage over 5 s",
         play,

@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 
 from chaos import timeline
-from chaos.frame import Drill, Note, Violated, cancel, quiet
+from chaos.frame import ChaosTest, Note, Violated, cancel, quiet
 from chaos.kv.checker import SLOPPY, STRICT, violations_of
 from chaos.kv.clients import UNSEEN
 from chaos.kv.real_observer import observe
@@ -161,7 +161,7 @@ async def play(
     return report
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "kv",
     "the first round kills one of five nodes, the second partitions the network, and the third kills two nodes: "
     "no write that a quorum has acknowledged is lost, no deleted value returns, and the replicas become equal again",
@@ -177,20 +177,20 @@ SHORT = Drill(
     blind_spot="A kill cannot show a missing fsync; `mini simulate kv` can.",
     bugs=("ack-before-quorum", "merge-keeps-last-write", "tombstone-dropped-early"),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "kv-kill-two",
         "kill -9 of two of five nodes at once, with N=3, R=W=2: no acknowledged write is lost, no deleted value returns",
         play,
         Plan(("kill_two",)),
     ),
-    Drill(
+    ChaosTest(
         "kv-partition",
         "the nodes are cut into two groups, and both take writes: no write is lost, and the replicas become equal again",
         play,
         Plan(("partition",), seconds=(4, 9)),
     ),
-    Drill(
+    ChaosTest(
         "kv-wipe-disk",
         "a node comes back with an empty folder: the node is refilled, and a read with PR=2 sees every write with PW=2",
         play,

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any
 
 from chaos import timeline
-from chaos.frame import Drill, Note, quiet, wait_until
+from chaos.frame import ChaosTest, Note, quiet, wait_until
 from chaos.lb.checker import Fault, lab_name, violations
 from chaos.lb.clients import HABITS
 from chaos.lb.scenario import TIMEOUT_S, Plan, Report, Run, lb_toml
@@ -144,7 +144,7 @@ async def play(
         return report
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "lb",
     "each round kills or freezes backends in the middle of requests: "
     "a request that is safe to repeat is retried on another backend, no POST is sent twice, "
@@ -154,20 +154,20 @@ SHORT = Drill(
     blind_spot="A kill cannot show a machine that vanishes; `mini simulate lb` can.",
     bugs=("post-retried", "no-retries", "no-ejection"),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "lb-kill-backend",
         "kill -9 of one backend after another, at 500 requests a second: safe requests are retried, no POST is sent twice",
         play,
         Plan(("kill",), 10),
     ),
-    Drill(
+    ChaosTest(
         "lb-freeze-backend",
         "SIGSTOP for backends, which only health checks and timeouts notice: after 2.5 s a frozen backend gets nothing new",
         play,
         Plan(("freeze",), 5),
     ),
-    Drill(
+    ChaosTest(
         "lb-bad-backend",
         "backends flap, dribble, hang up and break responses off: no client takes a broken response for a whole one",
         play,

@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import timeline
-from chaos.frame import Drill, Note, fork, quiet
+from chaos.frame import ChaosTest, Note, fork, quiet
 from chaos.rabbit.checker import Windows
 from chaos.rabbit.clients import LOST, Pace, Publisher
 from chaos.rabbit.queues import ROUTES
@@ -201,7 +201,7 @@ async def play_aimed(
 
 
 DISK_BUGS = ("confirm-at-once",) if CAN_LIMIT_OTHER_PROCESSES else ()
-SHORT = Drill(
+SHORT = ChaosTest(
     "rabbit",
     "a broker is killed while clients publish and consume: "
     "no persistent message that was confirmed is lost, and a queue gets exactly the messages that match its bindings",
@@ -216,20 +216,20 @@ SHORT = Drill(
     blind_spot="A kill cannot show a missing fsync, since the page cache outlives the process; `mini simulate rabbit` can.",
     bugs=(*DISK_BUGS, "acks-forgotten", "bindings-forgotten", "star-matches-many-words", "dead-letter-keeps-ttl"),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "rabbit-kill9",
         "kill -9 at random moments under load: no confirmed persistent message may be missing, or be in two places",
         play,
         Plan(faults=("kill",), pace=PACE, load_s=LOAD_S),
     ),
-    Drill(
+    ChaosTest(
         "rabbit-pause",
         "SIGSTOP and SIGCONT between kills, so clients time out: what they held is marked as redelivered",
         play,
         Plan(faults=("kill", "pause", "pause"), pace=replace(PACE, answer_s=0.5)),
     ),
-    Drill(
+    ChaosTest(
         "rabbit-cut",
         "a relay resets connections between kills and clean stops: no confirmed persistent message may be missing",
         play,

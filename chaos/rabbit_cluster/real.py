@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import recording, timeline
-from chaos.frame import Drill, Note, Streams, quiet
+from chaos.frame import ChaosTest, Note, Streams, quiet
 from chaos.rabbit.clients import Pace
 from chaos.rabbit.queues import NEWS
 from chaos.rabbit_cluster.scenario import Plan, Report, Run
@@ -94,7 +94,7 @@ async def play(
             cluster.kill(*cluster.names)
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "rabbit-cluster",
     "each round kills, isolates or freezes the leader of three brokers: "
     "no confirmed message is lost, and only a majority confirms messages",
@@ -110,14 +110,14 @@ SHORT = Drill(
     blind_spot="A kill cannot show a missing fsync, or a node that has lost its disk; `mini simulate rabbit-cluster` can.",
     bugs=("confirm-before-commit",),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "rabbit-kill-leader",
         "the leader of three nodes is killed or frozen: nothing confirmed is lost, and confirms pause for under 3 or 5 s",
         play,
         replace(LOAD, outages=(("kill", "leader"), ("pause", "leader"))),
     ),
-    Drill(
+    ChaosTest(
         "rabbit-partition",
         "one of three nodes is isolated: it confirms nothing and closes its clients, while the others go on and lose nothing",
         play,

@@ -22,7 +22,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import LOST, Action, Drill, Note, Violated, cancel, wait_until
+from chaos.frame import LOST, Action, ChaosTest, Note, Violated, cancel, wait_until
 from chaos.losses import Harm, Losses
 from chaos.ratelimit.checker import check_bounded, check_closed, lab_name
 from chaos.ratelimit.scenario import BUCKETS, Hit, Limit
@@ -302,7 +302,7 @@ async def play(
         return await Run(redis, limiters, plan, random).run(timeline.rounds_of(plan.rounds, rounds, seconds))
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "ratelimit",
     "each round kills a Redis, or one of the two limiters that count in it: "
     "no caller gets more than its limit, and a rule that fails closed admits nothing without Redis",

@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import timeline
-from chaos.frame import Drill, Note, quiet
+from chaos.frame import ChaosTest, Note, quiet
 from chaos.real import RealServer, by_name
 from chaos.redis.checker import Claim
 from chaos.redis.scenario import Plan, Report, Run
@@ -123,7 +123,7 @@ async def play_aimed(
     return await play(plan, folder, random, note, run_type=AimedRun, rounds=rounds, seconds=seconds, real=real)
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "redis",
     "a Redis is killed under load, and in later rounds after or during a rewrite of its log: "
     "with appendfsync always, no acknowledged write is lost, and keys expire on time",
@@ -141,32 +141,32 @@ SHORT = Drill(
     blind_spot="A kill cannot show a missing fsync, since the page cache outlives the process; `mini simulate redis` can.",
     bugs=("rewrite-drops-new-writes", "spop-logged-as-sent", "relative-ttl-logged"),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "redis-kill9",
         "kill -9 at random moments under load, with appendfsync always: nothing acknowledged may be missing",
         play,
         Plan(appendfsync="always", faults=("kill",)),
     ),
-    Drill(
+    ChaosTest(
         "redis-kill9-everysec",
         "kill -9 with appendfsync everysec: nothing acknowledged may be missing, since the page cache outlives the process",
         play,
         Plan(appendfsync="everysec", faults=("kill",)),
     ),
-    Drill(
+    ChaosTest(
         "redis-pause",
         "SIGSTOP and SIGCONT between kills, so clients time out: a write in flight may happen late, never twice",
         play,
         Plan(appendfsync="always", faults=("kill", "pause", "pause"), request_deadline_s=0.3),
     ),
-    Drill(
+    ChaosTest(
         "redis-cut",
         "a relay resets connections between kills: a write whose reply was lost happens once or not at all",
         play,
         Plan(appendfsync="always", faults=("kill", "cut", "cut"), pause_s=(0.0, 0.3)),
     ),
-    Drill(
+    ChaosTest(
         "redis-kill-rewrite",
         "kill -9 right after each BGREWRITEAOF or BGSAVE: a half-written snapshot may cost no acknowledged write",
         play,

@@ -16,7 +16,7 @@ from random import Random
 from typing import TypeVar
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, cancel, fork
+from chaos.frame import ChaosTest, Note, Violated, cancel, fork
 from chaos.losses import Harm, Losses
 from chaos.real import RealNodes
 from chaos.redis_cluster.admin import SLOTS, Admin, Layout
@@ -286,7 +286,7 @@ async def play(
                 child.kill()
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "redis-cluster",
     "in each round, one of three masters is killed while its replica lags: "
     "a replica takes over its master's slots, and only writes near that failover may be lost",

@@ -9,7 +9,7 @@ from random import Random
 from typing import TypeVar, cast
 
 from chaos import recording, timeline
-from chaos.frame import Drill, Note, Violated, quiet
+from chaos.frame import ChaosTest, Note, Violated, quiet
 from chaos.real import RealNodes, by_name
 from chaos.redis.wire import as_bytes
 from chaos.redis_ha.checker import Outcome, lost_of, told_as_lost
@@ -237,7 +237,7 @@ async def play_aimed(
     )
 
 
-SHORT = Drill(
+SHORT = ChaosTest(
     "redis-ha",
     "a master with sentinels is killed in the first round, isolated in the second, and frozen in the third: "
     "if the master fails alone, a replica takes over with every write that WAIT has confirmed",
@@ -246,15 +246,15 @@ SHORT = Drill(
     blind_spot="These faults cannot show a missing fsync; `mini simulate redis-ha` can.",
     bugs=("lowest-offset-wins", "wait-counts-sent"),
 )
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "redis-failover",
         "a mass load, a full resync, and then the master is killed or frozen: "
         "only a failed master is replaced, writes resume, and those that WAIT has confirmed survive",
         play_after_mass_load,
         Plan(outages=(("kill", 0), ("pause", 0)) * 5, resume_s=DOWN_AFTER_MS / 1000 + 3),
     ),
-    Drill(
+    ChaosTest(
         "redis-split-brain",
         "a network partition isolates the master, and its writes vanish: "
         "min-replicas-to-write stops a lone master, and the writes that WAIT has confirmed survive",

@@ -38,7 +38,7 @@ TopicPartition = tuple[str, int]
 """The name of a topic, and the index of one of its partitions."""
 
 
-class DamagedLog(Exception):
+class CorruptLog(Exception):
     """Records that a log held at its clean stop are missing or were replaced.  The message says what differs."""
 
 
@@ -56,12 +56,12 @@ class ClosedLog(NamedTuple):
         """Raise DamagedLog if the segments in `folder` have shrunk, or if one was replaced.  Raises OSError."""
         size_now = size_of(disk, folder)
         if self.size != UNKNOWN and size_now < self.size:
-            raise DamagedLog(f"its segments have {size_now} bytes, but had {self.size} at the last stop")
+            raise CorruptLog(f"its segments have {size_now} bytes, but had {self.size} at the last stop")
 
         # The size does not reveal a segment that was replaced by one at least as large.
         crc_now = headers_crc(disk, folder, self.end_offset)
         if self.headers_crc != UNKNOWN and crc_now != self.headers_crc:
-            raise DamagedLog("a segment begins with another batch than at the last stop")
+            raise CorruptLog("a segment begins with another batch than at the last stop")
 
     def check_end(self, end_offset: int, size: int) -> None:
         """Raise DamagedLog if the log, which now has `size` bytes, ends at the wrong offset.
@@ -71,7 +71,7 @@ class ClosedLog(NamedTuple):
         has_lost_records = end_offset < self.end_offset
         has_more_offsets_in_same_bytes = end_offset > self.end_offset and size == self.size
         if has_lost_records or has_more_offsets_in_same_bytes:
-            raise DamagedLog(f"it ends at offset {end_offset}, but ended at {self.end_offset} at the last stop")
+            raise CorruptLog(f"it ends at offset {end_offset}, but ended at {self.end_offset} at the last stop")
 
 
 def describe(log: PartitionLog, topic_id: bytes | None) -> ClosedLog:

@@ -35,7 +35,7 @@ from typing import TYPE_CHECKING
 
 from minikafka.log import producer_snapshot
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
-from minikafka.log.closed_logs import UNKNOWN, ClosedLog, DamagedLog, derived_crc, segments_in
+from minikafka.log.closed_logs import UNKNOWN, ClosedLog, CorruptLog, derived_crc, segments_in
 from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.index import BadIndex
 from minikafka.log.leftovers import clean_up_leftovers
@@ -66,9 +66,9 @@ def open_log(
     """Fill `log` from its directory.  Raises OSError, KafkaError, DamagedLog."""
     try:
         _open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
-    except (BadBatch, DamagedLog) as error:
+    except (BadBatch, CorruptLog) as error:
         log.files.close_below(log.folder)
-        raise DamagedLog(str(error)) from None
+        raise CorruptLog(str(error)) from None
     except OldFormat as error:
         raise KafkaError(
             ErrorCode.KAFKA_STORAGE_ERROR, f"{log.folder} cannot be read, and is left as it is: {error}"
@@ -109,7 +109,7 @@ def _open_log(
         if closed is not None:
             closed.check_end(log.log_end_offset, log.size)
     elif closed is not None:
-        raise DamagedLog("it has no segment")
+        raise CorruptLog("it has no segment")
     else:
         log.log_end_offset = log.log_start_offset
         log.start_segment(log.log_start_offset, now_ms)

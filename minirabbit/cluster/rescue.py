@@ -34,9 +34,9 @@ from minirabbit.routing.exchanges import PREDECLARED
 from minirabbit.settings.options import OPTIONS
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.starting import MEMBER_FILE, CannotStart
-from minirabbit.store.data_folder import DamagedFolder, DataFolder
+from minirabbit.store.data_folder import CorruptFolder, DataFolder
 from minirabbit.store.definitions import DEPTH_MAX, Definitions
-from minirabbit.store.errors import DamagedLog
+from minirabbit.store.errors import CorruptLog
 from minirabbit.wire.properties import properties_of
 from minirabbit.wire.types import decode_table
 from raft.frames import UnknownEntry
@@ -107,7 +107,7 @@ async def rescue(
         for failure in failures:
             if failure is not None:
                 raise failure
-    except (OSError, CannotStart, CorruptJournal, Unreadable, UnknownEntry, DamagedFolder, DamagedLog) as error:
+    except (OSError, CannotStart, CorruptJournal, Unreadable, UnknownEntry, CorruptFolder, CorruptLog) as error:
         raise CannotRescue(str(error)) from error
     return Rescued(messages, list(survivor.missing()))
 

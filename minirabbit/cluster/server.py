@@ -37,7 +37,7 @@ from minirabbit.management.reports import Reporter
 from minirabbit.server import Server
 from minirabbit.starting import CannotStart, open_folder, start_warnings, unusable
 from minirabbit.store.data_folder import DataFolder
-from minirabbit.store.errors import DamagedLog
+from minirabbit.store.errors import CorruptLog
 from raft.frames import UnknownEntry
 from raft.storage import Unreadable
 from serving.listener import Endpoint, ListenError
@@ -133,7 +133,7 @@ class ClusterServer(Server):
         except (CorruptJournal, Unreadable) as error:
             advice = "Empty this folder while the other members run, and they refill it"
             raise CannotStart(f"{unusable(settings.dir, error)}.  {advice}") from error
-        except (OSError, DamagedLog) as error:
+        except (OSError, CorruptLog) as error:
             raise unusable(settings.dir, error) from error
 
         await self._links.start()

@@ -20,7 +20,7 @@ from durable.disk import Disk
 from durable.journal import CorruptJournal
 from minirabbit.store import segment
 from minirabbit.store.definitions import Definitions
-from minirabbit.store.errors import REMEDY, DamagedLog, LaterVersion
+from minirabbit.store.errors import REMEDY, CorruptLog, LaterVersion
 from minirabbit.store.message_log import MessageLog, Timer
 from minirabbit.store.recovery import Recovery
 from minirabbit.store.salvage import salvage
@@ -30,7 +30,7 @@ from serving.garbage import without_traceback
 logger = logging.getLogger("minirabbit")
 
 
-class DamagedFolder(Exception):
+class CorruptFolder(Exception):
     """The definitions are corrupt, or they and the message log do not belong together."""
 
     def __init__(self, what: str) -> None:
@@ -107,12 +107,12 @@ class DataFolder:
         # The first start creates the journal before the log, so no crash leaves a log without a journal.
         has_journal = self._has_file(definitions_path, journal.SUFFIX, len(journal.MAGIC))
         if not has_journal and (has_log or stamps.positions.definitions):
-            raise DamagedFolder(f"the journal in {definitions_path} is missing or empty, with all users and queues")
-        no_log = DamagedFolder(f"the message log in {messages_path} is missing, with all messages of durable queues")
+            raise CorruptFolder(f"the journal in {definitions_path} is missing or empty, with all users and queues")
+        no_log = CorruptFolder(f"the message log in {messages_path} is missing, with all messages of durable queues")
         if not has_log and stamps.positions.batch:
             raise no_log
         if not stamps.agree:
-            raise DamagedFolder(
+            raise CorruptFolder(
                 f"{definitions_path} and {messages_path} do not carry the same identity: "
                 "one of them is an older copy, or comes from another server"
             )
@@ -122,10 +122,10 @@ class DataFolder:
                 self._disk, definitions_path, on_broken=self._on_broken, durable_up_to=stamps.positions.definitions
             )
         except CorruptJournal as error:
-            raise DamagedFolder(str(error)) from error
+            raise CorruptFolder(str(error)) from error
         if definitions.identity not in (0, self._identity_with(definitions)):
             definitions.close()
-            raise DamagedFolder(f"the journal in {definitions_path} comes from another server")
+            raise CorruptFolder(f"the journal in {definitions_path} comes from another server")
 
         # Without stamps, only the queues tell that there was a log.
         if not has_log and definitions.owners and not any(stamps.positions):
@@ -157,7 +157,7 @@ class DataFolder:
                 Recovery(disk, path, owners, logger.info, owners, batch, only_check=True, identity=identity)
         except LaterVersion:
             raise
-        except (DamagedFolder, DamagedLog) as error:
+        except (CorruptFolder, CorruptLog) as error:
             logger.warning("Starting with what is left, as accept-data-loss allows: %s", error.what)
             salvage(disk, self._path, self._stamps)
             self._stamps = Stamps(disk, self._definitions_path, self._messages_path)

@@ -6,7 +6,7 @@ REMEDY = (
 )
 
 
-class DamagedLog(Exception):
+class CorruptLog(Exception):
     """A segment cannot be read as it is, and to start without it could lose confirmed messages.
 
     path      the segment
@@ -21,13 +21,13 @@ class DamagedLog(Exception):
         self.what = sentence
 
 
-class LaterVersion(DamagedLog):
+class LaterVersion(CorruptLog):
     """A segment has a format that this version of the program does not know."""
 
 
-def damaged(path: str, position: int, what: str) -> DamagedLog:
+def damaged(path: str, position: int, what: str) -> CorruptLog:
     """Return the error for durable data that differs from what was written."""
-    return DamagedLog(
+    return CorruptLog(
         path,
         position,
         f"The message log is damaged: {path}, from byte {position} on: {what}.  This is not a torn tail, which would be "
@@ -36,10 +36,10 @@ def damaged(path: str, position: int, what: str) -> DamagedLog:
     )
 
 
-def missing(paths: list[str]) -> DamagedLog:
+def missing(paths: list[str]) -> CorruptLog:
     """Return the error for segments that are gone although the log did not delete them."""
     others = f" (and {len(paths) - 1} more)" if len(paths) > 1 else ""
-    return DamagedLog(
+    return CorruptLog(
         paths[0],
         0,
         f"The message log is damaged: {paths[0]} is missing{others}, and the server did not delete it.  Confirmed "

@@ -13,7 +13,7 @@ An incomplete file can mean two things:
     torn      The power failed before an fsync, so the missing part was never confirmed.  The log is truncated there,
               and everything later, in this file or the next, is dropped.
     corrupt   A later batch says that the missing one was durable.  Confirmed messages may be lost, so the server refuses
-              to start: `DamagedLog` says which file, where, and what can be done.
+              to start: `CorruptLog` says which file, where, and what can be done.
 
 The start also fails if a segment is missing that the log did not delete (segment_markers.py), if the log ends before
 the batch that the stamps name (stamps.py), if a segment comes from another server, or if it holds messages of another
@@ -39,7 +39,7 @@ from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
-from minirabbit.store.errors import REMEDY, DamagedLog, damaged, missing
+from minirabbit.store.errors import REMEDY, CorruptLog, damaged, missing
 from minirabbit.store.segment import GUARD, SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
@@ -118,7 +118,7 @@ class Recovery:
             what = (
                 f"The message log in {folder} ends with batch {self.last_batch}, but batch {durable_up_to} was durable"
             )
-            raise DamagedLog(folder, 0, f"{what}: its newest segment was cut, or it is an older copy", REMEDY)
+            raise CorruptLog(folder, 0, f"{what}: its newest segment was cut, or it is an older copy", REMEDY)
         self._pin_bodies()
         self._join_chunks()
         self._count_returned()
@@ -185,7 +185,7 @@ class Recovery:
         """Raise DamagedLog if this segment was written in another data folder than the rest."""
         self.identity = self.identity or examined.contents.identity
         if examined.contents.identity not in (0, self.identity):
-            raise DamagedLog(examined.path, 0, f"{examined.path} comes from another server", REMEDY)
+            raise CorruptLog(examined.path, 0, f"{examined.path} comes from another server", REMEDY)
 
     def _check_durable_batches(self, examined: Examined, last_durable: int, earlier: list[int]) -> None:
         """Raise DamagedLog if a batch that was durable is missing where this segment breaks off."""
@@ -221,7 +221,7 @@ class Recovery:
         for queue, owner in contents.owners.items():
             if self._owners.get(queue, owner) != owner:
                 what = f"{examined.path} holds messages of a queue whose number {queue} the definitions give to another"
-                raise DamagedLog(examined.path, 0, f"{what}: the two come from different moments", REMEDY)
+                raise CorruptLog(examined.path, 0, f"{what}: the two come from different moments", REMEDY)
 
         segment = Segment(serial, examined.path, contents.first)
         segment.end = contents.end
@@ -323,7 +323,7 @@ class Recovery:
                 self.segments.of(body_of).pin(body_of)
             except LookupError:
                 what = f"The message log in {self._folder} has lost the segment with the body of a dead letter"
-                raise DamagedLog(self._folder, 0, what, REMEDY) from None
+                raise CorruptLog(self._folder, 0, what, REMEDY) from None
 
     def _join_chunks(self) -> None:
         """Join the message numbers from all segments into one array for each queue and priority, the oldest first."""

@@ -11,7 +11,7 @@ from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.dump import Unsupported, is_intact, load
 from miniredis.persistence.dump import dump as payload_of
 from miniredis.persistence.rdb_writer import Encoding
@@ -70,7 +70,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
         value = load(payload, db.engine.settings, db.engine.settings.fast_paths)
     except Unsupported as error:
         raise RedisError(f"ERR Bad data format: {error.reason}") from None
-    except Damaged:
+    except Corrupt:
         raise RedisError("ERR Bad data format") from None
 
     # Remove the old value.  If the new one has expired already, only the removal is logged.

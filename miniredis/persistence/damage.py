@@ -5,7 +5,7 @@ their error into an RdbError, which has the position in the file.
 """
 
 
-class Damaged(Exception):
+class Corrupt(Exception):
     """A structure is invalid: `reason`, noticed `offset` bytes into it."""
 
     def __init__(self, reason: str, offset: int) -> None:

@@ -21,7 +21,7 @@ from typing import Any
 from miniredis.errors import RedisError
 from miniredis.persistence import rdb_format as rdb
 from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_reader import READABLE, read_value, refusal_of
 from miniredis.persistence.rdb_source import Source
@@ -33,7 +33,7 @@ CHECKSUM_BYTES = 8
 MAY_BE_REFUSED = {rdb.MODULE, rdb.STREAM_4, rdb.STREAM_5, rdb.ARRAY, rdb.KEY_METADATA}
 
 
-class Unsupported(Damaged):
+class Unsupported(Corrupt):
     """The payload is sound, but holds data of Redis 8 that this server lacks."""
 
 
@@ -72,7 +72,7 @@ def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
     """
     kind = payload[0]
     if kind not in READABLE and kind not in MAY_BE_REFUSED:
-        raise Damaged(f"a value of type {kind}", 0)
+        raise Corrupt(f"a value of type {kind}", 0)
     rest = iter([payload[1:]])  # with the footer: as in Redis, a value may claim to reach into it
     source = Source(lambda count: next(rest, b""), size=len(payload), position=1)
     source.fast_paths = fast_paths
@@ -89,9 +89,9 @@ def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
     except RdbRefused as error:
         raise Unsupported(error.reason, error.position) from None
     except RdbError as error:
-        raise Damaged(error.reason, error.position) from None
+        raise Corrupt(error.reason, error.position) from None
     if not value and kind != rdb.STRING:
-        raise Damaged("an empty collection", 1)
+        raise Corrupt("an empty collection", 1)
     return value
 
 
@@ -100,7 +100,7 @@ def why_refused(payload: bytes, limits: Limits) -> str | None:
     if payload and payload[0] in MAY_BE_REFUSED and is_intact(payload):
         try:
             load(payload, limits)
-        except Damaged as error:
+        except Corrupt as error:
             return error.reason if isinstance(error, Unsupported) else None
     return None
 

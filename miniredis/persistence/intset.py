@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterable
 from itertools import pairwise
 
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 HEADER = struct.Struct("<II")  # width and count
 _CODES = {2: "h", 4: "i", 8: "q"}  # the format of `struct` for each width
@@ -43,14 +43,14 @@ def decode(data: bytes) -> tuple[int, ...]:
     """Return the members of an intset in ascending order.  Raises Damaged."""
     member_bytes = len(data) - HEADER.size
     if member_bytes < 0:
-        raise Damaged("an intset without a header", 0)
+        raise Corrupt("an intset without a header", 0)
     width, count = HEADER.unpack_from(data)
     if width not in _CODES:
-        raise Damaged(f"an intset of {width} bytes a member", 0)
+        raise Corrupt(f"an intset of {width} bytes a member", 0)
     if member_bytes != width * count:
-        raise Damaged(f"an intset of {member_bytes} bytes that states {count} members of {width}", 4)
+        raise Corrupt(f"an intset of {member_bytes} bytes that states {count} members of {width}", 4)
 
     members: tuple[int, ...] = struct.unpack_from(f"<{count}{_CODES[width]}", data, HEADER.size)
     if any(left >= right for left, right in pairwise(members)):
-        raise Damaged("an intset that is not in order", HEADER.size)
+        raise Corrupt("an intset that is not in order", HEADER.size)
     return members

@@ -26,7 +26,7 @@ Source: "Listpack specification" (antirez/listpack) and Redis `listpack.c`.
 from collections.abc import Iterable
 
 from miniredis.numbers import parse_integer
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 HEADER = 6
 END = b"\xff"
@@ -165,9 +165,9 @@ def decode(data: bytes) -> list[bytes]:
     end = len(data) - 1
     stated_size = _from_bytes(data[:4], "little")
     if end < HEADER or stated_size != len(data):
-        raise Damaged("a listpack whose size is not the size it states", 0)
+        raise Corrupt("a listpack whose size is not the size it states", 0)
     if not data.endswith(END):
-        raise Damaged("a listpack without its end mark", end)
+        raise Corrupt("a listpack without its end mark", end)
 
     values: list[bytes] = []
     at = HEADER
@@ -196,7 +196,7 @@ def decode(data: bytes) -> list[bytes]:
             size = LONG_HEAD + _from_bytes(data[at + 1 : at + LONG_HEAD], "little")
             values.append(data[at + LONG_HEAD : at + size])
         else:
-            raise Damaged(f"a listpack entry of unknown kind {kind:#04x}", at)
+            raise Corrupt(f"a listpack entry of unknown kind {kind:#04x}", at)
 
         # Check the back length, which is usually one byte.  This also catches an entry that reaches past the end.
         after = at + size
@@ -206,11 +206,11 @@ def decode(data: bytes) -> list[bytes]:
             is_padded = size in PADDED_BACK_LENGTHS and data.startswith(b"\x00", after)
             back = PADDED_BACK_LENGTHS[size] if is_padded else _back_length(size)
             if not data.startswith(back, after, end):
-                raise Damaged("a listpack entry that does not end in its length", at)
+                raise Corrupt("a listpack entry that does not end in its length", at)
             at = after + len(back)
 
     # The count in the header must match, unless it is COUNT_UNKNOWN.
     stated = _from_bytes(data[4:6], "little")
     if stated not in (COUNT_UNKNOWN, len(values)):
-        raise Damaged(f"a listpack of {len(values)} elements that states {stated}", 4)
+        raise Corrupt(f"a listpack of {len(values)} elements that states {stated}", 4)
     return values

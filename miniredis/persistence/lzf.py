@@ -19,7 +19,7 @@ Source: liblzf 3.6 (Marc Lehmann), `lzf_c.c` and `lzf_d.c`, with the settings of
 
 import zlib
 
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 BLOCK = 16 * 1024  # bytes whose slots are computed at once
 LITERAL_MAX = 32  # bytes in one literal run
@@ -162,7 +162,7 @@ def decompress(data: bytes, size: int) -> bytes:
     `size` comes from the same file and cannot be trusted, so no memory is allocated in advance.
     """
     if size > len(data) * EXPANSION_MAX:
-        raise Damaged(f"{len(data)} compressed bytes cannot expand to {size}", 0)
+        raise Corrupt(f"{len(data)} compressed bytes cannot expand to {size}", 0)
 
     out = bytearray()
     at = 0
@@ -173,7 +173,7 @@ def decompress(data: bytes, size: int) -> bytes:
             # A literal run is copied from the input.
             after = at + control + 2  # the control byte, which is L, and L + 1 literals
             if after > end:
-                raise Damaged("a literal run goes past the end of the compressed string", at)
+                raise Corrupt("a literal run goes past the end of the compressed string", at)
             out += data[at + 1 : after]
             at = after
         else:
@@ -182,14 +182,14 @@ def decompress(data: bytes, size: int) -> bytes:
             is_long = length == LONG_MATCH_MIN
             last = at + 2 if is_long else at + 1
             if last >= end:
-                raise Damaged("a back reference is cut off", at)
+                raise Corrupt("a back reference is cut off", at)
             if is_long:
                 length += data[at + 1]
             offset_high = control & 0b11111
             distance = ((offset_high << 8) | data[last]) + 1
             begin = len(out) - distance
             if begin < 0:
-                raise Damaged("a back reference goes before the beginning of the string", at)
+                raise Corrupt("a back reference goes before the beginning of the string", at)
             if distance >= length:
                 out += out[begin : begin + length]
             else:  # it overlaps what it produces: a pattern that repeats
@@ -200,7 +200,7 @@ def decompress(data: bytes, size: int) -> bytes:
 
         # Check after each step, so that corrupt input cannot fill the memory.
         if len(out) > size:
-            raise Damaged(f"the compressed string is longer than the {size} bytes announced", at)
+            raise Corrupt(f"the compressed string is longer than the {size} bytes announced", at)
     if len(out) != size:
-        raise Damaged(f"the compressed string has {len(out)} bytes, but should have {size}", at)
+        raise Corrupt(f"the compressed string has {len(out)} bytes, but should have {size}", at)
     return bytes(out)

@@ -26,7 +26,7 @@ from durable.disk import File
 from miniredis.numbers import parse_float, parse_integer
 from miniredis.persistence import intset, listpack, quicklist, ziplist, zipmap
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_streams import read_stream
@@ -308,7 +308,7 @@ def read_value(kind: int, source: Source, limits: Limits, repairs: list[str] | N
         if kind in STREAMS:
             return (yield from read_stream(kind, source, repairs))
         return (yield from SERIES[kind](source, limits))
-    except Damaged as damage:
+    except Corrupt as damage:
         raise RdbError(str(damage), position) from None
 
 
@@ -391,7 +391,7 @@ def _packed_expiring_hash(source: Source, limits: Limits) -> Steps:
     numbers = map(parse_integer, items[2::3])
     deadlines = [at_ms for at_ms in numbers if at_ms is not None]
     if len(items) != 3 * len(deadlines):
-        raise Damaged("a hash with a field that has no deadline", 0)
+        raise Corrupt("a hash with a field that has no deadline", 0)
     del items[2::3]
     yield
     return make_expiring_hash(items, deadlines, limits, packed=True)
@@ -484,14 +484,14 @@ def _integers(data: bytes) -> list[bytes]:
 def scored_members(items: list[bytes]) -> list[tuple[bytes, float]]:
     """Return the pairs of a sorted set from `items`, which alternates members and scores.  Raises Damaged."""
     if len(items) % 2:
-        raise Damaged("a sorted set whose last member has no score", 0)
+        raise Corrupt("a sorted set whose last member has no score", 0)
     return list(zip(items[::2], map(_score_of, items[1::2]), strict=True))
 
 
 def _score_of(text: bytes) -> float:
     score = parse_float(text)
     if score is None:
-        raise Damaged(f"a score that is not a number: {text[:40]!r}", 0)
+        raise Corrupt(f"a score that is not a number: {text[:40]!r}", 0)
     return score
 
 

@@ -32,7 +32,7 @@ from itertools import chain, islice
 from miniredis.numbers import INT64_MAX, parse_integer
 from miniredis.persistence import listpack
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.fast import streams as fast_streams
 from miniredis.persistence.rdb_format import RdbRefused
 from miniredis.persistence.rdb_source import Source
@@ -148,7 +148,7 @@ def read_stream(kind: int, source: Source, repairs: list[str] | None) -> Generat
     stream.last_id = _read_id(source)
     if stated_length != stream.length:
         if repairs is None:
-            raise Damaged("a stream whose length is not the number of its entries", 0)
+            raise Corrupt("a stream whose length is not the number of its entries", 0)
         repairs.append(f"the stream states a length of {stated_length}, and is loaded with its {stream.length} entries")
     _require(stream.last_id >= newest_id, "with an entry after its last id")
     stream.find_first_id()
@@ -192,7 +192,7 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
     def number() -> int:
         value = parse_integer(next(elements, b""))
         if value is None:
-            raise Damaged("a stream with a block in which a number is missing", 0)
+            raise Corrupt("a stream with a block in which a number is missing", 0)
         return value
 
     def texts(count: int) -> tuple[bytes, ...]:
@@ -282,4 +282,4 @@ def _read_time(source: Source) -> int:
 
 def _require(condition: bool, reason: str) -> None:
     if not condition:
-        raise Damaged(f"a stream {reason}", 0)
+        raise Corrupt(f"a stream {reason}", 0)

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack, quicklist
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.rdb_format import Limits
 from miniredis.values.hashes import DEADLINE_MAX_MS, Hash
 from miniredis.values.lists import List
@@ -46,7 +46,7 @@ def make_set(members: list[bytes], limits: Limits, *, packed: bool = False) -> S
     """Build a set.  If it is `packed` (read from a listpack), it stays so unless it has too many members."""
     value = Set(members)
     if len(value) != len(members):
-        raise Damaged("a set with the same member twice", 0)
+        raise Corrupt("a set with the same member twice", 0)
     value.encoding = _set_encoding(members, limits, packed)
     return value
 
@@ -65,11 +65,11 @@ def _set_encoding(members: list[bytes], limits: Limits, packed: bool) -> str:
 def make_hash(items: list[bytes], limits: Limits, *, packed: bool = False) -> Hash:
     """Build a hash from `items`, which alternates fields and values."""
     if len(items) % 2:
-        raise Damaged("a hash whose last field has no value", 0)
+        raise Corrupt("a hash whose last field has no value", 0)
     words = iter(items)
     value = Hash(zip(words, words))  # noqa: B905  the length is even, and the keyword would slow a start
     if len(value) * 2 != len(items):
-        raise Damaged("a hash with the same field twice", 0)
+        raise Corrupt("a hash with the same field twice", 0)
     small = len(value) <= limits.hash_max_listpack_entries
     if small and not packed:
         small = _longest(items) <= limits.hash_max_listpack_value
@@ -91,7 +91,7 @@ def make_expiring_hash(items: list[bytes], deadlines: Sequence[int], limits: Lim
 def _let_expire(value: Hash, deadlines: Iterable[tuple[bytes, int]]) -> None:
     for field, at_ms in deadlines:
         if not 0 <= at_ms <= DEADLINE_MAX_MS:
-            raise Damaged(f"a field that expires at {at_ms}", 0)
+            raise Corrupt(f"a field that expires at {at_ms}", 0)
         if at_ms:
             value.let_expire(field, at_ms)
 
@@ -100,7 +100,7 @@ def make_sorted_set(pairs: list[tuple[bytes, float]], limits: Limits, *, packed:
     """Build a sorted set from pairs of a member and its score."""
     for _, score in pairs:
         if math.isnan(score):
-            raise Damaged("a score that is not a number", 0)
+            raise Corrupt("a score that is not a number", 0)
     small = len(pairs) <= limits.zset_max_listpack_entries
     if small and not packed:
         members = [member for member, _ in pairs]
@@ -110,7 +110,7 @@ def make_sorted_set(pairs: list[tuple[bytes, float]], limits: Limits, *, packed:
         pairs = [(member, score + 0.0) for member, score in pairs]
     value = SortedSet(pairs)
     if len(value) != len(pairs):
-        raise Damaged("a sorted set with the same member twice", 0)
+        raise Corrupt("a sorted set with the same member twice", 0)
     value.encoding = "listpack" if small else "skiplist"
     return value
 
@@ -128,7 +128,7 @@ def grow_set(value: Set, members: list[bytes]) -> None:
     value.encoding = "hashtable"
     value.update(dict.fromkeys(members))
     if len(value) != expected:
-        raise Damaged("a set with the same member twice", 0)
+        raise Corrupt("a set with the same member twice", 0)
 
 
 def grow_hash(value: Hash, items: list[bytes], deadlines: Sequence[int] = ()) -> None:
@@ -137,7 +137,7 @@ def grow_hash(value: Hash, items: list[bytes], deadlines: Sequence[int] = ()) ->
     value.encoding = "hashtable"
     value.update(zip(items[::2], items[1::2], strict=True))
     if len(value) != expected:
-        raise Damaged("a hash with the same field twice", 0)
+        raise Corrupt("a hash with the same field twice", 0)
     _let_expire(value, zip(items[::2], deadlines, strict=False))
 
 
@@ -146,7 +146,7 @@ def grow_sorted_set(value: SortedSet, pairs: list[tuple[bytes, float]]) -> None:
     value.encoding = "skiplist"
     for member, score in pairs:
         if math.isnan(score):
-            raise Damaged("a score that is not a number", 0)
+            raise Corrupt("a score that is not a number", 0)
         if member in value.scores:
-            raise Damaged("a sorted set with the same member twice", 0)
+            raise Corrupt("a sorted set with the same member twice", 0)
         value.add(member, score)

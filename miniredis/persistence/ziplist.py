@@ -19,7 +19,7 @@ Numbers are little-endian, the lengths of strings big-endian.
 Source: Redis 6.2 `ziplist.c`.
 """
 
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 HEADER = 10
 COUNT_UNKNOWN = 0xFFFF
@@ -34,9 +34,9 @@ def decode(data: bytes) -> list[bytes]:
     end = len(data) - 1
     stated_size = int.from_bytes(data[:4], "little")
     if end < HEADER or stated_size != len(data):
-        raise Damaged("a ziplist whose size is not the size it states", 0)
+        raise Corrupt("a ziplist whose size is not the size it states", 0)
     if data[end] != END:
-        raise Damaged("a ziplist without its end mark", end)
+        raise Corrupt("a ziplist without its end mark", end)
 
     values: list[bytes] = []
     at = tail = HEADER
@@ -50,7 +50,7 @@ def decode(data: bytes) -> list[bytes]:
             stated = int.from_bytes(data[at + 1 : at + 5], "little")
             value_at = at + 5
         if stated != previous or value_at >= end:
-            raise Damaged(f"a ziplist entry that states {stated} bytes before it, not {previous}", at)
+            raise Corrupt(f"a ziplist entry that states {stated} bytes before it, not {previous}", at)
 
         # Decode the value by its first byte (see the table at the top).
         kind = data[value_at]
@@ -73,17 +73,17 @@ def decode(data: bytes) -> list[bytes]:
             at = start
             value = b"%d" % (kind - 0xF1)
         else:
-            raise Damaged(f"a ziplist entry of unknown kind {kind:#04x}", value_at)
+            raise Corrupt(f"a ziplist entry of unknown kind {kind:#04x}", value_at)
 
         if at > end:
-            raise Damaged("a ziplist entry that goes past the end", tail)
+            raise Corrupt("a ziplist entry that goes past the end", tail)
         values.append(value)
         previous = at - tail
 
     # The header must agree with the entries that were found.
     if int.from_bytes(data[4:8], "little") != tail:
-        raise Damaged("a ziplist whose tail is not where it states", 4)
+        raise Corrupt("a ziplist whose tail is not where it states", 4)
     count = int.from_bytes(data[8:10], "little")
     if count not in (COUNT_UNKNOWN, len(values)):
-        raise Damaged(f"a ziplist of {len(values)} elements that states {count}", 8)
+        raise Corrupt(f"a ziplist of {len(values)} elements that states {count}", 8)
     return values

@@ -11,7 +11,7 @@ left when a shorter one replaced it.  A count of 254 or more means "count them y
 Source: Redis 2.4 `zipmap.c`.
 """
 
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 END = 0xFF
 BIG = 0xFE
@@ -21,7 +21,7 @@ def decode(data: bytes) -> list[bytes]:
     """Return the fields and values of a zipmap, alternating.  Raises Damaged."""
     end = len(data) - 1
     if end < 1 or data[end] != END:
-        raise Damaged("a zipmap without its end mark", max(end, 0))
+        raise Corrupt("a zipmap without its end mark", max(end, 0))
 
     items: list[bytes] = []
     at = 1
@@ -30,7 +30,7 @@ def decode(data: bytes) -> list[bytes]:
         items.append(data[at : at + field_size])
         at += field_size
         if at >= end:
-            raise Damaged("a zipmap that ends within a pair", end)
+            raise Corrupt("a zipmap that ends within a pair", end)
 
         value_size, at = _size(data, at)
         free = data[at] if at < end else 0
@@ -38,12 +38,12 @@ def decode(data: bytes) -> list[bytes]:
         items.append(data[at : at + value_size])
         at += value_size + free
     if at != end:
-        raise Damaged("a zipmap whose last pair goes past the end", end)
+        raise Corrupt("a zipmap whose last pair goes past the end", end)
 
     stated_pairs = data[0]
     pairs = len(items) // 2
     if stated_pairs < BIG and stated_pairs != pairs:
-        raise Damaged(f"a zipmap of {pairs} pairs that states {stated_pairs}", 0)
+        raise Corrupt(f"a zipmap of {pairs} pairs that states {stated_pairs}", 0)
     return items
 
 
@@ -54,4 +54,4 @@ def _size(data: bytes, at: int) -> tuple[int, int]:
         return first, at + 1
     if first == BIG:
         return int.from_bytes(data[at + 1 : at + 5], "little"), at + 5
-    raise Damaged("a zipmap whose end mark comes too early", at)
+    raise Corrupt("a zipmap whose end mark comes too early", at)

@@ -15,21 +15,21 @@ from cli.main import main
 from tests.effort import THOROUGH
 
 NAMES = (*real.SERVERS, *real.CLUSTERS)
-DRILLS = real.all_drills()
-BUGS = [(name, bug) for name in NAMES for bug in DRILLS[name].bugs]
+CHAOS_TESTS = real.all_chaos_tests()
+BUGS = [(name, bug) for name in NAMES for bug in CHAOS_TESTS[name].bugs]
 SAMPLE = [("kafka", "ack-before-replication")]
 
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_short_test_takes_the_same_options_and_names_its_simulation(name):
-    assert {"rounds", "seconds"} <= set(DRILLS[name].options)
-    assert f"`mini simulate {name}`" in DRILLS[name].blind_spot
+    assert {"rounds", "seconds"} <= set(CHAOS_TESTS[name].options)
+    assert f"`mini simulate {name}`" in CHAOS_TESTS[name].blind_spot
 
 
 @pytest.mark.parametrize("name", real.SERVERS)
 def test_a_server_offers_a_few_bugs_of_its_simulation(name):
-    assert 2 <= len(DRILLS[name].bugs) <= 5
-    assert set(DRILLS[name].bugs) <= set(bugs_of(name))
+    assert 2 <= len(CHAOS_TESTS[name].bugs) <= 5
+    assert set(CHAOS_TESTS[name].bugs) <= set(bugs_of(name))
 
 
 @pytest.mark.slow
@@ -55,6 +55,6 @@ def test_a_short_test_passes_and_prints_the_shared_report(name, tmp_path, monkey
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "bug"), BUGS if THOROUGH else SAMPLE)
 def test_an_offered_bug_is_caught_with_a_story_and_not_by_a_crash(name, bug, tmp_path):
-    report = real.run_in(tmp_path, DRILLS[name], seed=1, note=print, bug=bug)
+    report = real.run_in(tmp_path, CHAOS_TESTS[name], seed=1, note=print, bug=bug)
     assert any(isinstance(each, Violation) for each in report.violations), report_lines(report)
     assert [log.name for log in tmp_path.glob("*.log") if "Traceback" in log.read_text()] == []

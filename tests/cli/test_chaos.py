@@ -54,8 +54,10 @@ def ends_with(monkeypatch):
             end.command = our_program("cli.main")
             return end
 
-        drill = replace(chaos.ALL_DRILLS[name], doc="kills: nothing is lost", play=play, blind_spot="No power fails.")
-        monkeypatch.setitem(chaos.ALL_DRILLS, name, drill)
+        chaos_test = replace(
+            chaos.ALL_CHAOS_TESTS[name], doc="kills: nothing is lost", play=play, blind_spot="No power fails."
+        )
+        monkeypatch.setitem(chaos.ALL_CHAOS_TESTS, name, chaos_test)
 
     monkeypatch.setattr(timeline.LoopFromZero, "time", lambda _: 4.1)
     return replace_play
@@ -70,7 +72,7 @@ def test_the_list_has_the_chaos_tests_of_all_folders_and_says_what_must_hold():
     names = {line.split()[0] for line in lines if line}
     assert names >= {"redis-kill9", "kafka-exactly-once", "rabbit-kill9", "kv-kill-two", "lb-kill-backend"}
     assert max(map(len, lines)) <= 80
-    assert [name for name, drill in chaos.ALL_DRILLS.items() if ": " not in drill.doc] == []
+    assert [name for name, chaos_test in chaos.ALL_CHAOS_TESTS.items() if ": " not in chaos_test.doc] == []
 
 
 def test_the_list_groups_the_tests_by_server_and_names_what_one_needs():
@@ -93,8 +95,8 @@ def test_a_chaos_test_says_what_to_install_before_it_starts_anything(monkeypatch
 
 
 def test_every_option_of_a_chaos_test_is_an_option_of_the_command():
-    taken = {option for drill in chaos.ALL_DRILLS.values() for option in drill.options}
-    assert taken == {each.name for each in chaos.run.params} - {"drill", "seed", "file", "bug"}
+    taken = {option for chaos_test in chaos.ALL_CHAOS_TESTS.values() for option in chaos_test.options}
+    assert taken == {each.name for each in chaos.run.params} - {"chaos_test", "seed", "file", "bug"}
 
 
 @pytest.mark.parametrize("words", ["redis", "server redis", "redis-kill9", "server redis-kill9"])
@@ -234,7 +236,7 @@ def test_a_share_is_never_rounded_to_none_or_to_all():
 
 
 def test_the_report_of_every_chaos_test_says_what_was_examined():
-    reports = {name: get_type_hints(drill.play)["return"] for name, drill in chaos.ALL_DRILLS.items()}
+    reports = {name: get_type_hints(chaos_test.play)["return"] for name, chaos_test in chaos.ALL_CHAOS_TESTS.items()}
     assert [name for name, report in reports.items() if report.losses is frame.Report.losses] == []
 
 

@@ -13,7 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from chaos import real, recording
-from chaos.frame import Drill
+from chaos.frame import ChaosTest
 from chaos.redis.scenario import Report
 from chaos.redis_ha.scenario import Report as SentinelReport
 from cli import chaos
@@ -25,7 +25,7 @@ MARKUP = "</script><img src=x onerror=\"document.title='run'\"><!-- {data}"
 
 
 def run(monkeypatch, file, play):
-    monkeypatch.setitem(chaos.ALL_DRILLS, "redis-kill9", Drill("redis-kill9", "", play, None))
+    monkeypatch.setitem(chaos.ALL_CHAOS_TESTS, "redis-kill9", ChaosTest("redis-kill9", "", play, None))
     return CliRunner().invoke(main, ["chaos", "server", "redis-kill9", "--report", str(file)])
 
 
@@ -51,7 +51,7 @@ async def loses_as_allowed(plan, folder, random, note):
 
 @pytest.mark.slow
 def test_a_real_chaos_test_has_its_faults_and_its_rate_in_the_report(tmp_path):
-    file = tmp_path / "drill.json"
+    file = tmp_path / "report.json"
     result = CliRunner().invoke(
         main, ["chaos", "server", "redis-kill9", "--real", "--rounds", "2", "--report", str(file)]
     )
@@ -63,8 +63,8 @@ def test_a_real_chaos_test_has_its_faults_and_its_rate_in_the_report(tmp_path):
 
 
 def test_the_page_of_a_violated_guarantee_needs_no_other_file_and_holds_texts_as_data(monkeypatch, tmp_path):
-    assert run(monkeypatch, tmp_path / "drill.html", violates_a_guarantee).exit_code == 1
-    page = (tmp_path / "drill.html").read_text()
+    assert run(monkeypatch, tmp_path / "report.html", violates_a_guarantee).exit_code == 1
+    page = (tmp_path / "report.html").read_text()
     report = json.loads(re.search(r'id="report">(.*?)</script>', page)[1])
     assert (report["verdict"], report["violations"]) == ("broken", [MARKUP])
     assert {(event["node"], event["kind"], event["text"]) for event in report["timeline"]["events"]} == {
@@ -81,20 +81,20 @@ def test_a_chaos_test_that_breaks_off_still_has_a_report(monkeypatch, tmp_path, 
         real.tell("paused", "redis")
         raise error
 
-    assert run(monkeypatch, tmp_path / "drill.json", play).exit_code == 1
-    report = json.loads((tmp_path / "drill.json").read_text())
+    assert run(monkeypatch, tmp_path / "report.json", play).exit_code == 1
+    report = json.loads((tmp_path / "report.json").read_text())
     assert (report["verdict"], len(report["violations"]), len(report["timeline"]["events"])) == ("unfinished", 1, 2)
 
 
 def test_a_file_that_cannot_be_written_is_reported_before_the_chaos_test(monkeypatch, tmp_path):
-    result = run(monkeypatch, tmp_path / "no" / "drill.html", lambda *_: pytest.fail("the drill has begun"))
+    result = run(monkeypatch, tmp_path / "no" / "report.html", lambda *_: pytest.fail("the chaos test has begun"))
     assert (result.exit_code, "No such file or directory" in result.output) == (1, True)
 
 
 def test_a_chaos_test_that_breaks_off_says_what_it_has_lost_so_far_and_never_that_it_lost_nothing(
     monkeypatch, tmp_path
 ):
-    file, seen = tmp_path / "drill.json", []
+    file, seen = tmp_path / "report.json", []
 
     async def play(plan, folder, random, note):
         seen.append(json.loads(file.read_text()))  # what SIGKILL would leave
@@ -115,7 +115,7 @@ def test_a_chaos_test_that_breaks_off_says_what_it_has_lost_so_far_and_never_tha
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
 def test_a_chaos_test_whose_terminal_is_closed_leaves_an_unfinished_report_and_no_folder(tmp_path, number):
     (temporary := tmp_path / "tmp").mkdir()
-    command = our_program("cli.main", "chaos", "server", "redis-kill9", "--rounds", "500", "--report", "drill.json")
+    command = our_program("cli.main", "chaos", "server", "redis-kill9", "--rounds", "500", "--report", "report.json")
     terminal, device = os.openpty()
     with subprocess.Popen(
         command,
@@ -124,19 +124,19 @@ def test_a_chaos_test_whose_terminal_is_closed_leaves_an_unfinished_report_and_n
         stdout=device,
         stderr=device,
         preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL),  # the tests may run under nohup
-    ) as drill:
+    ) as chaos_test:
         os.close(device)
         printed = b""
         while b" s  kill -9" not in printed:
             printed += os.read(terminal, 1000)
-        drill.send_signal(number)
+        chaos_test.send_signal(number)
         os.close(terminal)
         # The shell sends one signal and the kernel another, which may come at any moment until the process has exited.
         try:
-            until(lambda: drill.send_signal(number) or drill.poll() is not None)
+            until(lambda: chaos_test.send_signal(number) or chaos_test.poll() is not None)
         finally:
-            drill.kill()  # or a failure would wait for all its rounds
-    report = json.loads((tmp_path / "drill.json").read_text())
-    assert (drill.returncode, list(temporary.iterdir())) == (128 + number, [])
+            chaos_test.kill()  # or a failure would wait for all its rounds
+    report = json.loads((tmp_path / "report.json").read_text())
+    assert (chaos_test.returncode, list(temporary.iterdir())) == (128 + number, [])
     assert (report["verdict"], number.name in report["violations"][0]) == ("unfinished", True)
     assert "killed" in [event["kind"] for event in report["timeline"]["events"]]

@@ -8,7 +8,7 @@ from tests.page.chromium import LAUNCH
 def test_the_report_is_drawn_from_one_file_and_its_texts_stay_text(monkeypatch, tmp_path):
     from playwright.sync_api import sync_playwright
 
-    file, requests, errors = tmp_path / "drill.html", [], []
+    file, requests, errors = tmp_path / "report.html", [], []
     run(monkeypatch, file, violates_a_guarantee)
     run(monkeypatch, lossy := tmp_path / "lossy.html", loses_as_allowed)
     with sync_playwright() as playwright:

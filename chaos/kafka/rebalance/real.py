@@ -14,8 +14,8 @@ from functools import cached_property
 from itertools import cycle
 
 from chaos import timeline
-from chaos.frame import Drill, Violated
-from chaos.kafka.real import TOPIC, DrillNemesis, Plan, play
+from chaos.frame import ChaosTest, Violated
+from chaos.kafka.real import TOPIC, Plan, RealNemesis, play
 from chaos.real import by_name
 from tooling.processes.child import Child, our_program
 
@@ -27,7 +27,7 @@ MOVE_S = 120.0
 
 
 @dataclass
-class Mover(DrillNemesis):
+class Mover(RealNemesis):
     """The operator who moves partitions, and the nemesis in one.  Its methods raise Violated and ChildError."""
 
     @cached_property
@@ -100,8 +100,8 @@ class Mover(DrillNemesis):
         self.command.start()
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "kafka-rebalance",
         "a fourth broker gets its share, the first is emptied, kill -9 in each move: nothing lost, no outage over 5 s",
         play,

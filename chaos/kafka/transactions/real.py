@@ -18,7 +18,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Layout, Note, Violated, cancel
+from chaos.frame import ChaosTest, Layout, Note, Violated, cancel
 from chaos.kafka import wire
 from chaos.kafka.real import PARTITIONS, Plan
 from chaos.kafka.real_clients import CLIENT, PRODUCER, confluent
@@ -98,7 +98,7 @@ class Course:
         self.feeding = True
         self.striking = False
 
-    async def run(self, drill: Plan, seconds: float | None, rounds: int | None = None) -> None:
+    async def run(self, chaos_test: Plan, seconds: float | None, rounds: int | None = None) -> None:
         """Kill the worker and brokers for `seconds` or `rounds`, then let the worker finish.  Raises Violated, ChildError."""
         cluster = self.cluster
         report = self.report
@@ -107,7 +107,7 @@ class Course:
             await self._until("the first output", lambda: bool(report.outputs) and cluster.all_in_sync())
             cluster.say("three brokers are up; a worker copies records in transactions")
             self.striking = True
-            victims = cycle(drill.faults)
+            victims = cycle(chaos_test.faults)
             for _ in timeline.rounds_of(1, rounds, seconds):
                 await self._kill_broker(next(victims))
             self.striking = False
@@ -197,8 +197,8 @@ async def play(
     return course.report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "kafka-exactly-once",
         "kill -9 for a transactional worker, its coordinators and its leaders: every input is in the output once",
         play,

@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, cancel, counted, wait_until
+from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
 from lab.example_chaos.chat.users import User
@@ -181,8 +181,8 @@ async def play(
     return report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "example-chat",
         "its servers and Redis die, or only pub/sub breaks: every user sees each of their messages once, and in order",
         play,

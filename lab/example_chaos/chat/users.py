@@ -43,7 +43,7 @@ class User:
         return response
 
     async def log_in(self) -> None:
-        response = await self.ask("/login", {"user": self.name, "password": "of the drill"})
+        response = await self.ask("/login", {"user": self.name, "password": "of the chaos test"})
         self._cookie = response.headers["Set-Cookie"].partition(";")[0]
 
     def _take(self, frame: dict[str, Any]) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, cancel, counted, wait_until
+from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
 from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
@@ -78,7 +78,7 @@ async def submit(stage: Stage, report: Report, random: Random) -> None:
     """Send submissions without end."""
     while True:
         await asyncio.sleep(PAUSE_S)
-        body = json.dumps({"user": "drill", "puzzle": random.choice(PUZZLES), "answer": "97"}).encode()
+        body = json.dumps({"user": "tester", "puzzle": random.choice(PUZZLES), "answer": "97"}).encode()
         with suppress(OSError):
             fields = {"Content-Type": "application/json"}
             if (
@@ -152,8 +152,8 @@ async def play(
     return report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "example-judge",
         "its workers, web servers and nodes of the broker die: every confirmed submission gets one verdict, or is in the "
         "dead-letter queue",

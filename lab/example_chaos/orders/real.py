@@ -14,7 +14,7 @@ from random import Random
 from typing import Any
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, counted, wait_until
+from chaos.frame import ChaosTest, Note, Violated, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
 from lab.example_chaos.orders import checker
@@ -201,8 +201,8 @@ async def play(
     return report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "example-orders",
         "its services and Kafka's brokers die and freeze, and orders are sent twice: every saga ends, money and stock add "
         "up, and each order is paid once",

@@ -13,7 +13,7 @@ from pathlib import Path
 from random import Random
 
 from chaos import frame, recording, timeline
-from chaos.frame import Drill, Note, Violated, cancel, counted, wait_until
+from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
 from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
@@ -143,8 +143,8 @@ async def play(
     return report
 
 
-DRILLS = by_name(
-    Drill(
+CHAOS_TESTS = by_name(
+    ChaosTest(
         "example-shortener",
         "its services, Redis and nodes of the store die, and its clock steps back: no code is given twice, and every code "
         "resolves",

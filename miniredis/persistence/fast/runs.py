@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from miniredis.persistence import listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.fast import lzf
 from miniredis.persistence.rdb_format import Limits
 from miniredis.persistence.rdb_reader import BLOCKS, scored_members
@@ -159,7 +159,7 @@ def read_run(source: Source, limits: Limits) -> Run:
             if annotation:
                 annotations[key] = annotation
             taken = window.at
-    except (IndexError, Unusual, Damaged):
+    except (IndexError, Unusual, Corrupt):
         pass  # the run ends before this key
     source.take(taken)
     return run

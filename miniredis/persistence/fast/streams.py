@@ -14,7 +14,7 @@ from operator import lt
 
 from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack as plain_listpack
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.fast import listpack
 from miniredis.values.stream_blocks import Block
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId, split_id
@@ -93,7 +93,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
         elements = plain_listpack.decode(data)
         rows = int(elements[0])
         name_count = int(elements[2])
-    except (Damaged, IndexError, ValueError):
+    except (Corrupt, IndexError, ValueError):
         return None
 
     if len(id_bytes) != ID_BYTES or rows < 1 or name_count < 1:

@@ -8,11 +8,11 @@ import pytest
 
 from chaos.frame import Violated, report_lines
 from chaos.kafka.checker import History
-from chaos.kafka.real import DRILLS, SHORT, DrillNemesis, Plan, Report, count
+from chaos.kafka.real import CHAOS_TESTS, SHORT, Plan, RealNemesis, Report, count
 from chaos.kafka.real_clients import Outages
 from chaos.kafka.real_cluster import ANSWER_S, RealCluster
 from chaos.kafka.wire import Stored, batch_of
-from chaos.real import all_drills, run
+from chaos.real import all_chaos_tests, run
 from chaos.violations import story_of
 
 
@@ -28,21 +28,23 @@ def test_a_longer_test_needs_no_librdkafka_and_its_setup_outlasts_frozen_brokers
 
     monkeypatch.setattr(RealCluster, "create_topic", create_while_frozen)
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
-    report = run(DRILLS["kafka-kill-leader"], rounds=1, outage=20)  # tests share a machine, so they do not judge times
+    report = run(
+        CHAOS_TESTS["kafka-kill-leader"], rounds=1, outage=20
+    )  # tests share a machine, so they do not judge times
     assert (report.violations, sum(report.faults.values())) == ([], 1)
     assert report.acknowledged > 0
 
 
 @pytest.mark.slow
 def test_partitions_that_move_while_brokers_are_killed_lose_nothing():
-    report = run(all_drills()["kafka-rebalance"], seconds=1, outage=20)
+    report = run(all_chaos_tests()["kafka-rebalance"], seconds=1, outage=20)
     assert (report.violations, report.lost, sum(report.faults.values())) == ([], 0, 2)
 
 
 @pytest.mark.slow
 def test_an_election_from_outside_the_isr_is_caught_and_the_rounds_end_there():
-    drill = replace(SHORT, plan=Plan(("kill_after_shrink", "kill_member")))
-    report = run(drill, bug="unclean-election")
+    chaos_test = replace(SHORT, plan=Plan(("kill_after_shrink", "kill_member")))
+    report = run(chaos_test, bug="unclean-election")
     title, *moments = story_of(report.violations, report.faults_by_round)
     assert title == "An acknowledged record is lost."
     assert any("although the ISR was only" in moment for moment in moments)
@@ -56,9 +58,9 @@ def test_records_that_a_group_has_read_twice_are_permitted():
     assert [harm.number for harm in summary.guaranteed.harms] == [0]
 
 
-@pytest.mark.parametrize("drill", DRILLS.values(), ids=lambda drill: drill.name)
-def test_every_fault_of_a_drill_is_one_that_the_nemesis_knows(drill):
-    assert all(callable(getattr(DrillNemesis, fault)) for fault in drill.plan.faults)
+@pytest.mark.parametrize("chaos_test", CHAOS_TESTS.values(), ids=lambda chaos_test: chaos_test.name)
+def test_every_fault_of_a_chaos_test_is_one_that_the_nemesis_knows(chaos_test):
+    assert all(callable(getattr(RealNemesis, fault)) for fault in chaos_test.plan.faults)
 
 
 def test_a_report_names_faults_losses_and_outages():

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from chaos.frame import report_lines
-from chaos.kafka.transactions.real import DRILLS, Report
+from chaos.kafka.transactions.real import CHAOS_TESTS, Report
 from chaos.real import run
 
 
@@ -20,5 +20,5 @@ def test_a_lost_and_a_doubled_output_are_violations():
 
 @pytest.mark.slow
 def test_every_input_is_in_the_output_once_after_worker_and_coordinator_were_killed():
-    report = run(DRILLS["kafka-exactly-once"], seconds=1)
+    report = run(CHAOS_TESTS["kafka-exactly-once"], seconds=1)
     assert (report.violations, set(report.kills)) == ([], {"worker", "transaction coordinator"})

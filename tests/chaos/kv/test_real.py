@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from chaos.frame import report_lines
 from chaos.kv.checker import ACKNOWLEDGED
-from chaos.kv.real import DRILLS
+from chaos.kv.real import CHAOS_TESTS
 from chaos.real import run
 from cli.main import main
 from lab.servers import kv_server
@@ -20,11 +20,14 @@ pytestmark = pytest.mark.slow
 
 
 def test_real_nodes_keep_their_guarantees_under_the_faults_of_all_chaos_tests_at_once():
-    drill, faults = DRILLS["kv-wipe-disk"], tuple(fault for each in DRILLS.values() for fault in each.plan.faults)
-    short = replace(
-        drill.plan, faults=faults, overlap=len(faults), seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5
+    chaos_test, faults = (
+        CHAOS_TESTS["kv-wipe-disk"],
+        tuple(fault for each in CHAOS_TESTS.values() for fault in each.plan.faults),
     )
-    report = run(replace(drill, plan=short), note=print, rounds=1)
+    short = replace(
+        chaos_test.plan, faults=faults, overlap=len(faults), seconds=(1.5, 2.0), pause_s=0.03, request_timeout=1.5
+    )
+    report = run(replace(chaos_test, plan=short), note=print, rounds=1)
     assert report.violations == []
     assert sum(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes) > 60
     assert report_lines(report)[0].split() == ["faults", "3"]

@@ -9,7 +9,7 @@ from bench.lb import crowd as lb_crowd
 from bench.lb import full_cache
 from bench.lb import rows as lb
 from chaos.frame import report_lines
-from chaos.lb.real import DRILLS
+from chaos.lb.real import CHAOS_TESTS
 from chaos.real import run
 from lab.servers import SERVERS
 from tests.lab.test_supervisor import asked, lab
@@ -41,8 +41,8 @@ def test_mini_up_changes_only_the_port_in_a_file_that_was_edited(tmp_path):
 @pytest.mark.slow
 def test_a_frozen_backend_violates_no_guarantee():
     """The guarantees about time are checked exactly in the simulation; here the machine may lag."""
-    drill = DRILLS["lb-freeze-backend"]
-    report = run(replace(drill, plan=replace(drill.plan, rate=100, lag_s=10)), note=print, rounds=1)
+    chaos_test = CHAOS_TESTS["lb-freeze-backend"]
+    report = run(replace(chaos_test, plan=replace(chaos_test.plan, rate=100, lag_s=10)), note=print, rounds=1)
     assert report.violations == [] and len(report.calls) > 100, report_lines(report)
 
 

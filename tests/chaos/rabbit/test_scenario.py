@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from chaos.frame import report_lines
-from chaos.rabbit.real import DRILLS, SHORT
+from chaos.rabbit.real import CHAOS_TESTS, SHORT
 from chaos.real import RealServer, run, run_in
 from chaos.violations import story_of
 
-KILL9 = DRILLS["rabbit-kill9"]
+KILL9 = CHAOS_TESTS["rabbit-kill9"]
 
 
 @pytest.mark.slow

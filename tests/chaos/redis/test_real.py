@@ -3,14 +3,14 @@
 import pytest
 
 from chaos.real import run
-from chaos.redis.real import DRILLS, SHORT
+from chaos.redis.real import CHAOS_TESTS, SHORT
 from chaos.violations import story_of
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", DRILLS)
+@pytest.mark.parametrize("name", CHAOS_TESTS)
 def test_a_chaos_test_finds_no_violation(name):
-    report = run(DRILLS[name], rounds=2)
+    report = run(CHAOS_TESTS[name], rounds=2)
     assert (report.violations, report.lost, sum(report.faults.values())) == ([], 0, 2)
     assert report.acknowledged > 0
 

@@ -1,4 +1,4 @@
-"""The drills' stage with real processes and relays: a small mass load, and then one split."""
+"""The chaos tests' stage with real processes and relays: a small mass load, and then one split."""
 
 from dataclasses import replace
 from functools import partial
@@ -6,13 +6,13 @@ from functools import partial
 import pytest
 
 from chaos.real import run
-from chaos.redis_ha.real import DRILLS, play
+from chaos.redis_ha.real import CHAOS_TESTS, play
 
 
 @pytest.mark.slow
 def test_a_partitioned_master_is_replaced_and_its_writes_vanish():
-    drill = DRILLS["redis-split-brain"]
+    chaos_test = CHAOS_TESTS["redis-split-brain"]
     quick = partial(play, mass_keys=10_000, periods=("info-period", "300", "publish-period", "200"))
-    report = run(replace(drill, play=quick, plan=replace(drill.plan, outage_s=0)), rounds=1)
+    report = run(replace(chaos_test, play=quick, plan=replace(chaos_test.plan, outage_s=0)), rounds=1)
     assert report.violations == []
     assert 0 < report.lost < report.acknowledged

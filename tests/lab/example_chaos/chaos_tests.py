@@ -8,12 +8,12 @@ from lab.example_chaos.stage import edited_copy
 from tests.effort import THOROUGH
 
 
-def passing(drill, rounds):
+def passing(chaos_test, rounds):
     """Return a test that plays some rounds of a chaos test, or all of its rounds in `make test-thorough`."""
 
     @pytest.mark.slow
     def test():
-        report = run(drill, note=print, rounds=None if THOROUGH else rounds)
+        report = run(chaos_test, note=print, rounds=None if THOROUGH else rounds)
         assert not report.violations, report_lines(report)
 
     return test
@@ -31,7 +31,7 @@ def fitting(example, patterns):
     return test
 
 
-def failing(drill, patterns, verdicts, rounds=None, **options):
+def failing(chaos_test, patterns, verdicts, rounds=None, **options):
     """Return a test that takes each pattern out.  `verdicts` has words of the violation that must follow from each."""
 
     @pytest.mark.slow
@@ -39,7 +39,7 @@ def failing(drill, patterns, verdicts, rounds=None, **options):
     def test(pattern):
         misses = []
         for seed in 1, 2, 3:  # with real processes, a fault may miss the moment at which it does harm
-            report = run(drill, seed=seed, note=print, rounds=rounds, without=pattern, **options)
+            report = run(chaos_test, seed=seed, note=print, rounds=rounds, without=pattern, **options)
             if verdicts[pattern] in "\n".join(report.violations):
                 return
             misses += [f"seed {seed}:", *report_lines(report)]

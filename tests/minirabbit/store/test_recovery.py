@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from minirabbit.store.batch import FILE_HEADER, whole_batches
-from minirabbit.store.errors import DamagedLog
+from minirabbit.store.errors import CorruptLog
 from tests.minirabbit.store.conftest import message
 
 
@@ -54,7 +54,7 @@ async def test_corruption_in_the_middle_refuses_the_start_with_a_sentence(folder
         damaged = bytearray(content)
         damaged[place] ^= 0x40
         segment.write_bytes(damaged)
-        with pytest.raises(DamagedLog) as raised:
+        with pytest.raises(CorruptLog) as raised:
             folder.open()
         assert raised.value.path == str(segment)
         assert raised.value.position <= place
@@ -71,7 +71,7 @@ async def test_corruption_in_a_finished_segment_is_found_at_the_start(folder):
         damaged = bytearray(content)
         damaged[place] ^= 1
         first.write_bytes(damaged)
-        with pytest.raises(DamagedLog) as raised:
+        with pytest.raises(CorruptLog) as raised:
             folder.open()
         assert raised.value.path == str(first)
     first.write_bytes(content)
@@ -85,7 +85,7 @@ async def test_a_deleted_segment_refuses_the_start_until_it_is_put_back(folder, 
     log = await filled(folder, 100, segment_bytes=4096)
     segment = Path(log.segments[place].path)
     away = segment.rename(folder.path / "away")
-    with pytest.raises(DamagedLog, match=f"{segment} is missing, .* Put the file back"):
+    with pytest.raises(CorruptLog, match=f"{segment} is missing, .* Put the file back"):
         folder.open()
     away.rename(segment)
     folder.open()
@@ -95,7 +95,7 @@ async def test_a_deleted_segment_refuses_the_start_until_it_is_put_back(folder, 
 async def test_a_log_whose_only_segment_was_deleted_starts_empty_once_its_folder_is_moved_away(folder):
     (await filled(folder)).close()
     folder.segments()[0].unlink()
-    with pytest.raises(DamagedLog, match="is missing"):
+    with pytest.raises(CorruptLog, match="is missing"):
         folder.open()
     (folder.path / "messages").rename(folder.path / "away")
     folder.open()
@@ -107,7 +107,7 @@ async def test_a_folder_without_markers_opens_and_is_guarded_from_then_on(folder
     folder.open().close()
     for segment in folder.segments():
         segment.unlink()
-    with pytest.raises(DamagedLog, match=r"0000000001.messages is missing \(and 1 more\)"):
+    with pytest.raises(CorruptLog, match=r"0000000001.messages is missing \(and 1 more\)"):
         folder.open()
 
 
@@ -115,7 +115,7 @@ async def test_a_file_of_a_later_version_is_not_taken_for_corruption(folder):
     await filled(folder)
     (segment,) = folder.segments()
     segment.write_bytes(segment.read_bytes().replace(b"minirabbit log 1\n", b"minirabbit log 2\n"))
-    with pytest.raises(DamagedLog, match="written by a later version of minirabbit"):
+    with pytest.raises(CorruptLog, match="written by a later version of minirabbit"):
         folder.open()
 
 

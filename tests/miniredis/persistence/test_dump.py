@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.dump import dump, is_intact, load
 from miniredis.persistence.rdb_writer import Encoding
 from tests.miniredis.persistence.keyspaces import LIMITS, everything, shape
@@ -114,7 +114,7 @@ def sealed(body: bytes) -> bytes:
     "body", [b"\x02\x00", b"\x0f\x00", b"\x07\x00", b"\x08", b"\xfe\x00", b"\x00\x3fabc", b"\x00\xc4", b"\x10\x01\xff"]
 )
 def test_an_intact_payload_without_a_value_we_keep_is_corruption(body):
-    with pytest.raises(Damaged):
+    with pytest.raises(Corrupt):
         load(sealed(body), LIMITS)
 
 
@@ -127,6 +127,6 @@ def test_a_corrupt_but_sealed_payload_is_a_value_or_corruption(data):
         body[data.draw(st.integers(0, len(body) - 1))] = data.draw(st.integers(0, 255))
     try:
         value = load(sealed(bytes(body)), LIMITS)
-    except Damaged:
+    except Corrupt:
         return
     assert load(dump(value), LIMITS) is not None

@@ -3,7 +3,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from miniredis.persistence import listpack
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 
 numbers = st.integers(-(2**63), 2**63 - 1).map(lambda number: b"%d" % number)
 elements = st.binary(max_size=200) | numbers | st.integers(0, 20_000).map(lambda size: b"x" * size)
@@ -66,7 +66,7 @@ def test_a_corrupt_listpack_is_told_apart_or_reads_as_another(values, data):
     packed[data.draw(st.integers(0, len(packed) - 1))] ^= data.draw(st.integers(1, 255))
     try:
         assert all(isinstance(value, bytes) for value in listpack.decode(bytes(packed)))
-    except Damaged as damage:
+    except Corrupt as damage:
         assert 0 <= damage.offset <= len(packed)
 
 
@@ -82,7 +82,7 @@ def test_a_corrupt_listpack_is_told_apart_or_reads_as_another(values, data):
     ],
 )
 def test_each_kind_of_corruption_has_its_name(packed, reason):
-    with pytest.raises(Damaged) as damage:
+    with pytest.raises(Corrupt) as damage:
         listpack.decode(bytes.fromhex(packed))
     assert damage.value.reason == reason
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from miniredis.persistence import intset, listpack, quicklist, ziplist, zipmap
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from tests.miniredis.persistence import old_encodings as old
 
 numbers = st.integers(-(2**63), 2**63 - 1).map(lambda number: b"%d" % number)
@@ -61,7 +61,7 @@ def test_corrupt_bytes_raise_damaged_and_nothing_else(decode, data):
             packed[data.draw(st.integers(0, len(packed) - 1))] = data.draw(st.integers(0, 255))
     try:
         decode(bytes(packed))
-    except Damaged as damage:
+    except Corrupt as damage:
         assert 0 <= damage.offset <= len(whole) + 5
 
 

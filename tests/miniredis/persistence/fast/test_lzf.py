@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from miniredis.persistence import lzf as plain
-from miniredis.persistence.damage import Damaged
+from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.fast import lzf as fast
 from tests.effort import THOROUGH
 from tests.miniredis.engine_fixtures import Redis
@@ -26,7 +26,7 @@ def texts(count):
 def outcome(decompress, packed, size):
     try:
         return decompress(packed, size)
-    except Damaged as damage:
+    except Corrupt as damage:
         return damage.reason, damage.args
 
 
@@ -59,7 +59,7 @@ def test_corrupt_data_gives_the_same_text_or_the_same_error():
 
 def test_an_impossible_size_does_not_reach_the_library(monkeypatch):
     monkeypatch.setattr(fast, "LIBRARY", SimpleNamespace())
-    with pytest.raises(Damaged, match="2 compressed bytes cannot expand to 177"):
+    with pytest.raises(Corrupt, match="2 compressed bytes cannot expand to 177"):
         fast.decompress(b"\x00a", 177)
 
 
