@@ -43,7 +43,7 @@
 
 enum { CONNECTIONS_MAX = 64, READ_SIZE = 1 << 18, WRITE_SIZE = 1 << 16, FRAME_MAX = 131072, TAGS = 1 << 20 };
 static const int64_t SECOND = 1000000000;
-static const int64_t PATIENCE = 20 * SECOND; /* for what is still on its way when the time is over */
+static const int64_t TIMEOUT = 20 * SECOND; /* for what is still on its way when the time is over */
 
 static struct {
     int port, publishers, consumers, queues, fan, keys, size, persistent, window, prefetch, ack;
@@ -390,7 +390,7 @@ static void flow(void) {
             counted_published = published, counted_confirmed = confirmed, counted_delivered = delivered;
         }
         if (!sending && is_complete()) break;
-        if (now > over + PATIENCE) die("%lld published, %lld confirmed, %lld refused, %lld delivered: the rest did not come",
+        if (now > over + TIMEOUT) die("%lld published, %lld confirmed, %lld refused, %lld delivered: the rest did not come",
                                        (long long)published, (long long)confirmed, (long long)refused, (long long)delivered);
         struct pollfd polled[CONNECTIONS_MAX];
         for (int i = 0; i < connection_count; i++)

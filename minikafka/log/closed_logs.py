@@ -53,7 +53,7 @@ class ClosedLog(NamedTuple):
     headers_crc: int = UNKNOWN  # of the first batch header of each segment
 
     def check_size(self, disk: Disk, folder: str) -> None:
-        """Raise DamagedLog if the segments in `folder` have shrunk, or if one was replaced.  Raises OSError."""
+        """Raise CorruptLog if the segments in `folder` have shrunk, or if one was replaced.  Raises OSError."""
         size_now = size_of(disk, folder)
         if self.size != UNKNOWN and size_now < self.size:
             raise CorruptLog(f"its segments have {size_now} bytes, but had {self.size} at the last stop")
@@ -64,7 +64,7 @@ class ClosedLog(NamedTuple):
             raise CorruptLog("a segment begins with another batch than at the last stop")
 
     def check_end(self, end_offset: int, size: int) -> None:
-        """Raise DamagedLog if the log, which now has `size` bytes, ends at the wrong offset.
+        """Raise CorruptLog if the log, which now has `size` bytes, ends at the wrong offset.
 
         A log that has grown in both offsets and bytes is accepted, because that is no sign of a loss.
         """

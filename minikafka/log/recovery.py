@@ -16,7 +16,7 @@ directory, or if a segment has a gap inside, which a power failure cannot cause.
 a compacted log are still found, because a segment that this broker rolls has an `.unflushed` file until it is durable.
 No cleaner has touched such a segment, so it must reach the next one.
 
-After a clean stop, the log is compared with what it held then (closed_logs.py).  If records are missing, DamagedLog is
+After a clean stop, the log is compared with what it held then (closed_logs.py).  If records are missing, CorruptLog is
 raised and no segment is truncated or removed.
 
 A batch in a format before version 2 (Kafka 0.10 and older) is not corrupt either.  Its log is refused and left as it is.
@@ -63,7 +63,7 @@ def open_log(
     log_start_offset: int,
     closed: ClosedLog | None = None,
 ) -> None:
-    """Fill `log` from its directory.  Raises OSError, KafkaError, DamagedLog."""
+    """Fill `log` from its directory.  Raises OSError, KafkaError, CorruptLog."""
     try:
         _open_log(log, topic_id, now_ms, clean, recovery_point, log_start_offset, closed)
     except (BadBatch, CorruptLog) as error:

@@ -61,7 +61,7 @@ class DataFolder:
         on_broken         an fsync failed: nobody knows what is on the disk, and the server has to end
         accept_data_loss  if the folder is corrupt, keep a copy of it and continue with what is left
 
-        Raises BlockingIOError if another server has the folder, DamagedFolder, DamagedLog, OSError.
+        Raises BlockingIOError if another server has the folder, CorruptFolder, CorruptLog, OSError.
         """
         self._disk = disk
         self._path = path
@@ -98,7 +98,7 @@ class DataFolder:
     # -- the start --------------------------------------------------------------------------------------------------
 
     def _open_definitions(self) -> Definitions:
-        """Open the definitions, if both stores are there and belong together.  Raises DamagedFolder, OSError."""
+        """Open the definitions, if both stores are there and belong together.  Raises CorruptFolder, OSError."""
         stamps = self._stamps
         definitions_path = self._definitions_path
         messages_path = self._messages_path

@@ -443,7 +443,7 @@ class MessageLog:
     # -- the start and the end --------------------------------------------------------------------------------------
 
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
-        """Read the log.  Raises DamagedLog, OSError."""
+        """Read the log.  Raises CorruptLog, OSError."""
         self.reserve.spend()  # recovery may need space to rewrite files
         owners = self._definitions.owners
         found = Recovery(

@@ -83,7 +83,7 @@ class Recovery:
         only_check: bool = False,
         identity: int,
     ) -> None:
-        """Read the log in `folder`.  Raises DamagedLog, before any segment is changed, and OSError.
+        """Read the log in `folder`.  Raises CorruptLog, before any segment is changed, and OSError.
 
         owners         queue number -> the hash of that queue's name, as the definitions say
         durable_up_to  the log is corrupt if it ends before this batch
@@ -129,7 +129,7 @@ class Recovery:
     # -- from the last file to the first ------------------------------------------------------------------------------
 
     def _list_segments(self) -> list[int]:
-        """Return the serial numbers of the segments in the folder.  Raises DamagedLog if one is missing."""
+        """Return the serial numbers of the segments in the folder.  Raises CorruptLog if one is missing."""
         disk = self._disk
         folder = self._folder
         disk.mkdir(folder)
@@ -144,7 +144,7 @@ class Recovery:
         return serials
 
     def _read_segments(self) -> None:
-        """Load all segments, the newest first.  Raises DamagedLog."""
+        """Load all segments, the newest first.  Raises CorruptLog."""
         disk = self._disk
         folder = self._folder
         serials = self._list_segments()
@@ -182,13 +182,13 @@ class Recovery:
                     self._progress(f"Read {tenths * 10}% of the message log: {megabytes}")
 
     def _check_identity(self, examined: Examined) -> None:
-        """Raise DamagedLog if this segment was written in another data folder than the rest."""
+        """Raise CorruptLog if this segment was written in another data folder than the rest."""
         self.identity = self.identity or examined.contents.identity
         if examined.contents.identity not in (0, self.identity):
             raise CorruptLog(examined.path, 0, f"{examined.path} comes from another server", REMEDY)
 
     def _check_durable_batches(self, examined: Examined, last_durable: int, earlier: list[int]) -> None:
-        """Raise DamagedLog if a batch that was durable is missing where this segment breaks off."""
+        """Raise CorruptLog if a batch that was durable is missing where this segment breaks off."""
         last = examined.last_batch
         for serial in reversed(earlier):  # if this segment has no whole batch, an earlier one has the last
             if last:
@@ -317,7 +317,7 @@ class Recovery:
     # -- all segments -------------------------------------------------------------------------------------------------
 
     def _pin_bodies(self) -> None:
-        """Keep the messages alive whose bodies dead letters share.  Raises DamagedLog if one is missing."""
+        """Keep the messages alive whose bodies dead letters share.  Raises CorruptLog if one is missing."""
         for body_of in self._pins:
             try:
                 self.segments.of(body_of).pin(body_of)

@@ -66,7 +66,7 @@ def is_intact(payload: bytes) -> bool:
 
 
 def load(payload: bytes, limits: Limits, fast_paths: bool = True) -> Any:
-    """Return the value in an intact payload.  Raises Damaged if it is invalid, empty or of an unsupported type.
+    """Return the value in an intact payload.  Raises Corrupt if it is invalid, empty or of an unsupported type.
 
     If it holds data of Redis 8 that this server lacks, that error is an Unsupported.
     """

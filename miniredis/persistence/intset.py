@@ -40,7 +40,7 @@ def _width_of(member: int) -> int:
 
 
 def decode(data: bytes) -> tuple[int, ...]:
-    """Return the members of an intset in ascending order.  Raises Damaged."""
+    """Return the members of an intset in ascending order.  Raises Corrupt."""
     member_bytes = len(data) - HEADER.size
     if member_bytes < 0:
         raise Corrupt("an intset without a header", 0)

@@ -161,7 +161,7 @@ def size_of(values: Iterable[bytes | bytearray]) -> int:
 
 
 def decode(data: bytes) -> list[bytes]:
-    """Return the elements of a listpack.  Every length and back length is checked.  Raises Damaged."""
+    """Return the elements of a listpack.  Every length and back length is checked.  Raises Corrupt."""
     end = len(data) - 1
     stated_size = _from_bytes(data[:4], "little")
     if end < HEADER or stated_size != len(data):

@@ -157,7 +157,7 @@ def looks_random(data: bytes | bytearray) -> bool:
 
 
 def decompress(data: bytes, size: int) -> bytes:
-    """Decompress `data`.  Raises Damaged unless the result has exactly `size` bytes.
+    """Decompress `data`.  Raises Corrupt unless the result has exactly `size` bytes.
 
     `size` comes from the same file and cannot be trusted, so no memory is allocated in advance.
     """

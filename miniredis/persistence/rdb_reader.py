@@ -482,7 +482,7 @@ def _integers(data: bytes) -> list[bytes]:
 
 
 def scored_members(items: list[bytes]) -> list[tuple[bytes, float]]:
-    """Return the pairs of a sorted set from `items`, which alternates members and scores.  Raises Damaged."""
+    """Return the pairs of a sorted set from `items`, which alternates members and scores.  Raises Corrupt."""
     if len(items) % 2:
         raise Corrupt("a sorted set whose last member has no score", 0)
     return list(zip(items[::2], map(_score_of, items[1::2]), strict=True))

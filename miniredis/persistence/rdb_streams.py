@@ -126,7 +126,7 @@ def _time(ms: int) -> bytes:
 
 
 def read_stream(kind: int, source: Source, repairs: list[str] | None) -> Generator[None, None, Stream]:
-    """Read a stream of the type `kind`, with a pause after each block.  Raises Damaged or RdbError.
+    """Read a stream of the type `kind`, with a pause after each block.  Raises Corrupt or RdbError.
 
     Redis has written files that state a wrong length.  If `repairs` is given, the entries count, and a note is added to it.
     """
@@ -185,7 +185,7 @@ def _skip_producers(source: Source) -> None:
 
 
 def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
-    """Return the block in the listpack `data`.  Its ids must be greater than `previous_id`.  Raises Damaged."""
+    """Return the block in the listpack `data`.  Its ids must be greater than `previous_id`.  Raises Corrupt."""
     _require(len(id_bytes) == ID_BYTES, "with a block whose first id does not have 16 bytes")
     elements = iter(listpack.decode(data))
 
@@ -196,7 +196,7 @@ def _read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block:
         return value
 
     def texts(count: int) -> tuple[bytes, ...]:
-        """Take `count` elements.  If fewer are left, the next call of `number` raises Damaged."""
+        """Take `count` elements.  If fewer are left, the next call of `number` raises Corrupt."""
         _require(0 <= count <= len(data), "with an impossible number of fields")
         return tuple(islice(elements, count))
 

@@ -30,7 +30,7 @@ _INTEGER_WIDTHS = {0xC0: 2, 0xD0: 4, 0xE0: 8, 0xF0: 3, 0xFE: 1}
 
 
 def decode(data: bytes) -> list[bytes]:
-    """Return the elements of a ziplist.  Raises Damaged."""
+    """Return the elements of a ziplist.  Raises Corrupt."""
     end = len(data) - 1
     stated_size = int.from_bytes(data[:4], "little")
     if end < HEADER or stated_size != len(data):

@@ -18,7 +18,7 @@ BIG = 0xFE
 
 
 def decode(data: bytes) -> list[bytes]:
-    """Return the fields and values of a zipmap, alternating.  Raises Damaged."""
+    """Return the fields and values of a zipmap, alternating.  Raises Corrupt."""
     end = len(data) - 1
     if end < 1 or data[end] != END:
         raise Corrupt("a zipmap without its end mark", max(end, 0))

@@ -51,7 +51,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * test_clients.py names the stories. Records are strings; topics and groups are named after their story.
  */
 public final class Clients {
-    static final Duration PATIENCE = Duration.ofSeconds(60);
+    static final Duration TIMEOUT = Duration.ofSeconds(60);
 
     final String bootstrap;
     final short copies;
@@ -403,7 +403,7 @@ public final class Clients {
 
     static List<ConsumerRecord<String, String>> poll(KafkaConsumer<String, String> consumer, int records) {
         List<ConsumerRecord<String, String>> read = new ArrayList<>();
-        long deadline = System.nanoTime() + PATIENCE.toNanos();
+        long deadline = System.nanoTime() + TIMEOUT.toNanos();
         while (read.size() < records && System.nanoTime() < deadline) {
             consumer.poll(Duration.ofMillis(100)).forEach(read::add);
         }
@@ -411,7 +411,7 @@ public final class Clients {
     }
 
     static void pollUntil(BooleanSupplier reached, Member... members) {
-        long deadline = System.nanoTime() + PATIENCE.toNanos();
+        long deadline = System.nanoTime() + TIMEOUT.toNanos();
         while (!reached.getAsBoolean()) {
             equal(true, System.nanoTime() < deadline);
             for (Member member : members) {
@@ -426,7 +426,7 @@ public final class Clients {
 
     /** Ask until the answer suits: what one broker has decided the next may learn a moment later. */
     static <T> T await(Asking<T> asking, Predicate<T> suits) throws Exception {
-        long deadline = System.nanoTime() + PATIENCE.toNanos();
+        long deadline = System.nanoTime() + TIMEOUT.toNanos();
         while (true) {
             T answer = null;
             try {

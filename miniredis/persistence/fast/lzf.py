@@ -58,7 +58,7 @@ def compress(data: bytes | bytearray) -> bytes | None:
 
 
 def decompress(data: bytes, size: int) -> bytes:
-    """Decompress `data`.  Raises Damaged unless the result has exactly `size` bytes."""
+    """Decompress `data`.  Raises Corrupt unless the result has exactly `size` bytes."""
     # The library allocates `size` bytes at once, so an impossible size must not reach it.
     if LIBRARY is not None and size <= min(len(data) * plain.EXPANSION_MAX, SIZE_MAX):
         try:

@@ -43,7 +43,7 @@ class Unusual(Exception):
 
 
 class Window:
-    """The next bytes of a file.  Its methods raise IndexError at the end of these bytes, and Unusual or Damaged.
+    """The next bytes of a file.  Its methods raise IndexError at the end of these bytes, and Unusual or Corrupt.
 
     It decodes lengths and strings as `Source` does.  But it takes nothing from the file, so a run can stop inside a key.
     """

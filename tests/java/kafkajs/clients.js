@@ -10,7 +10,7 @@ CompressionCodecs[CompressionTypes.Snappy] = require("kafkajs-snappy");
 
 const [bootstrap, copies, ...names] = process.argv.slice(2);
 const kafka = new Kafka({ clientId: "kafkajs", brokers: bootstrap.split(","), logLevel: logLevel.NOTHING });
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 const stories = {
   "produce-none": () => producesAndReadsBack("none", CompressionTypes.None),
@@ -164,7 +164,7 @@ async function send(topic, count) {
 }
 
 async function until(reached) {
-  const deadline = Date.now() + PATIENCE_MS;
+  const deadline = Date.now() + TIMEOUT_MS;
   while (!(await reached())) {
     assert.ok(Date.now() < deadline, `still not: ${reached}`);
     await new Promise((resolve) => setTimeout(resolve, 20));

@@ -145,6 +145,6 @@ def free_a_body_while_a_dead_letter_needs_it(monkeypatch):
 def test_a_log_that_breaks_a_guarantee_is_caught(break_it, monkeypatch):
     """On a slow disk much is written and not durable yet, so a fault shows after a few seeds."""
     break_it(monkeypatch)
-    with pytest.raises(HostFailure, match=r"AssertionError|LookupError|DamagedLog"):
+    with pytest.raises(HostFailure, match=r"AssertionError|LookupError|CorruptLog"):
         for seed in range(40):
             run_and_crash(seed, SLOW)
