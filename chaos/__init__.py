@@ -1,1 +1,1 @@
-"""Chaos tests and simulation tests.  Each server has a folder with its scenario, and the harnesses (`Stage`) that run it."""
+"""Chaos tests and simulation tests.  Each server has a folder with its scenario, and the harnesses that run it."""

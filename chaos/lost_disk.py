@@ -17,7 +17,7 @@ def replace_disk(world: World, name: str) -> None:
 
 
 async def lose_disk(
-    stage: Nodes,
+    harness: Nodes,
     node: int,
     voters: Sequence[int],
     random: Random,
@@ -34,16 +34,16 @@ async def lose_disk(
 
     def isolate(nodes: Sequence[int]) -> None:
         others = [each for each in voters if each not in nodes]
-        stage.world.network.partition(map(stage.host_name, nodes), map(stage.host_name, others))
+        harness.world.network.partition(map(harness.host_name, nodes), map(harness.host_name, others))
 
     behind = random.sample([each for each in voters if each != node], (len(voters) - 1) // 2)
     isolate(behind)
     await asyncio.sleep(lag_s)
-    stage.kill(node)
-    replace_disk(stage.world, stage.host_name(node))
+    harness.kill(node)
+    replace_disk(harness.world, harness.host_name(node))
     on_lost()
-    stage.heal()
+    harness.heal()
     isolate([node, *behind])
-    stage.start(node)
+    harness.start(node)
     await asyncio.sleep(election_s)
-    stage.heal()
+    harness.heal()

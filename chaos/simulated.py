@@ -1,6 +1,6 @@
 """The base of all simulated harnesses: it carries out a scenario's faults on the hosts of a simulated world.
 
-    Stage              a world, and the host of each server            kvstore, the load balancer
+    Harness              a world, and the host of each server            kvstore, the load balancer
       SingleServer     one server, with a disk that may fail           Redis, RabbitMQ
       Nodes            numbered nodes, and the links between them      Kafka, Raft
       Workers          numbered workers that share one store           the rate limiters, the idempotent shop
@@ -30,7 +30,7 @@ LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest 
 logging.lastResort = logging.NullHandler()  # the logs of simulated servers are not printed, in worker processes either
 
 
-class Stage:
+class Harness:
     """Servers on the hosts of a simulated world.
 
     port     where a server listens for clients
@@ -61,7 +61,7 @@ class Stage:
         getattr(self.world, action)(self.host_name(server))
 
 
-class SingleServer(Stage):
+class SingleServer(Harness):
     """One server, which may crash between two system calls, and whose disk may fail.
 
     name      the name of its host
@@ -138,7 +138,7 @@ class SingleServer(Stage):
             await asyncio.sleep(0.01)
 
 
-class Nodes(Stage):
+class Nodes(Harness):
     """The nodes of a cluster, on the hosts n1, n2 and so on.
 
     software   the method that runs one node; it gets the node's number and its host
@@ -186,7 +186,7 @@ class Nodes(Stage):
             self.host(node).disk.strike_no_more()
 
 
-class Workers(Stage):
+class Workers(Harness):
     """Numbered workers, and the store that they share.  In place of a worker's number, None stands for the store."""
 
     def __init__(self, world: World, software: Mapping[int | None, Software]) -> None:

@@ -17,7 +17,7 @@ from chaos.planted import bugs_of
 from cli import chaos_worker
 from cli.fault_commands import WHICH_TO_TAKE, FaultCommands, check_plantable, right_command, who_plants
 from cli.words import Choice
-from lab.example_chaos.stage import UnknownPattern
+from lab.example_chaos.harness import UnknownPattern
 from lab.report import outcome_of, run_and_report
 from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing

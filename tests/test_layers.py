@@ -322,7 +322,7 @@ LAYERS_OF_THE_LAB = {
     "bench": {"faults", "processes"},
 }
 """For each folder of the lab, the other folders that it may import."""
-RUNS_A_LAB = "lab/example_chaos/stage.py"
+RUNS_A_LAB = "lab/example_chaos/harness.py"
 """This harness starts an example from its mini.toml, so it stands above `up`, which never imports it."""
 
 

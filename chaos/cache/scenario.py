@@ -47,7 +47,7 @@ class Plan:
         return [f"cache{number}" for number in range(1, self.tiers + 1)]
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """What the scenario does to the caches and the site."""
 
     async def connect(self) -> Streams: ...
@@ -66,18 +66,18 @@ def pages_of(plan: Plan, random: Random) -> dict[str, Page]:
 
 
 class Run:
-    """One run of the scenario.  During the run, the stage adds each sleep of a machine to `sleeps`."""
+    """One run of the scenario.  During the run, the harness adds each sleep of a machine to `sleeps`."""
 
     def __init__(
         self,
-        stage: Stage,
+        harness: Harness,
         plan: Plan,
         site: Site,
         random: Random,
         note: Note,
         sleeps: Sequence[tuple[float, float]] = (),
     ) -> None:
-        self._stage = stage
+        self._harness = harness
         self._plan = plan
         self._site = site
         self._random = random
@@ -93,7 +93,7 @@ class Run:
     async def run(self) -> None:
         """Play all events under load.  Raises Violated if a promise was broken."""
         load = asyncio.create_task(self._load(fork(self._random)))
-        with self._stage.wrong_clocks():
+        with self._harness.wrong_clocks():
             for event in self._plan.events:
                 await asyncio.sleep(self._random.uniform(1, 3))
                 self._note(f"{'fault' if event in FAULTS else 'operator'}: {event}")
@@ -132,7 +132,7 @@ class Run:
             sent = {name: value for name, value in sent.items() if name not in ("cookie", "authorization")} | login
         history.visits.append(visit := clients.Visit(len(history.visits), page, habit, sent, self._now(), self._now()))
         with suppress(*LOST):
-            await clients.play(visit, await self._stage.connect(), random)
+            await clients.play(visit, await self._harness.connect(), random)
         visit.ended = self._now()
         if "etag" in visit.fields:
             self._tags[page.path] = visit.fields["etag"]
@@ -191,7 +191,7 @@ class Run:
     # Faults and operations
 
     async def _fault(self, fault: str) -> None:
-        stage = self._stage
+        harness = self._harness
         cache = self._random.choice(self._plan.caches)
         seconds = self._random.uniform(2, 5)
         if fault.startswith("kill"):
@@ -199,18 +199,18 @@ class Run:
             pages_last = self._plan.size is None and self._plan.clocks not in ("offset", "night")
             stored = await self._store_two_pages() if victim == SITE and pages_last else []
             began = self._now()
-            stage.apply("kill", victim)
+            harness.apply("kill", victim)
             await asyncio.sleep(seconds)
             visits = [await self._visit(page, login={}) for page in stored]
             if any(visit.status != 200 for visit in visits):
                 raise Violated(f"no progress during an outage of the site: stored pages got {_statuses(visits)}")
-            stage.apply("start", victim)
+            harness.apply("start", victim)
             self._history.outages.append((began, self._now()))
         elif fault.startswith("clock"):
             step = self._random.choice((2, 60, 4000)) * (1 if fault == "clock ahead" else -1)
-            stage.step_clock(cache, step)
+            harness.step_clock(cache, step)
             await asyncio.sleep(seconds)
-            stage.step_clock(cache, -step)
+            harness.step_clock(cache, -step)
         else:
             self._site.fault = fault
             await asyncio.sleep(seconds)
@@ -224,9 +224,9 @@ class Run:
             await asyncio.sleep(2)
             began = self._now()
             self._note(f"operator: stop {' and '.join(group)}")
-            await asyncio.gather(*map(self._stage.stop, group))
+            await asyncio.gather(*map(self._harness.stop, group))
             for cache in group:
-                self._stage.apply("start", cache)
+                self._harness.apply("start", cache)
             self._history.stops.append((began, self._now()))
 
     async def _store_two_pages(self) -> list[Page]:
@@ -240,13 +240,13 @@ class Run:
                 self._site.versions[self._host, page.path] += 1
                 version = self._site.versions[self._host, page.path]
                 for cache in reversed(self._plan.caches):  # otherwise an outer cache could fetch the old version again
-                    self._stage.purge(cache, page.path)
+                    self._harness.purge(cache, page.path)
                 self._history.confirmed.append((self._now(), self._host, page.path, version))
         elif operation == "reload":
-            await self._stage.reload(self._host)
+            await self._harness.reload(self._host)
         else:
             self._host = f"shop{len(self._history.moves) + 1}"
-            await self._stage.reload(self._host)
+            await self._harness.reload(self._host)
             self._history.moves.append((self._now(), self._host))
 
 

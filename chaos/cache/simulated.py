@@ -14,7 +14,7 @@ from chaos.cache.site import KINDS, PORT, Site
 from chaos.clocks import WrongClocks, draw_clocks
 from chaos.frame import Streams, Violated
 from chaos.lb.simulated import balancer_on
-from chaos.simulated import Stage, meet_all
+from chaos.simulated import Harness, meet_all
 from lb.cache.store import Store
 from lb.server import Server
 from simulation.world import Host, World
@@ -22,8 +22,8 @@ from simulation.world import Host, World
 UNTIL_S = 300.0
 
 
-class SimulatedStage(Stage):
-    """Each cache and the site on a host of its own.  It implements `scenario.Stage`."""
+class SimulatedHarness(Harness):
+    """Each cache and the site on a host of its own.  It implements `scenario.Harness`."""
 
     port = PORT
 
@@ -131,11 +131,11 @@ async def cache_run(world: World, plan: Plan) -> None:
         drawn, loss=0.0, latency_mean_s=min(drawn.latency_mean_s, 0.001), window_bytes=max(drawn.window_bytes, 16_000)
     )
     site = Site(pages_of(plan, world.random("pages")), world.random("site"))
-    stage = SimulatedStage(world, plan, site)
+    harness = SimulatedHarness(world, plan, site)
     await asyncio.sleep(0.1)
-    await Run(stage, plan, site, world.random("scenario"), world.note, stage.sleeps).run()
+    await Run(harness, plan, site, world.random("scenario"), world.note, harness.sleeps).run()
     await asyncio.sleep(5)
-    for server in stage.servers.values():
+    for server in harness.servers.values():
         check_memory(store_of(server), is_idle=True)
     for what, kinds in ("fault", FAULTS), ("operator", OPERATIONS):
         meet_all(world, what, [event for event in plan.events if event in kinds], kinds)

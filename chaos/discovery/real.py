@@ -19,7 +19,7 @@ from tooling.processes.redis import mini_redis_command
 REGISTRY = "redis"
 
 
-class RealStage(RealNodes[str]):
+class RealHarness(RealNodes[str]):
     """Child processes, which `stack` stops.  Each backend has `mini lb register` beside it."""
 
     def __init__(self, stack: ExitStack, folder: Path, plan: Plan) -> None:
@@ -65,10 +65,10 @@ async def play(
 ) -> Report:
     """Start the processes, and run the scenario."""
     with ExitStack() as stack:
-        stage = RealStage(stack, folder, plan)
+        harness = RealHarness(stack, folder, plan)
         note("lb, its registry and the backends are up")
-        report = await Run(stage, plan, random, quiet, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
-        if traceback := stage.children[BALANCER].log.read_text().partition("Traceback")[2]:
+        report = await Run(harness, plan, random, quiet, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
+        if traceback := harness.children[BALANCER].log.read_text().partition("Traceback")[2]:
             report.violations.append(f"the balancer has logged an exception{traceback[:2000]}")
         return report
 

@@ -60,7 +60,7 @@ class Plan:
     stops: str = "none"  # which hosts a simulation stops in order: ../restarts.py
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """The registry, the balancer and the backends, all running.  A backend and its heartbeats live and die together."""
 
     http: tuple[str, int]
@@ -108,10 +108,10 @@ class Run:
     """One run: a client, a watcher of the pool, and the faults."""
 
     def __init__(
-        self, stage: Stage, plan: Plan, random: Random, note: Note, rounds: Iterable[int] | None = None
+        self, harness: Harness, plan: Plan, random: Random, note: Note, rounds: Iterable[int] | None = None
     ) -> None:
         self._numbers = range(plan.rounds) if rounds is None else rounds
-        self._stage = stage
+        self._harness = harness
         self._plan = plan
         self._random = random
         self._note = note
@@ -148,9 +148,9 @@ class Run:
             timeline.reaction("all backends are in the pool again")
 
     async def _round(self, kind: str, victim: str) -> None:
-        act = self._stage.act
+        act = self._harness.act
         lease_s = self._plan.lease_s
-        first_node = self._stage.registry_nodes[0]
+        first_node = self._harness.registry_nodes[0]
         if kind in OUTAGES:
             await self._outage(kind, victim)
         elif kind == "kill backend":
@@ -162,7 +162,7 @@ class Run:
         elif kind == "kill registry node":
             await act("kill", first_node)
             await self._served_for(2 * (lease_s + NOTICE_S), kind)
-            if len(self._stage.registry_nodes) >= 3:  # the other nodes go on without it
+            if len(self._harness.registry_nodes) >= 3:  # the other nodes go on without it
                 await self._end("kill", victim)
                 await self._removed_and_restarted(victim, 2 * lease_s, self._now())
             await act("start", first_node)
@@ -179,15 +179,15 @@ class Run:
     async def _outage(self, kind: str, victim: str) -> None:
         """Let the registry fail for longer than a lease, and let a backend die meanwhile."""
         begin, end = OUTAGES[kind]
-        for node in self._stage.registry_nodes:
-            await self._stage.act(begin, node)
+        for node in self._harness.registry_nodes:
+            await self._harness.act(begin, node)
         await self._end("kill", victim)
         self._protected[victim] = "while the registry was down, or within two leases after"
         await self._served_for(self._plan.lease_s + NOTICE_S, kind)
         timeline.reaction("lb goes on serving without its registry")
         returning_at = self._now()
-        for node in self._stage.registry_nodes:
-            await self._stage.act(end, node)
+        for node in self._harness.registry_nodes:
+            await self._harness.act(end, node)
         await self._until("the registry is back", lambda: self._registry_is_back, 30)
         back_at = self._now()
         await asyncio.sleep(returning_at + 2 * self._plan.lease_s * (1 - self._plan.drift) - LOOK_S - back_at)
@@ -200,7 +200,7 @@ class Run:
     async def _end(self, action: str, victim: str) -> None:
         del self._protected[victim]
         self._alive.remove(victim)
-        await self._stage.act(action, victim)
+        await self._harness.act(action, victim)
 
     async def _removed_and_restarted(self, victim: str, seconds: float, since: float) -> None:
         await self._until(f"{victim} is removed", lambda: victim not in self._listed, since + seconds - self._now())
@@ -209,7 +209,7 @@ class Run:
         await asyncio.sleep(NOTICE_S)
         if victim in self._listed:
             raise Violated(f"{victim} has come back into the pool, although it is dead")
-        await self._stage.act("start", victim)
+        await self._harness.act("start", victim)
 
     # The checks
 
@@ -236,9 +236,9 @@ class Run:
     async def _watch(self) -> None:
         """Keep looking at the pool.  Raises Violated if a backend is missing that must be there."""
         while True:
-            (pool,) = (await self._stage.status())["pools"]
+            (pool,) = (await self._harness.status())["pools"]
             addresses = {backend["address"] for backend in pool["backends"]}
-            self._listed = {name for name, address in self._stage.addresses.items() if address in addresses}
+            self._listed = {name for name, address in self._harness.addresses.items() if address in addresses}
             self._registry_is_back = pool["registry_error"] is None
             for name in sorted(self._protected.keys() - self._listed):
                 removed = f"was removed {self._protected[name]}"
@@ -251,7 +251,7 @@ class Run:
         while True:
             survivors = set(self._alive)
             try:
-                reader, writer = await asyncio.open_connection(*self._stage.http)
+                reader, writer = await asyncio.open_connection(*self._harness.http)
                 with closing(writer):
                     writer.writelines(message("GET /health HTTP/1.1", {"host": "shop"}, b"", chunked=False))
                     (_, status, *_), fields = await read_head(reader)

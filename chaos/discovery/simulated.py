@@ -20,7 +20,7 @@ from chaos.lb.simulated import balancer_on
 from chaos.lb.wire import BROKEN, message, read_head
 from chaos.redis.host import PORT, miniredis
 from chaos.restarts import draw_stops, groups_of, restart_in_order, until_sigterm
-from chaos.simulated import STORE, Stage, meet_all
+from chaos.simulated import STORE, Harness, meet_all
 from chaos.violations import join_violations
 from lb.admin.status import status_of
 from lb.config.values import registry_url
@@ -34,8 +34,8 @@ COMMANDS = {"fill": b"CONFIG SET maxmemory 1", "free": b"CONFIG SET maxmemory 0"
 PERSISTENCE = {"none": ("--save", ""), "aof": ("--appendonly", "yes", "--save", ""), "rdb": ("--save", "2 1")}
 
 
-class SimulatedStage(Stage):
-    """The registry, the balancer and each backend on hosts of their own.  It implements `scenario.Stage`."""
+class SimulatedHarness(Harness):
+    """The registry, the balancer and each backend on hosts of their own.  It implements `scenario.Harness`."""
 
     http = (BALANCER, 80)
 
@@ -108,12 +108,12 @@ class SimulatedStage(Stage):
 class SimulatedRun(Run):
     """A run with wrong clocks beside its faults, and with orderly stops after them."""
 
-    _stage: SimulatedStage
+    _harness: SimulatedHarness
 
     async def _rounds(self) -> None:
         plan = self._plan
-        world = self._stage.world
-        servers = (BALANCER, *self._stage.registry_nodes)
+        world = self._harness.world
+        servers = (BALANCER, *self._harness.registry_nodes)
         if plan.clocks == "sleep":  # the rounds measure times, and a backend that sleeps is rightly removed
             await super()._rounds()
             with WrongClocks(world, "sleep", lambda: servers, (0.3, 2 * plan.lease_s)).going_wrong():
@@ -133,7 +133,7 @@ class SimulatedRun(Run):
             self._alive = set()  # nobody listens for requests
             if len(names) > 1:
                 self._protected = {}  # the new balancer may start before its registry
-        await restart_in_order(self._stage.world, names)
+        await restart_in_order(self._harness.world, names)
         await asyncio.sleep(NOTICE_S)
         await self._until("the registry is back", lambda: self._registry_is_back, 30)
         if BALANCER in names:
@@ -168,11 +168,11 @@ async def discovery_run(world: World, plan: Plan, persistence: str = "none") -> 
     # The network and the disks stay quick, since the checker accepts a timeout only where the nemesis has caused one.
     drawn = world.network.options
     world.network.options = replace(drawn, loss=0.0, split=0.02, latency_mean_s=min(drawn.latency_mean_s, 0.002))
-    stage = SimulatedStage(world, plan, persistence)
-    for disk in (world.host(node).disk for node in stage.registry_nodes):
+    harness = SimulatedHarness(world, plan, persistence)
+    for disk in (world.host(node).disk for node in harness.registry_nodes):
         disk.options.fsync_s = min(disk.options.fsync_s, (0.0005, 0.01))
     await asyncio.sleep(0.1)
-    report = await SimulatedRun(stage, plan, world.random("scenario"), world.note).run()
+    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     for what, kinds in ("fault", FAULTS), ("operator", OPERATIONS):
         meet_all(world, what, [kind for kind in report.happened if kind in kinds], kinds)
     if report.violations:

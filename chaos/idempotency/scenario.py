@@ -80,7 +80,7 @@ class LedgerEntry(NamedTuple):
         return f"{self.order} at {self.at:.3f} s, by worker-{self.worker} (attempt {self.attempt}, fence {self.fence})"
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """What the nemesis can do, and what the checker may see.
 
     ledger           every execution, in order
@@ -187,8 +187,8 @@ class Report(frame.Report):
 class Run:
     """One run."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.stage = stage
+    def __init__(self, harness: Harness, plan: Plan, random: Random, note: Note = quiet) -> None:
+        self.harness = harness
         self.plan = plan
         self.note = note
         self.report = Report()
@@ -207,7 +207,7 @@ class Run:
         try:
             if self.plan.store_after_s:
                 await asyncio.sleep(self.plan.store_after_s)
-                await self.stage.start(None)
+                await self.harness.start(None)
             await self._disturb()
             async with asyncio.timeout(self.plan.timeout_s):
                 await asyncio.gather(*actors)
@@ -229,7 +229,7 @@ class Run:
 
     async def _nemesis(self, random: Random) -> None:
         plan = self.plan
-        stage = self.stage
+        harness = self.harness
         for turn in range(1, plan.rounds + 1):
             fault = await next_fault(random, plan.faults, plan.calm_s, self.report.faults)
             worker = None if fault in STORE_FAULTS else random.randrange(plan.workers)
@@ -237,15 +237,15 @@ class Run:
             seconds = random.uniform(*plan.fault_s)
             end: Action
             if fault.startswith(("kill", "power")):
-                await (stage.kill if fault.startswith("kill") else stage.power_failure)(worker)
-                end = partial(stage.start, worker)
+                await (harness.kill if fault.startswith("kill") else harness.power_failure)(worker)
+                end = partial(harness.start, worker)
             elif fault.startswith("pause"):
-                await stage.pause(worker)
-                end = partial(stage.resume, worker)
+                await harness.pause(worker)
+                end = partial(harness.resume, worker)
             else:
                 assert worker is not None
-                await stage.cut(worker)
-                end = stage.heal
+                await harness.cut(worker)
+                end = harness.heal
             await asyncio.sleep(seconds)
             if plan.demands_progress and turn == plan.rounds:
                 await self._demand_progress(fault, worker)
@@ -263,7 +263,7 @@ class Run:
             async with asyncio.timeout(plan.timeout_s):
                 for number in count():
                     with suppress(*LOST):
-                        streams = await self.stage.connect(workers[0])
+                        streams = await self.harness.connect(workers[0])
                         if (await ask(streams, f"new-{number}", b"newcomer", b"a book")).status == 201:
                             return
                     await asyncio.sleep(AGAIN_S[1])
@@ -279,13 +279,13 @@ class Run:
             if operation == "flush scripts":
                 with suppress(TimeoutError):  # a store that loses its power meanwhile never replies
                     async with asyncio.timeout(self.plan.request_s):
-                        await self.stage.flush_scripts()
+                        await self.harness.flush_scripts()
             elif operation == "add worker":
-                await self.stage.start(added)
+                await self.harness.start(added)
                 self._workers += 1
             else:
                 self._workers -= 1
-                await self.stage.stop(added)
+                await self.harness.stop(added)
             self.report.operations.append(operation)
 
     # The shoppers
@@ -310,7 +310,7 @@ class Run:
         """Send the order to one worker, and return whether the shopper is done with it."""
         try:
             async with asyncio.timeout(self.plan.request_s):
-                streams = await self.stage.connect(random.randrange(self._workers))
+                streams = await self.harness.connect(random.randrange(self._workers))
                 boundary = b"%016x" % random.getrandbits(64)
                 response = await ask(streams, key, owner_of(key), b"book of " + key.encode(), boundary)
         except LOST:
@@ -331,17 +331,17 @@ class Run:
 
     def _check(self) -> None:
         executions: dict[str, list[LedgerEntry]] = {}
-        for execution in self.stage.ledger:
+        for execution in self.harness.ledger:
             executions.setdefault(execution.key, []).append(execution)
         for key, responses in self.told.items():
-            plan = replace(self.plan, faults=("a late reply",)) if self.stage.was_delayed(key) else self.plan
+            plan = replace(self.plan, faults=("a late reply",)) if self.harness.was_delayed(key) else self.plan
             for text in violations(plan, key, executions.get(key, []), responses):
                 lines = [f"the key {text}" if text.startswith(key) else text, *map(str, executions.get(key, []))]
                 self.report.violations.append("\n    ".join([*lines, f"responses: {', '.join(map(str, responses))}"]))
         report = self.report
-        report.deeds = len(self.stage.ledger)
+        report.deeds = len(self.harness.ledger)
         report.executed_twice = sum(len(done) > 1 for done in executions.values())
-        report.successions = sum(execution.attempt > 1 for execution in self.stage.ledger)
+        report.successions = sum(execution.attempt > 1 for execution in self.harness.ledger)
         report.nobody_knows = sum(any(response.status == 409 for response in told) for told in self.told.values())
 
 
@@ -397,6 +397,6 @@ async def ask(streams: Streams, key: str, who: bytes, order: bytes, boundary: by
             await writer.wait_closed()
 
 
-async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
+async def run(harness: Harness, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the guarantees were kept."""
-    return await Run(stage, plan, random, note).run()
+    return await Run(harness, plan, random, note).run()

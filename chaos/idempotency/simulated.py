@@ -40,8 +40,8 @@ DRAIN_S = 60.0
 logging.getLogger("ratelimit.idempotency").addHandler(logging.NullHandler())  # stores are lost all the time here
 
 
-class SimulatedStage(Workers):
-    """Implements `chaos.idempotency.scenario.Stage` on simulated hosts."""
+class SimulatedHarness(Workers):
+    """Implements `chaos.idempotency.scenario.Harness` on simulated hosts."""
 
     port = PORT
     prefix = "worker-"
@@ -169,11 +169,11 @@ async def worker(number: int, host: Host, plan: scenario.Plan, ledger: Ledger, d
 class SimulatedRun(scenario.Run):
     """A run with graceful shutdowns before its faults, and with wrong clocks beside both."""
 
-    stage: SimulatedStage
+    harness: SimulatedHarness
 
     async def _disturb(self) -> None:
         plan = self.plan
-        world = self.stage.world
+        world = self.harness.world
         workers = [name_of(each) for each in range(plan.workers)]
         victims = {"offset": workers, "offset of the store": [STORE]}.get(plan.clocks, [*workers, STORE])
         with WrongClocks(world, plan.clocks.removesuffix(" of the store"), lambda: victims).going_wrong():
@@ -196,13 +196,13 @@ async def idempotency_run(world: World, store: Software, plan: scenario.Plan, ve
 
     software: dict[int | None, Software] = {None: store}
     software |= {number: partial(node, number) for number in range(plan.workers + 1)}  # the operator adds the last
-    stage = SimulatedStage(world, software, ledger)
+    harness = SimulatedHarness(world, software, ledger)
     if plan.defaults:
-        stage.bring_store_near()
+        harness.bring_store_near()
     for each in (None, *range(plan.workers)):
         if each is not None or not plan.store_after_s:
-            await stage.start(each)
-    report = await SimulatedRun(stage, plan, world.random("scenario"), world.note).run()
+            await harness.start(each)
+    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     world.note(f"{report}")
     meet_all(world, "fault", report.faults, scenario.WORKER_FAULTS + scenario.STORE_FAULTS)
     meet_all(world, "operator", report.operations, scenario.OPERATIONS)

@@ -42,7 +42,7 @@ class Cluster(BaseCluster, Protocol):
         """
 
     def controller(self) -> int | None:
-        """Return the active controller, if the stage knows one."""
+        """Return the active controller, if the harness knows one."""
 
     def all_in_sync(self) -> bool:
         """Return whether every broker runs, and is in the ISR of every partition."""

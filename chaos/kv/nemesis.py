@@ -46,7 +46,7 @@ MEMBERS_MIN = 2
 BETWEEN_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """A cluster of simulated or real nodes."""
 
     def address_of(self, name: str) -> tuple[str, int]:
@@ -74,7 +74,7 @@ class Nemesis:
 
     def __init__(
         self,
-        stage: Stage,
+        harness: Harness,
         members: list[str],
         random: Random,
         syncs_always: bool,
@@ -86,7 +86,7 @@ class Nemesis:
         self.happened = set[str]()
         self.properties = 0
         self._refused = {"remove"} if n == 1 else set()  # other buckets keep this N, so a removal would need --force
-        self._stage = stage
+        self._harness = harness
         self._members = members
         self._random = random
         self._note = note
@@ -137,9 +137,9 @@ class Nemesis:
         self._note(self.log[-1])
 
     async def _for_a_while(self, do: str, undo: str, seconds: float, name: str) -> None:
-        await self._stage.act(do, name)
+        await self._harness.act(do, name)
         await asyncio.sleep(seconds)
-        await self._stage.act(undo, name)
+        await self._harness.act(undo, name)
 
     async def _maybe_crash_one_of(self, names: Sequence[str], seconds: float) -> None:
         """If faults are combined, perhaps crash one of these nodes now."""
@@ -162,10 +162,10 @@ class Nemesis:
         await self._for_a_while("pause", "resume", seconds, name)
 
     async def disk_full(self, seconds: float, name: str) -> None:
-        await self._stage.act("fill_disk", name)
+        await self._harness.act("fill_disk", name)
         await asyncio.sleep(seconds)
         await self._maybe_crash_one_of([name], seconds / 4)
-        await self._stage.act("free_disk", name)
+        await self._harness.act("free_disk", name)
 
     async def bad_reads(self, seconds: tuple[float, float]) -> None:
         """Let one disk answer each read with EIO for a while, or all, as if they were one.  That excuses no loss."""
@@ -193,16 +193,16 @@ class Nemesis:
 
     async def clock_jump(self, seconds: float) -> None:
         for name in list(self._members):
-            await self._stage.act("jump_clock", name)
+            await self._harness.act("jump_clock", name)
 
     # The network
 
     async def _cut_for(self, seconds: float, paths: Sequence[tuple[str, str]]) -> None:
         for path in paths:
-            self._stage.cut(*path)
+            self._harness.cut(*path)
         await asyncio.sleep(seconds)
         for path in paths:
-            self._stage.heal(*path)
+            self._harness.heal(*path)
 
     async def partition(self, seconds: float) -> None:
         members = self._members
@@ -229,14 +229,14 @@ class Nemesis:
     async def join(self, seconds: float) -> None:
         self._members.append(name := next(self._new_names))
         self._unfit_to_leave.append(name)
-        await self._stage.act("start", name)
+        await self._harness.act("start", name)
         await self._maybe_crash_one_of(self._members, seconds / 4)
         await asyncio.sleep(seconds / 2)
 
     async def leave(self, seconds: float) -> None:
         name = self._random.choice([name for name in self._members if name not in self._unfit_to_leave])
         self._members.remove(name)
-        await self._stage.act("leave", name)
+        await self._harness.act("leave", name)
         await self._maybe_crash_one_of([name, *self._members], seconds / 4)
         await asyncio.sleep(seconds / 2)
 
@@ -264,7 +264,7 @@ class Nemesis:
         crash = "kill" if "power_loss" in self._destructive else "power_loss"
 
         async def on_all(action: str) -> None:
-            await asyncio.gather(*(self._stage.act(action, name) for name in self._members))
+            await asyncio.gather(*(self._harness.act(action, name) for name in self._members))
 
         await asyncio.sleep(1.0)
         if when == "after a failed fsync" and crash == "power_loss":
@@ -282,12 +282,12 @@ class Nemesis:
         await on_all("start")
 
     async def set_properties(self, seconds: float) -> None:
-        await self._stage.act("set_properties", "")
+        await self._harness.act("set_properties", "")
         self.properties += 1
         await self._maybe_crash_one_of(self._members, seconds / 4)
 
     async def change_n_val(self, n: int) -> None:
         """Change the bucket's N.  Reads may miss keys until the cluster has converged, so no client may be at work."""
         self.record("change_n_val", f"to {n}")
-        await self._stage.act("change_n_val", str(n))
+        await self._harness.act("change_n_val", str(n))
         self.n = n

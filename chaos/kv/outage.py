@@ -18,7 +18,7 @@ from random import Random
 from chaos.frame import Violated
 from chaos.kv.checker import SLOPPY
 from chaos.kv.clients import UNSEEN, Asked, Count, Seen, Workload
-from chaos.kv.nemesis import Nemesis, Stage
+from chaos.kv.nemesis import Harness, Nemesis
 
 OUTAGES = {
     "crash": ("kill", "start"),
@@ -41,14 +41,14 @@ class Outage:
 
     def __init__(
         self,
-        stage: Stage,
+        harness: Harness,
         nemesis: Nemesis,
         workload: Workload,
         members: Sequence[str],
         random: Random,
         owners_of: OwnersOf,
     ) -> None:
-        self._stage = stage
+        self._harness = harness
         self._nemesis = nemesis
         self._workload = workload
         self._random = random
@@ -58,7 +58,7 @@ class Outage:
     async def play(self, kind: str) -> None:
         """Let some nodes fail, send requests, and end the outage.  Raises Violated."""
         members = self._members
-        stage = self._stage
+        harness = self._harness
         if len(members) == 1:  # a single node can survive nothing else
             kind = "disk_full"
         victims = self._random.sample(members, self._random.randint(1, max(len(members) - 1, 1)))
@@ -66,10 +66,10 @@ class Outage:
         paths = [*product(victims, others), *product(others, victims)] if kind == "partition" else []
         self._nemesis.record(kind, *victims, "as an outage")
         for path in paths:
-            stage.cut(*path)
+            harness.cut(*path)
         if OUTAGES[kind]:
             for name in victims:
-                await stage.act(OUTAGES[kind][0], name)
+                await harness.act(OUTAGES[kind][0], name)
 
         # Both sides of a partition go on.  A node with a full disk still serves reads.
         for _ in range(REQUESTS):
@@ -84,10 +84,10 @@ class Outage:
             self._random.setstate(state)
 
         for path in paths:
-            stage.heal(*path)
+            harness.heal(*path)
         if OUTAGES[kind]:
             for name in victims:
-                await stage.act(OUTAGES[kind][1], name)
+                await harness.act(OUTAGES[kind][1], name)
 
     async def _try_read(self, nodes: Sequence[str]) -> None:
         workload = self._workload

@@ -25,8 +25,8 @@ AIMED_WRITES = 12
 """A node coordinates only the keys that it owns, which are three of five."""
 
 
-class RealStage(RealNodes[str]):
-    """A cluster of processes, and the relays through which they dial each other.  It implements `nemesis.Stage`."""
+class RealHarness(RealNodes[str]):
+    """A cluster of processes, and the relays through which they dial each other.  It implements `nemesis.Harness`."""
 
     def __init__(self, cluster: Cluster, relays: dict[tuple[str, str], Relay]) -> None:
         super().__init__(cluster.children, silent=True)
@@ -58,10 +58,10 @@ class RealStage(RealNodes[str]):
 class RealRun(Run):
     """A run with these `rounds`, on nodes that are named as in the lab."""
 
-    _stage: RealStage
+    _harness: RealHarness
 
-    def __init__(self, stage: RealStage, plan: Plan, random: Random, rounds: Iterable[int]) -> None:
-        super().__init__(stage, plan, random, quiet, names=stage.children)
+    def __init__(self, harness: RealHarness, plan: Plan, random: Random, rounds: Iterable[int]) -> None:
+        super().__init__(harness, plan, random, quiet, names=harness.children)
         self._numbers = rounds
 
     def _rounds(self) -> Iterable[int]:
@@ -69,7 +69,7 @@ class RealRun(Run):
 
     async def _why_not_converged(self, without_tombstones: bool) -> str | None:
         """Return a reason as `Run` does.  Raises Violated if a node has exited, since the faults have all ended."""
-        for name, child in self._stage.children.items():
+        for name, child in self._harness.children.items():
             if not child.running:
                 raise Violated(f"{name} ended by itself, exit code {child.exit_code}\n{child.last_lines()}")
         return await super()._why_not_converged(without_tombstones)
@@ -115,7 +115,7 @@ class ShortRun(RealRun):
         """
         workload = self._workload
         self._nemesis.record(AIMED, victim)
-        relays = [relay for pair, (relay,) in self._stage.links.items() if victim in pair]
+        relays = [relay for pair, (relay,) in self._harness.links.items() if victim in pair]
         timeline.fault(f"replication is held back for {victim}, which coordinates new writes")
         for relay in relays:
             relay.hold()
@@ -125,13 +125,13 @@ class ShortRun(RealRun):
             f"{victim} acknowledges {outcomes.count(True)} of {len(keys)} writes that it cannot replicate"
         )
 
-        self._stage.kill(victim)
+        self._harness.kill(victim)
         for relay in relays:
             drop_held(relay)
         await asyncio.sleep(self._random.uniform(*self._plan.seconds))
         timeline.step(f"the keys of these writes are read while {victim} is down")
         await asyncio.gather(*(workload.read(key, STRICT) for key in keys))
-        await self._stage.act("start", victim)
+        await self._harness.act("start", victim)
 
 
 async def play(
@@ -147,14 +147,14 @@ async def play(
                 relay = relays[source, target] = await stack.enter_async_context(Relay(cluster.ports[target].peer))
                 cluster.children[source].command += ["--dial", f"{target}={relay.port}"]
         stack.push(cluster)
-        stage = RealStage(cluster, relays)
-        await asyncio.gather(*(stage.act("start", name) for name in names))
+        harness = RealHarness(cluster, relays)
+        await asyncio.gather(*(harness.act("start", name) for name in names))
         await asyncio.to_thread(cluster.wait_formed)
         note(f"five nodes form a ring, with N={plan.n_val}; clients write, read and delete")
-        stack.push_async_callback(cancel, [asyncio.create_task(observe(stage, names))])
+        stack.push_async_callback(cancel, [asyncio.create_task(observe(harness, names))])
         kind = ShortRun if AIMED in plan.faults else RealRun
         try:
-            report = await kind(stage, plan, random, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
+            report = await kind(harness, plan, random, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
         except ReplyError as error:
             raise Violated(f"a node has answered a valid request with {error}") from error
     report.violations += cluster.tracebacks()

@@ -4,19 +4,19 @@ import asyncio
 from collections.abc import Mapping, Sequence
 
 from chaos import timeline
-from chaos.kv.nemesis import Stage
+from chaos.kv.nemesis import Harness
 from tooling.plurals import listed
 
 LOOK_S = 0.4
 
 
-async def observe(stage: Stage, names: Sequence[str]) -> None:
+async def observe(harness: Harness, names: Sequence[str]) -> None:
     """Tell each change, until the task is cancelled."""
     last_view = agreed_view(names, dict.fromkeys(names, names))
     had_hints = False
     while True:
         await asyncio.sleep(LOOK_S)
-        answers = await asyncio.gather(*map(stage.stats, names))
+        answers = await asyncio.gather(*map(harness.stats, names))
         stats = {name: answer for name, answer in zip(names, answers, strict=True) if answer}
 
         view = agreed_view(names, {name: each["up"] for name, each in stats.items()})

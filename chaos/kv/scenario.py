@@ -23,7 +23,7 @@ from chaos.frame import Layout, Note, Violated
 from chaos.kv import overwrites
 from chaos.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, anomalies_of, lost_values
 from chaos.kv.clients import USUAL, Asked, Workload
-from chaos.kv.nemesis import Nemesis, Stage
+from chaos.kv.nemesis import Harness, Nemesis
 from chaos.kv.outage import Outage, OwnersOf
 from chaos.losses import Harm, Losses
 from chaos.summary import Summary
@@ -149,11 +149,11 @@ class Decided(Exception):
 
 
 class Run:
-    """One run of a plan on a stage whose nodes have been started.  An outage needs `owners_of`."""
+    """One run of a plan on a harness whose nodes have been started.  An outage needs `owners_of`."""
 
     def __init__(
         self,
-        stage: Stage,
+        harness: Harness,
         plan: Plan,
         random: Random,
         note: Note,
@@ -163,7 +163,7 @@ class Run:
     ) -> None:
         self._owners_of = owners_of
         self._wrong_clocks = wrong_clocks
-        self._stage = stage
+        self._harness = harness
         self._plan = plan
         self._random = random
         self._note = note
@@ -171,10 +171,10 @@ class Run:
         self._now = asyncio.get_running_loop().time
         syncs_always = plan.sync == "always"
         self._nemesis = Nemesis(
-            stage, self._members, Random(random.random()), syncs_always, note, plan.n_val, plan.combined
+            harness, self._members, Random(random.random()), syncs_always, note, plan.n_val, plan.combined
         )
         self._workload = Workload(
-            stage.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.timeout_s, plan.usual
+            harness.address_of, self._members, random, plan.hot_keys, plan.quorums, plan.timeout_s, plan.usual
         )
         self._report = Report(faults=self._nemesis.log, happened=self._nemesis.happened)
 
@@ -195,7 +195,7 @@ class Run:
                     await self._converge()
             if self._plan.outage:
                 assert self._owners_of is not None
-                outage = Outage(self._stage, self._nemesis, workload, self._members, self._random, self._owners_of)
+                outage = Outage(self._harness, self._nemesis, workload, self._members, self._random, self._owners_of)
                 await outage.play(self._plan.outage)
                 await self._converge()
             if self._plan.restart != "none":
@@ -297,7 +297,7 @@ class Run:
         wanted |= {"hints": 0, "refilling": False} | ({"tombstones": 0} if without_tombstones else {})
         seen: dict[str, dict[str, Any]] = {}
         for name in self._members:
-            if (stats := await self._stage.stats(name)) is None:
+            if (stats := await self._harness.stats(name)) is None:
                 return f"{name} does not answer"
             if wrong := {figure: stats[figure] for figure, value in wanted.items() if stats[figure] != value}:
                 figures = listed(f"`{figure}`" for figure in wrong)

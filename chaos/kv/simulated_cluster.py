@@ -1,4 +1,4 @@
-"""Nodes of the key-value store on simulated hosts: the stage of `mini simulate kv`, of `mini learn`, and of tests."""
+"""Nodes of the key-value store on simulated hosts: the harness of `mini simulate kv`, of `mini learn`, and of tests."""
 
 import asyncio
 import logging
@@ -10,7 +10,7 @@ from typing import Any
 from chaos.frame import Violated, wait_until
 from chaos.midway import crash_midway
 from chaos.redis.wire import Client
-from chaos.simulated import Stage
+from chaos.simulated import Harness
 from kvstore.cluster.buckets import Quorum
 from kvstore.errors import KvError, PreconditionFailed
 from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
@@ -34,7 +34,7 @@ DAY_MS = 86_400_000
 BUCKET = prefix_of(DEFAULT_TYPE, b"redis")
 
 
-class SimulatedCluster(Stage):
+class SimulatedCluster(Harness):
     """A node on each host of `names`, and on every host that is started later.  `on_start` gets each new Node."""
 
     port = RESP_PORT
@@ -50,7 +50,7 @@ class SimulatedCluster(Stage):
         self.seeds = list(names)
         self.options = options
         self._on_start = on_start
-        self._random = world.random("stage")
+        self._random = world.random("harness")
         self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()

@@ -18,8 +18,8 @@ from tooling.processes.child import our_program
 from tooling.processes.lb import accepts, admin_call, distinct_ports, mini_lb_command, running
 
 
-class RealStage(RealNodes[str]):
-    """The balancer and its backends as child processes, which `stack` stops.  It implements `scenario.Stage`."""
+class RealHarness(RealNodes[str]):
+    """The balancer and its backends as child processes, which `stack` stops.  It implements `scenario.Harness`."""
 
     def __init__(self, stack: ExitStack, folder: Path, plan: Plan) -> None:
         super().__init__({})
@@ -66,8 +66,8 @@ class RealStage(RealNodes[str]):
 class RealRun(Run):
     """A run with these `rounds`."""
 
-    def __init__(self, stage: RealStage, plan: Plan, random: Random, rounds: Iterable[int]) -> None:
-        super().__init__(stage, plan, random, quiet)
+    def __init__(self, harness: RealHarness, plan: Plan, random: Random, rounds: Iterable[int]) -> None:
+        super().__init__(harness, plan, random, quiet)
         self._numbers = rounds
 
     async def _rounds(self) -> None:
@@ -98,7 +98,7 @@ class ShortRun(RealRun):
     def _is_broken(self) -> bool:
         """Return whether a call that has ended violates a guarantee.  Call this between rounds."""
         ended = [call for call in self.report.calls if call.ended]
-        return any(violations(ended, self._stage.reports(), self.report.faults))
+        return any(violations(ended, self._harness.reports(), self.report.faults))
 
     async def _kill(self, fault: Fault, watched: str) -> None:
         """Let a backend respond slowly, so that it dies with a request that must be retried, and one that must not."""
@@ -115,7 +115,7 @@ class ShortRun(RealRun):
 
     def _in_flight(self, backend: str, first: int) -> set[str]:
         """Return the methods of the unanswered calls that a backend has seen, from the call number `first` on."""
-        seen = set(self._stage.reports())
+        seen = set(self._harness.reports())
         unanswered = [call for call in self.report.calls[first:] if not call.ended]
         return {call.method for call in unanswered if f"seen {call.number} {backend}" in seen}
 
@@ -134,12 +134,12 @@ async def play(
 ) -> Report:
     """Start the backends and the balancer, and run the scenario."""
     with ExitStack() as stack:
-        stage = RealStage(stack, folder, plan)
+        harness = RealHarness(stack, folder, plan)
         algorithms = " or ".join(plan.algorithms).replace("_", " ")
         note(f"lb is up, and balances {plan.rate:g} HTTP requests a second by {algorithms}")
         kind = ShortRun if isinstance(plan, ShortPlan) else RealRun
-        report = await kind(stage, plan, random, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
-        if traceback := stage.balancer.log.read_text().partition("Traceback")[2]:
+        report = await kind(harness, plan, random, timeline.rounds_of(plan.rounds, rounds, seconds)).run()
+        if traceback := harness.balancer.log.read_text().partition("Traceback")[2]:
             report.violations.append(f"the balancer has logged an exception{traceback[:2000]}")
         return report
 

@@ -6,7 +6,7 @@ A round has one fault, one action of the operator or one misbehaving client (vis
 again.  So the checker (checker.py) knows which backends were healthy, and can be strict.  If the settings let requests reach
 a healthy backend, a fault lasts until one of them has been answered.
 
-A harness (`Stage`) provides the processes: simulated hosts in `mini simulate lb`, and real ones in `mini chaos lb`.
+A harness (`Harness`) provides the processes: simulated hosts in `mini simulate lb`, and real ones in `mini chaos lb`.
 """
 
 import asyncio
@@ -97,7 +97,7 @@ class Plan:
         return not fault.outage or (self.standby and not unnoticed)
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """The balancer and its backends, all running."""
 
     http: tuple[str, int]
@@ -162,16 +162,18 @@ class Report(frame.Report):
         }
 
 
-def lb_toml(stage: Stage, plan: Plan, algorithm: str, without: str = "") -> str:
+def lb_toml(harness: Harness, plan: Plan, algorithm: str, without: str = "") -> str:
     """Return the balancer's configuration: an HTTP and a TCP listener, each with a pool of all backends but `without`."""
     backends = ", ".join(
         f'{{ address = "{address}", weight = {2 if name == "a" and not plan.defaults else 1}, '
         f"standby = {str(name == STANDBY).lower()} }}"
-        for name, address in stage.addresses.items()
+        for name, address in harness.addresses.items()
         if name != without
     )
-    http = f'[[listeners]]\nlisten = "{stage.http[0]}:{stage.http[1]}"\npool = "web"' + "\nhttp2 = true" * plan.http2
-    tcp = f'[[listeners]]\nlisten = "{stage.tcp[0]}:{stage.tcp[1]}"\npool = "raw"\nmode = "tcp"'
+    http = (
+        f'[[listeners]]\nlisten = "{harness.http[0]}:{harness.http[1]}"\npool = "web"' + "\nhttp2 = true" * plan.http2
+    )
+    tcp = f'[[listeners]]\nlisten = "{harness.tcp[0]}:{harness.tcp[1]}"\npool = "raw"\nmode = "tcp"'
     web, raw = (f"[pools.{pool}]\nbackends = [{backends}]" for pool in ("web", "raw"))
     if plan.defaults:
         return "\n".join([http, tcp, web, raw])
@@ -194,13 +196,13 @@ def lb_toml(stage: Stage, plan: Plan, algorithm: str, without: str = "") -> str:
 class Run:
     """One run: the nemesis, and the checks of the balancer's own figures."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
-        self._stage = stage
+    def __init__(self, harness: Harness, plan: Plan, random: Random, note: Note) -> None:
+        self._harness = harness
         self._plan = plan
         self._random = random
         self._note = note
         self._now = asyncio.get_running_loop().time
-        self._clients = Clients(stage.http, stage.tcp, Random(random.random()), plan.large)
+        self._clients = Clients(harness.http, harness.tcp, Random(random.random()), plan.large)
         self._clients.http2 = plan.http2
         self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
         self._timeout_s = TIMEOUT_S + plan.defaults * DEFAULT_TIMEOUT_S
@@ -220,7 +222,7 @@ class Run:
             await self._until_idle()
         except Violated as violation:
             report.violations.append(str(violation))
-        report.violations += violations(report.calls, self._stage.reports(), report.faults)
+        report.violations += violations(report.calls, self._harness.reports(), report.faults)
         return report
 
     async def _rounds(self) -> None:
@@ -230,7 +232,7 @@ class Run:
 
     async def _round(self, kind: str) -> None:
         plan = self._plan
-        stage = self._stage
+        harness = self._harness
         victim = self._random.choice(plan.primaries)
         if kind == "remove" and plan.backends == (victim,):  # the balancer refuses a pool without backends
             kind = "disable"
@@ -248,10 +250,10 @@ class Run:
             self._clients.trouble = "none"
             timeline.repair(f"{lab_name(victim)} behaves again")
         elif kind in VISITS:
-            await Visitors(stage.http, stage.tcp, stage.status, plan.lag_s, plan.defaults).visit(kind)
+            await Visitors(harness.http, harness.tcp, harness.status, plan.lag_s, plan.defaults).visit(kind)
         elif kind == "flap":
             for action in ("kill", "start") * 3:
-                await stage.act(action, victim)
+                await harness.act(action, victim)
                 await asyncio.sleep(self._random.uniform(0.05, 1.5))
         elif kind in OPERATIONS:
             await (self._remove if kind == "remove" else self._take_out)(fault, victim)
@@ -283,9 +285,9 @@ class Run:
     # Faults
 
     async def _kill(self, fault: Fault, watched: str) -> None:
-        failures = self._row(await self._stage.status(), watched)["failures"]
+        failures = self._row(await self._harness.status(), watched)["failures"]
         for victim in fault.victims:
-            await self._stage.act("kill", victim)
+            await self._harness.act("kill", victim)
         if fault.masked:  # a refused connection can be retried, whatever its request is
             fault.harmless_at = self._now() + 0.2 + self._plan.lag_s
 
@@ -302,10 +304,10 @@ class Run:
         if any(call.backend == STANDBY and call.began > fault.began for call in self.report.calls):
             timeline.reaction(f"{lab_name(STANDBY)}, the standby, serves the clients")
         for victim in fault.victims:
-            await self._stage.act("start", victim)
+            await self._harness.act("start", victim)
 
     async def _silence(self, fault: Fault, victim: str) -> None:
-        await self._stage.act("pause" if fault.kind == "freeze" else "power_loss", victim)
+        await self._harness.act("pause" if fault.kind == "freeze" else "power_loss", victim)
         seconds = NOTICED_S + self._plan.lag_s
         if self._plan.defaults:  # there are no health checks that could notice it
             await self._reload_within(seconds)
@@ -317,16 +319,16 @@ class Run:
             timeline.reaction(f"{lab_name(victim)} has failed its health checks, and lb marks it as down")
             await self._gets_nothing(victim, "a silent backend")
         await self._demand_progress(fault)
-        await self._stage.act("resume" if fault.kind == "freeze" else "start", victim)
+        await self._harness.act("resume" if fault.kind == "freeze" else "start", victim)
 
     # The operator
 
     async def _take_out(self, fault: Fault, victim: str) -> None:
-        await self._stage.act(fault.kind, victim)
+        await self._harness.act(fault.kind, victim)
         self.report.operations.append(fault.kind)
         await self._gets_nothing(victim, "a drained backend" if fault.kind == "drain" else "a disabled backend")
         await self._demand_progress(fault)
-        await self._stage.act("enable", victim)
+        await self._harness.act("enable", victim)
 
     async def _remove(self, fault: Fault, victim: str) -> None:
         await self._reload("remove", without=victim)
@@ -344,7 +346,9 @@ class Run:
         await asyncio.sleep(seconds - first)
 
     async def _reload(self, operation: str, without: str = "") -> None:
-        await self._stage.reload(lb_toml(self._stage, self._plan, self._random.choice(self._plan.algorithms), without))
+        await self._harness.reload(
+            lb_toml(self._harness, self._plan, self._random.choice(self._plan.algorithms), without)
+        )
         self.report.operations.append(operation)
 
     # Checks
@@ -365,10 +369,10 @@ class Run:
 
     async def _gets_nothing(self, victim: str, what: str) -> None:
         name = lab_name(victim)
-        before = self._row(await self._stage.status(), victim)["requests"]
+        before = self._row(await self._harness.status(), victim)["requests"]
         noticed = Moment(self._now(), f"lb knows that it cannot use {name}")
         await self._reload_within(2.0)
-        more = self._row(await self._stage.status(), victim)["requests"] - before
+        more = self._row(await self._harness.status(), victim)["requests"] - before
         if more:
             text = f"{what} got new requests"
             found = Moment(self._now(), f"lb has sent it {count_of(more, 'more requests')}")
@@ -378,12 +382,12 @@ class Run:
     def _row(self, status: dict[str, Any], name: str) -> dict[str, Any]:
         """Return the figures of a backend in the HTTP pool, or in the TCP pool if only that one has clients."""
         rows: list[dict[str, Any]] = status["pools"][self._pool]["backends"]
-        return next(row for row in rows if row["address"] == self._stage.addresses[name])
+        return next(row for row in rows if row["address"] == self._harness.addresses[name])
 
     async def _until(self, what: str, holds: Callable[[dict[str, Any]], bool], seconds: float = 0) -> None:
         seconds = seconds or self._timeout_s
         deadline = self._now() + seconds
-        while not holds(status := await self._stage.status()):
+        while not holds(status := await self._harness.status()):
             if self._now() > deadline:
                 text = f"timed out after {seconds:g} s of waiting until {what}"
                 found = Moment(self._now(), f"the test has {text}")

@@ -21,7 +21,7 @@ from chaos.lb.grpc_calls import LB_TOML, GrpcRun
 from chaos.lb.invariants import Watcher
 from chaos.lb.visitors import Visitors
 from chaos.restarts import draw_stops, groups_of, stop_in_order, until_sigterm
-from chaos.simulated import Stage, meet_all
+from chaos.simulated import Harness, meet_all
 from chaos.violations import join_violations
 from lb.admin.site import MODES
 from lb.admin.status import status_of
@@ -70,7 +70,7 @@ def balancer_on(host: Host, content: Callable[[], str]) -> Server:
     return Server(settings, lambda: read_configuration(content(), files), machine, Background())
 
 
-class SimulatedStage(Stage):
+class SimulatedHarness(Harness):
     """The balancer on the host "lb", and each backend on a host of its name."""
 
     http = ("lb", 80)
@@ -117,11 +117,11 @@ class SimulatedStage(Stage):
 class SimulatedRun(scenario.Run):
     """A run with wrong clocks beside its faults, and with graceful shutdowns after them."""
 
-    _stage: SimulatedStage
+    _harness: SimulatedHarness
 
     async def _rounds(self) -> None:
         plan = self._plan
-        world = self._stage.world
+        world = self._harness.world
         clocks = WrongClocks(world, plan.clocks, lambda: ("lb", *plan.backends))
         if plan.clocks == "sleep":  # a sleeping backend is a failing one, and a round has only one fault
             self.report.faults.append(fault := Fault("sleep", plan.backends, self._now(), outage=True, masked=False))
@@ -138,7 +138,7 @@ class SimulatedRun(scenario.Run):
 
     async def _restart_balancer(self, backends: list[str]) -> None:
         """Stop the balancer under traffic, restart `backends` behind it, and start it again."""
-        world = self._stage.world
+        world = self._harness.world
         self._clients.expects_restart = True
         await asyncio.sleep(1)
         self.report.faults.append(fault := Fault("restart", (), self._now(), harmless_at=-1))
@@ -154,18 +154,18 @@ class SimulatedRun(scenario.Run):
 
     async def _restart_backend(self, name: str) -> None:
         """Drain a backend, restart it when it is idle, and enable it, as a deployment does."""
-        stage = self._stage
+        harness = self._harness
 
         def is_idle(status: dict[str, Any]) -> bool:
             rows = (row for pool in status["pools"] for row in pool["backends"])
-            return not any(row["active"] for row in rows if row["address"] == stage.addresses[name])
+            return not any(row["active"] for row in rows if row["address"] == harness.addresses[name])
 
         self.report.faults.append(fault := self._plan.fault("drain", name, self._now()))
-        await stage.act("drain", name)
+        await harness.act("drain", name)
         await self._until("a drained backend is idle", is_idle)
-        stage.world.restart(name)
+        harness.world.restart(name)
         await asyncio.sleep(0.1)
-        await stage.act("enable", name)
+        await harness.act("enable", name)
         await self._until_healed()
         fault.healed_at = self._now()
         fault.harmless_at = -1 if fault.masked else fault.healed_at
@@ -228,15 +228,15 @@ async def lb_run(world: World, plan: scenario.Plan) -> None:
     # Leftover bytes come with the end of their response: after the next request, no proxy could tell them from its response.
     if "leftover" in plan.faults:
         world.network.options = replace(world.network.options, split=0.0, window_bytes=2_000_000)
-    stage = SimulatedStage(world, plan)
+    harness = SimulatedHarness(world, plan)
     await asyncio.sleep(0.1)
-    report = await SimulatedRun(stage, plan, world.random("scenario"), world.note).run()
+    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     faults = [fault.kind for fault in report.faults if fault.kind not in OPERATIONS]
     meet_all(world, "fault", faults, [kind for kind in scenario.FAULTS if kind not in OPERATIONS])
     meet_all(world, "operator", report.operations, OPERATIONS)
-    if violations := stage.violations[:3] + report.violations[:10]:
+    if violations := harness.violations[:3] + report.violations[:10]:
         raise Violated(join_violations(violations))
-    await Visitors(stage.http, stage.tcp, stage.status, plan.lag_s, plan.defaults).unread_body()
+    await Visitors(harness.http, harness.tcp, harness.status, plan.lag_s, plan.defaults).unread_body()
 
 
 async def grpc_run(world: World) -> None:

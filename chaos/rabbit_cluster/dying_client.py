@@ -13,7 +13,7 @@ from chaos.rabbit.owners import PERSISTENT
 from chaos.rabbit.queues import count_ready
 from chaos.rabbit.wire import Client
 from chaos.rabbit_cluster.queues import QUORUM
-from chaos.rabbit_cluster.scenario import Stage
+from chaos.rabbit_cluster.scenario import Harness
 from chaos.violations import Severity, found_now
 
 JOBS = "jobs of a dying worker"
@@ -26,12 +26,12 @@ QUIET_S = 2.0
 """The commit has ended when the queues have not changed for this long."""
 
 
-async def check_dying_client(stage: Stage, random: Random, note: Note) -> None:
+async def check_dying_client(harness: Harness, random: Random, note: Note) -> None:
     """Let a worker die inside its commit.  Raises Violated if only a part of its transaction counts."""
     async with AsyncExitStack() as clients:
 
         async def connect() -> Client:
-            client = await Client.connected(partial(stage.connect, random.choice(stage.nodes)))
+            client = await Client.connected(partial(harness.connect, random.choice(harness.nodes)))
             clients.push_async_callback(client.hang_up)
             return client
 

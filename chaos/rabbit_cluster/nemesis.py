@@ -27,7 +27,7 @@ SLOWNESS = 20.0
 
 
 class Cluster(Nodes):
-    """Implements `scenario.Stage`, except for `leader`."""
+    """Implements `scenario.Harness`, except for `leader`."""
 
     port = PORT
 

@@ -33,8 +33,8 @@ class Nodes(RealNodes[str]):
         return "the Raft leader" if node == self.leader else "a follower"
 
 
-class RealStage:
-    """Implements `scenario.Stage` with child processes, which can be killed, frozen and partitioned."""
+class RealHarness:
+    """Implements `scenario.Harness` with child processes, which can be killed, frozen and partitioned."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -83,7 +83,7 @@ async def play(
         try:
             cluster.start(*cluster.names)
             await cluster.until_ready(*cluster.names)
-            run = Run(RealStage(cluster), plan, random, quiet)
+            run = Run(RealHarness(cluster), plan, random, quiet)
             run.history.wrong_deliveries = run.report.violations  # so the run goes on, and can find a graver loss
             if rounds or seconds:
                 run.rounds = timeline.rounds_of(0, rounds, seconds)

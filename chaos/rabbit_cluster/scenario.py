@@ -59,7 +59,7 @@ CHANGES = ("declare", "purge", "delete")
 CHANGED = "changed"
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """The nodes, which have the numbers 1, 2, 3 and so on.  A fault is a key of FAULTS."""
 
     nodes: Sequence[int]
@@ -111,13 +111,13 @@ class Report(scenario.Report):
 
 
 class Run(Workload):
-    """One run on a stage whose nodes have been started."""
+    """One run on a harness whose nodes have been started."""
 
     history: History
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note) -> None:
+    def __init__(self, harness: Harness, plan: Plan, random: Random, note: Note) -> None:
         super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.timeout_s)
-        self.stage = stage
+        self.harness = harness
         self.plan = plan
         self.note = note
         self.routes = plan.routes
@@ -127,8 +127,8 @@ class Run(Workload):
 
     async def join(self) -> tuple[Client, int]:
         """Return a new connection to a random node, and the number of that node."""
-        node = self._random.choice(self.stage.nodes)
-        return await Client.connected(partial(self.stage.connect, node)), node
+        node = self._random.choice(self.harness.nodes)
+        return await Client.connected(partial(self.harness.connect, node)), node
 
     async def run(self, storm: Action | None = None, fuzzers: Sequence[Fuzzer] = ()) -> Report:
         """Play the plan and then the `storm`, and return the report."""
@@ -151,7 +151,7 @@ class Run(Workload):
 
     async def _declared(self) -> bool:
         """Declare each classic queue through its home, and the quorum queues through the first node."""
-        for node in self.stage.nodes:
+        for node in self.harness.nodes:
             async with self._client_of(node) as client:
                 await declare(client, [queue for queue in self.queues if (queue.home or 1) == node])
         return True
@@ -188,7 +188,7 @@ class Run(Workload):
 
     async def _outage(self, fault: str, whom: str) -> None:
         """Cause one fault and end it, and check what the witnesses saw.  Raises Violated."""
-        nodes = self.stage.nodes
+        nodes = self.harness.nodes
         name = f"{whom} {FAULTS[fault]}"
         async with self._witnesses() as witnesses:
             self._old_leader = await self.until_stable()
@@ -196,7 +196,7 @@ class Run(Workload):
             self.note(f"fault: the {whom} is {FAULTS[fault]}, which is node {' and '.join(map(str, victims))}")
             self.report.faults[name] = self.report.faults.get(name, 0) + 1
             self.history.first_fault_at = min(self.history.first_fault_at, self.now())
-            await self.stage.strike(fault, victims)
+            await self.harness.strike(fault, victims)
             began = self.now()
             # Of the nodes that still run, those of a majority must go on, and the others must give up.
             struck, spared = ([each for each in witnesses if (each.node in victims) is it] for it in (True, False))
@@ -209,7 +209,7 @@ class Run(Workload):
                     await self._check_minority(side, began)
             if survivors:
                 await self._check_majority(survivors, [each for each in witnesses if each not in survivors], began)
-            await self.stage.mend(fault, victims)
+            await self.harness.mend(fault, victims)
             leader = await self.until_stable()
             timeline.reaction(f"all nodes serve again, and rabbit-{leader} is the leader")
             # Neither the fault nor its end may have disturbed the survivors.
@@ -225,13 +225,13 @@ class Run(Workload):
 
     async def _tell_election(self) -> None:
         """Name the new leader, if there is one.  It is told as a repair, so that the stories of this round name it too."""
-        leader = await self.stage.leader()
+        leader = await self.harness.leader()
         if leader not in (None, self._old_leader):
             timeline.repair(f"  the majority has elected rabbit-{leader} as its leader")
 
     def _choose(self, whom: str, leader: int) -> list[int]:
         """Return the nodes that one of VICTIMS stands for."""
-        nodes = self.stage.nodes
+        nodes = self.harness.nodes
         random = self._random
         followers = random.sample([node for node in nodes if node != leader], len(nodes) // 2)
         majority = random.sample(nodes, len(nodes) // 2 + 1)
@@ -248,7 +248,7 @@ class Run(Workload):
         async with AsyncExitStack() as stack:
             witnesses = []
             tasks = list[asyncio.Task[None]]()
-            for node in self.stage.nodes:
+            for node in self.harness.nodes:
                 first, second = [await stack.enter_async_context(self._client_of(node, None)) for _ in range(2)]
                 name = f"w{node}.{sum(self.report.faults.values()) + 1}"
                 witnesses.append(Witness(name, self, fork(self._random), node, (first, second)))
@@ -328,7 +328,7 @@ class Run(Workload):
 
     async def _flood(self) -> None:
         """Exceed the limit of the backlog, and restart a node.  Raises Violated unless all nodes block publishers."""
-        nodes = self.stage.nodes
+        nodes = self.harness.nodes
         random = self._random
         self.note("fault: the backlog exceeds its limit")
         async with self._client_of(random.choice(nodes)) as client:
@@ -337,8 +337,8 @@ class Run(Workload):
             client.publish("", FLOOD.name, bytes(self.plan.backlog_limit + 1), False, {})
             await client.receive()
         restarted = [random.choice(nodes)]
-        await self.stage.strike("kill", restarted)
-        await self.stage.mend("kill", restarted)
+        await self.harness.strike("kill", restarted)
+        await self.harness.mend("kill", restarted)
         await self.until_stable()
         await asyncio.sleep(scenario.ALARM_AFTER_S)
         for node in nodes:
@@ -356,11 +356,11 @@ class Run(Workload):
         declared_down   grows by the nodes that a leader declares down.  Only these may lose their transient queues
         """
         async with AsyncExitStack() as owners:
-            for node in self.stage.nodes:
+            for node in self.harness.nodes:
                 await self._until(partial(self._declare_transient, node, owners), "transient queues to be declared")
             self.note("fault: all nodes sleep")
             await sleep()
-            for node in self.stage.nodes:
+            for node in self.harness.nodes:
                 await self._until(partial(self._check_transient, node, declared_down), f"node {node} to wake up")
 
     async def _declare_transient(self, node: int, owners: AsyncExitStack) -> bool:
@@ -398,7 +398,7 @@ class Run(Workload):
 
     async def check_change(self, change: str, blackout: Action) -> None:
         """Make one of CHANGES to a durable queue.  Raises Violated unless it holds after the `blackout` that follows."""
-        home, other = self._random.sample(self.stage.nodes, 2)
+        home, other = self._random.sample(self.harness.nodes, 2)
         arguments = self._random.choice(({}, {}, QUORUM))
         if change != "declare":
             await self._until(partial(self._fill, CHANGED, home, arguments, b"old"), "a queue to change")
@@ -434,16 +434,16 @@ class Run(Workload):
         A classic queue cannot be deleted while its node is down, except with its virtual host.
         """
         random = self._random
-        home, other = random.sample(self.stage.nodes, 2)
+        home, other = random.sample(self.harness.nodes, 2)
         new_home = random.choice((home, other))
         old_type, new_type = random.choices(({}, QUORUM), weights=(3, 1), k=2)
         await self._until(partial(self._fill, REUSED, home, old_type, b"old"), "an old queue")
-        await self.stage.strike("kill", [home])
+        await self.harness.strike("kill", [home])
         await self._until(partial(recreate_virtual_host, other), "a new virtual host")
-        await self.stage.mend("kill", [home])
+        await self.harness.mend("kill", [home])
         await self._until(partial(self._fill, REUSED, new_home, new_type, b"new"), "a new queue")
-        await self.stage.strike("power_loss", [home])
-        await self.stage.mend("power_loss", [home])
+        await self.harness.strike("power_loss", [home])
+        await self.harness.mend("power_loss", [home])
         await self._until(partial(self._read_reused, home), "the new queue to be read")
 
     async def _fill(self, queue: str, node: int, arguments: Mapping[str, object], body: bytes) -> bool:
@@ -468,9 +468,9 @@ class Run(Workload):
     async def until_stable(self) -> int:
         """Wait until every node admits clients, and return the leader.  Raises Violated if that takes too long."""
         deadline = self.now() + self.calm_s
-        for node in self.stage.nodes:
+        for node in self.harness.nodes:
             await self.until_it_serves(node)
-        while (leader := await self.stage.leader()) is None:
+        while (leader := await self.harness.leader()) is None:
             if self.now() > deadline:
                 raise Violated("all nodes admit clients, but they agree on no leader")
             await asyncio.sleep(0.2)
@@ -478,7 +478,7 @@ class Run(Workload):
 
     async def _all_reachable(self) -> bool:
         """Ask each queue through each node, and return True.  Raises one of LOST."""
-        for node in self.stage.nodes:
+        for node in self.harness.nodes:
             async with self._client_of(node) as client:
                 for queue in self.queues:
                     if queue.home or queue.name == PULSE:
@@ -500,7 +500,7 @@ class Run(Workload):
     async def _client_of(self, node: int, seconds: float | None = 10.0) -> AsyncIterator[Client]:
         """Yield a connection to this node, for at most `seconds`.  Raises one of LOST."""
         async with asyncio.timeout(seconds):
-            client = await Client.connected(partial(self.stage.connect, node))
+            client = await Client.connected(partial(self.harness.connect, node))
             try:
                 yield client
             finally:

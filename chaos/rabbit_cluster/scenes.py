@@ -8,7 +8,7 @@ from chaos.rabbit.scenes import QUEUE, verify
 from chaos.rabbit.wire import Client
 from chaos.rabbit_cluster.queues import QUORUM
 from chaos.rabbit_cluster.scenario import Plan
-from chaos.rabbit_cluster.simulated import Shape, SimulatedStage
+from chaos.rabbit_cluster.simulated import Shape, SimulatedHarness
 from simulation.world import World
 
 MAX_LENGTH = 3
@@ -20,11 +20,11 @@ IDLE_S = 10.0
 
 async def a_worker_returns_its_jobs(world: World) -> None:
     """Let a worker requeue its jobs while their quorum queue is full.  Raises Violated if a confirmed job is lost."""
-    stage = SimulatedStage(world, Shape(Plan()))
-    for node in stage.nodes:
-        stage.start(node)
+    harness = SimulatedHarness(world, Shape(Plan()))
+    for node in harness.nodes:
+        harness.start(node)
     await asyncio.sleep(START_S)
-    connect = partial(asyncio.open_connection, stage.host_name(1), PORT)
+    connect = partial(asyncio.open_connection, harness.host_name(1), PORT)
 
     worker = await Client.connected(connect)
     await worker.call(

@@ -141,7 +141,7 @@ def draw_shape(world: World) -> Shape:
     return replace(shape, client_dies=world.draw("death inside a commit", (False, True)))
 
 
-class SimulatedStage(nemesis.Cluster):
+class SimulatedHarness(nemesis.Cluster):
     """Runs a whole ClusterServer on each host."""
 
     def __init__(self, world: World, shape: Shape) -> None:
@@ -247,16 +247,16 @@ class SimulatedStage(nemesis.Cluster):
 async def judge_shape(world: World, shape: Shape) -> Report:
     """Run one seed in this shape.  Raises Violated."""
     world.note(f"shape {shape}")
-    stage = SimulatedStage(world, shape)
-    run = Run(stage, shape.plan, world.random("scenario"), world.note)
-    run.history.missed_at = stage.missed_at
-    clocks = WrongClocks(world, shape.clocks, lambda: [*map(stage.host_name, stage.nodes)])
-    storm = nemesis.Storm(stage, run, world.random("storm"))
-    fuzzers = [Fuzzer(run, world.random(f"fuzzer {each}"), stage.set_policy) for each in range(shape.fuzzers)]
+    harness = SimulatedHarness(world, shape)
+    run = Run(harness, shape.plan, world.random("scenario"), world.note)
+    run.history.missed_at = harness.missed_at
+    clocks = WrongClocks(world, shape.clocks, lambda: [*map(harness.host_name, harness.nodes)])
+    storm = nemesis.Storm(harness, run, world.random("storm"))
+    fuzzers = [Fuzzer(run, world.random(f"fuzzer {each}"), harness.set_policy) for each in range(shape.fuzzers)]
 
     # A bad network and stalling disks could cause an election at any time, so they begin with the storm.
     network = world.network
-    disks = [stage.host(node).disk.options for node in stage.nodes]
+    disks = [harness.host(node).disk.options for node in harness.nodes]
     faulty = replace(network.options, split=min(network.options.split, 0.05))
     stalls = [each.stall for each in disks]
     network.options = replace(
@@ -282,41 +282,41 @@ async def judge_shape(world: World, shape: Shape) -> Report:
             if shape.fills_disk:
                 await storm.fill_disk(FULL_DISK_S)
             if shape.loses_disk:
-                await nemesis.Storm(stage, run, world.random("lost disk")).rage(["empty"], 1, shape.storm_s)
+                await nemesis.Storm(harness, run, world.random("lost disk")).rage(["empty"], 1, shape.storm_s)
             if shape.stops != "none":
-                await nemesis.stop_and_start(stage, run, shape.stops, world.random("stops"))
+                await nemesis.stop_and_start(harness, run, shape.stops, world.random("stops"))
         if shape.sleeps:
             await run.until_stable()
-            stage.declared_down.clear()
-            sleep = partial(nemesis.sleep_together, stage, shape.plan.pause_after_s)
-            await run.check_sleep(sleep, stage.declared_down)
+            harness.declared_down.clear()
+            sleep = partial(nemesis.sleep_together, harness, shape.plan.pause_after_s)
+            await run.check_sleep(sleep, harness.declared_down)
 
     # Play, and note what this seed has met.
-    with invariants.exceptions_logged_to(stage.violations), ExitStack() as patches:
+    with invariants.exceptions_logged_to(harness.violations), ExitStack() as patches:
         patches.enter_context(patch.object(ClusterServer, "reserve_bytes", RESERVE_BYTES))
         if shape.small_limits:
             for limit in SMALL_LIMITS:
                 patches.enter_context(patch.object(*limit))
         if shape.upgrades:
-            patches.enter_context(patch("minirabbit.cluster.member.join_settings", stage.join_settings_in_upgrade))
-        for node in stage.nodes:
-            stage.start(node)
+            patches.enter_context(patch("minirabbit.cluster.member.join_settings", harness.join_settings_in_upgrade))
+        for node in harness.nodes:
+            harness.start(node)
         report = await run.run(rage_and_stop, fuzzers)
-        if shape.client_dies and not report.violations and not stage.violations:
+        if shape.client_dies and not report.violations and not harness.violations:
             for outbox_limit in SMALL_OUTBOX:  # so that the commit must wait for room
                 patches.enter_context(patch.object(*outbox_limit))
-            await check_dying_client(stage, world.random("dying client"), world.note)
-        if shape.change != "none" and not report.violations and not stage.violations:
-            blackout = partial(nemesis.black_out, stage, shape.crashes_during, world.random("blackout"))
+            await check_dying_client(harness, world.random("dying client"), world.note)
+        if shape.change != "none" and not report.violations and not harness.violations:
+            blackout = partial(nemesis.black_out, harness, shape.crashes_during, world.random("blackout"))
             await run.check_change(shape.change, blackout)
-        if shape.reuses_name and not report.violations and not stage.violations:
-            await run.check_reused_name(stage.recreate_virtual_host)
+        if shape.reuses_name and not report.violations and not harness.violations:
+            await run.check_reused_name(harness.recreate_virtual_host)
     meet_all(world, "route", shape.plan.routes, (*ROUTES, ERRANDS))
     meet_all(world, "fault", storm.met, nemesis.FAULTS)
-    operations = {"set a policy": stage.has_set_a_policy, "empty a folder": "empty" in storm.met}
+    operations = {"set a policy": harness.has_set_a_policy, "empty a folder": "empty" in storm.met}
     meet_all(world, "operator", [name for name, has_happened in operations.items() if has_happened], [*operations])
     meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
-    report.violations = [*dict.fromkeys(stage.violations)][:3] + report.violations
+    report.violations = [*dict.fromkeys(harness.violations)][:3] + report.violations
     return report.verify()
 
 

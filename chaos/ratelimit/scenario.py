@@ -152,7 +152,7 @@ def excesses(limit: Limit, admitted: list[Hit], clock_rate: float) -> Iterator[E
                 yield Excess(limit, hit.asked, until, seconds, count, bound)
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """What the nemesis can do.  A limiter of None means the store.
 
     connect          connect to a limiter, as a caller
@@ -238,8 +238,8 @@ class Report(frame.Report):
 class Run:
     """One run."""
 
-    def __init__(self, stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> None:
-        self.stage = stage
+    def __init__(self, harness: Harness, plan: Plan, random: Random, note: Note = quiet) -> None:
+        self.harness = harness
         self.plan = plan
         self.note = note
         self.report = Report()
@@ -270,10 +270,10 @@ class Run:
 
     async def _nemesis(self, random: Random) -> None:
         plan = self.plan
-        stage = self.stage
+        harness = self.harness
         if plan.store_after_s:
             await asyncio.sleep(plan.store_after_s)
-            await stage.start(None)
+            await harness.start(None)
         for turn in range(1, plan.rounds + 1):
             if turn <= len(plan.operations):
                 await self._operate(plan.operations[turn - 1], random)
@@ -287,27 +287,27 @@ class Run:
             since = self._now()
             if fault == "power failure":
                 self.power_failures.append(since)
-                await stage.power_failure()
+                await harness.power_failure()
             elif fault in RULES_FAULTS:
                 await self._admits_a_new_caller(0)  # one must be running, since no limiter starts on such rules
-                await stage.write_rules(fault.removesuffix(" rules"))
+                await harness.write_rules(fault.removesuffix(" rules"))
             elif fault.startswith("kill"):
-                await stage.kill(limiter)
+                await harness.kill(limiter)
             elif fault.startswith("pause"):
-                await stage.pause(limiter)
+                await harness.pause(limiter)
             else:
                 assert limiter is not None
-                await stage.cut(limiter)
+                await harness.cut(limiter)
             # Let it last, and then undo it.
             await asyncio.gather(asyncio.sleep(random.uniform(*plan.fault_s)), self._demand_progress(fault, limiter))
             if fault in RULES_FAULTS:
-                await stage.write_rules("good")
+                await harness.write_rules("good")
             elif fault.startswith("pause"):
-                await stage.resume(limiter)
+                await harness.resume(limiter)
             elif fault == "cut":
-                await stage.heal()
+                await harness.heal()
             else:
-                await stage.start(limiter)
+                await harness.start(limiter)
             if limiter is not None:
                 self.disturbed.append((limiter, since, self._now()))
 
@@ -327,7 +327,7 @@ class Run:
         deadline = self._now() + REST_S
         while self._now() < deadline:
             with suppress(*LOST):
-                streams = await self.stage.connect(limiter)
+                streams = await self.harness.connect(limiter)
                 try:
                     async with asyncio.timeout(self.plan.caller_timeout_s):
                         if (await self._hits(streams, limiter, f"key-{next(self._newcomers)}", 1)).allowed:
@@ -344,14 +344,14 @@ class Run:
         self.note(f"the operator: {operation}")
         self.report.operations.append(operation)
         if operation == "flush scripts":
-            await self.stage.flush_scripts()
+            await self.harness.flush_scripts()
             return
-        await self.stage.write_rules("more" if operation == "add rule" else "good")
+        await self.harness.write_rules("more" if operation == "add rule" else "good")
         if operation == "add rule":
             since = self._now() + FOLLOWED_S
             await asyncio.sleep(FOLLOWED_S + random.uniform(0.5, 1.5))
             self.added.append((since, self._now()))
-            await self.stage.write_rules("good")
+            await self.harness.write_rules("good")
             self.report.operations.append("remove rule")
 
     # The callers
@@ -361,7 +361,7 @@ class Run:
             node = random.randrange(self.plan.limiters)
             with suppress(*LOST):
                 async with asyncio.timeout(self.plan.caller_timeout_s):
-                    streams = await self.stage.connect(node)
+                    streams = await self.harness.connect(node)
                 try:
                     for _ in range(random.choice((1, 5, 20))):
                         await asyncio.sleep(random.uniform(0, self.plan.think_s))
@@ -415,7 +415,7 @@ class Run:
         for number in range(plan.keys):
             hits: list[Hit] = []
             until = self._now() + REST_S
-            streams = await self.stage.connect(number % plan.limiters)
+            streams = await self.harness.connect(number % plan.limiters)
             while len(hits) < whole or not any(hit.by == keeper for hit in hits):
                 hits.append(await self._hits(streams, number % plan.limiters, f"key-{number}", 1))
                 if hits[-1].by == keeper and not hits[-1].allowed and len(hits) <= whole:
@@ -436,7 +436,7 @@ class Run:
         """
         keys = [f"key-{number}" for number in PASSERS_BY]
         token_s = max(limit.per_s / limit.rate for limit in self.plan.limits)
-        streams = await self.stage.connect(0)
+        streams = await self.harness.connect(0)
         await self._pipeline(streams, 0, keys, 1)
         await asyncio.sleep(RESTED_TOKENS * token_s)
         await self._hits(streams, 0, keys[0], self.plan.whole_burst + 1)
@@ -509,6 +509,6 @@ async def hang_up(streams: Streams) -> None:
         await streams[1].wait_closed()
 
 
-async def run(stage: Stage, plan: Plan, random: Random, note: Note = quiet) -> Report:
+async def run(harness: Harness, plan: Plan, random: Random, note: Note = quiet) -> Report:
     """Run the scenario on the running loop's time.  The report says whether the guarantees were kept."""
-    return await Run(stage, plan, random, note).run()
+    return await Run(harness, plan, random, note).run()

@@ -82,8 +82,8 @@ def written(limit: scenario.Limit) -> str:
     return f'{{ limit = "{limit.rate} per {round(limit.per_s * 1000)} ms", algorithm = "{limit.algorithm}"{burst} }}'
 
 
-class SimulatedStage(Workers):
-    """Implements `chaos.ratelimit.scenario.Stage` on simulated hosts."""
+class SimulatedHarness(Workers):
+    """Implements `chaos.ratelimit.scenario.Harness` on simulated hosts."""
 
     port = PORT
     prefix = "limiter-"
@@ -169,11 +169,11 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
 class SimulatedRun(scenario.Run):
     """A run with wrong clocks beside its faults, and with graceful shutdowns after them."""
 
-    stage: SimulatedStage
+    harness: SimulatedHarness
 
     async def _nemesis(self, random: Random) -> None:
         plan = self.plan
-        world = self.stage.world
+        world = self.harness.world
         limiters = [name_of(each) for each in range(plan.limiters)]
         hosts = [*limiters, STORE] if plan.shared else list(limiters)
 
@@ -275,14 +275,14 @@ async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> s
     world.note(f"plan {plan}")
     random = world.random("clocks")
     rules = Rules(plan)
-    stage = SimulatedStage(world, store, partial(limiter, plan=plan, rules=rules), rules)
+    harness = SimulatedHarness(world, store, partial(limiter, plan=plan, rules=rules), rules)
     if plan.defaults:
-        stage.bring_store_near()
+        harness.bring_store_near()
     for each in (None, *range(plan.limiters)):
         if each is not None or (plan.shared and not plan.store_after_s):
-            await stage.start(each)
+            await harness.start(each)
         world.clock_rate(name_of(each), random.uniform(2 - plan.clock_rate, plan.clock_rate))
-    report = await SimulatedRun(stage, plan, world.random("scenario"), world.note).run()
+    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     world.note(f"{report}")
     meet_all(world, "fault", report.faults, FAULTS)
     meet_all(world, "operator", report.operations, (*scenario.OPERATIONS, "remove rule"))

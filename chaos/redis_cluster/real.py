@@ -75,7 +75,7 @@ class Report(frame.Report):
         return dict(self.summary().rows())
 
 
-class RealStage(RealNodes[str]):
+class RealHarness(RealNodes[str]):
     """The nodes as child processes.  `layout` is the last one on which all of them have agreed."""
 
     def __init__(self, folder: Path, links: Links) -> None:
@@ -134,9 +134,9 @@ class RealStage(RealNodes[str]):
 class Run:
     """One run on a cluster that has been formed."""
 
-    def __init__(self, stage: RealStage, plan: Plan, random: Random) -> None:
-        self.stage = stage
-        self.admin = stage.admin
+    def __init__(self, harness: RealHarness, plan: Plan, random: Random) -> None:
+        self.harness = harness
+        self.admin = harness.admin
         self.plan = plan
         self.now = asyncio.get_running_loop().time
         self.report = Report()
@@ -160,14 +160,14 @@ class Run:
             for _, slot in zip(rounds, cycle(self._shards)):
                 await asyncio.sleep(self.plan.load_s)
                 await self._until_agreed()
-                await self._kill(self.stage.master_of(slot))
+                await self._kill(self.harness.master_of(slot))
                 if violations:
                     break
             else:
                 timeline.paragraph()
                 timeline.step("all keys are read back from their masters")
                 for slot in TAGS:
-                    await self._check(self.stage.master_of(slot), slot)
+                    await self._check(self.harness.master_of(slot), slot)
         except Violated as violated:
             violations.append(str(violated))
         finally:
@@ -177,18 +177,18 @@ class Run:
 
     async def _kill(self, master: str) -> None:
         """Kill a master, check what its replica has, and let it join again.  Raises Violated."""
-        stage = self.stage
-        replica = next(name for name, line in stage.layout.items() if line.master == master)
-        slots = [slot for slot in TAGS if stage.layout[master].owns(slot)]
+        harness = self.harness
+        replica = next(name for name, line in harness.layout.items() if line.master == master)
+        slots = [slot for slot in TAGS if harness.layout[master].owns(slot)]
 
         # Once the replica has caught up, all earlier writes have to survive, however slow this machine is.
         failover = Failover(master, since=self.now())
         self.history.failovers.append(failover)
         await self._until_in_sync(master, replica)
         timeline.fault(f"replication from {master} to {replica} is held back")
-        stage.network.hold(replica, master)
+        harness.network.hold(replica, master)
         await asyncio.sleep(self.plan.lag_s)
-        stage.kill(master)
+        harness.kill(master)
         self.report.faults += 1
 
         # The replica must take over.
@@ -205,8 +205,8 @@ class Run:
         if self.history.violations:
             return
 
-        stage.network.heal(NAMES)
-        stage.start(master)
+        harness.network.heal(NAMES)
+        harness.start(master)
         await self._until_agreed(killed=master)
         failover.until = self.now()
         timeline.reaction(f"{master} is back as a replica, and all nodes agree")
@@ -236,10 +236,10 @@ class Run:
 
     async def _until_agreed(self, killed: str = "") -> None:
         """Wait until all nodes agree.  On a busy machine, a master can stall and be replaced without being `killed`."""
-        masters = [self.stage.master_of(slot) for slot in SHARDS]
-        self.stage.layout = await self._until("the nodes still disagree, or one of them is down", self.admin.check)
+        masters = [self.harness.master_of(slot) for slot in SHARDS]
+        self.harness.layout = await self._until("the nodes still disagree, or one of them is down", self.admin.check)
         for node in masters:
-            if node != killed and self.stage.layout[node].master:
+            if node != killed and self.harness.layout[node].master:
                 timeline.reaction(f"{node} was replaced too, although it was not killed")
                 self.history.failovers.append(Failover(node, self._agreed_at, self.now()))
         self._agreed_at = self.now()
@@ -248,7 +248,7 @@ class Run:
         """Repeat `step` until it succeeds, and return its result.  Raises Violated with `failure`, or if a node exits."""
 
         async def step_unless_exited() -> T:
-            self.stage.check_running()
+            self.harness.check_running()
             return await step()
 
         try:
@@ -276,13 +276,13 @@ async def play(
 ) -> Report:
     """Start the cluster and run the test."""
     with closing(Links()) as links:
-        stage = RealStage(folder, links)
+        harness = RealHarness(folder, links)
         try:
-            await stage.form()
+            await harness.form()
             note(f"three masters are up, each with a replica; {plan.clients} clients write")
-            return await Run(stage, plan, random).run(timeline.rounds_of(plan.rounds, rounds, seconds))
+            return await Run(harness, plan, random).run(timeline.rounds_of(plan.rounds, rounds, seconds))
         finally:
-            for child in stage.children.values():
+            for child in harness.children.values():
                 child.kill()
 
 

@@ -20,7 +20,7 @@ from chaos.redis_cluster.clients import TAGS
 from chaos.redis_ha.clients import FAILURES
 
 if TYPE_CHECKING:
-    from chaos.redis_cluster.simulated import SimulatedStage
+    from chaos.redis_cluster.simulated import SimulatedHarness
 
 OPERATIONS = ("reshard", "manual failover", "add a master", "add a replica", "remove a node", "fix a move")
 OUTAGES = ("kill", "power_loss", "pause", "partition", "bus partition")
@@ -45,22 +45,22 @@ class Report(frame.Report):
 
 
 class Run:
-    def __init__(self, stage: "SimulatedStage", plan: Plan) -> None:
-        self.stage = stage
+    def __init__(self, harness: "SimulatedHarness", plan: Plan) -> None:
+        self.harness = harness
         self.plan = plan
         self.report = Report()
-        self.admin = stage.admin
-        self.clients = stage.clients
-        self.checker = stage.checker
-        self.random = stage.world.random("scenario")
-        self.note = stage.world.note
-        self.timeout_s = stage.shape.timeout_s
+        self.admin = harness.admin
+        self.clients = harness.clients
+        self.checker = harness.checker
+        self.random = harness.world.random("scenario")
+        self.note = harness.world.note
+        self.timeout_s = harness.shape.timeout_s
         self.admin_timeout_s = 10 * self.timeout_s + 30
         self.tasks: list[asyncio.Task[None]] = []
         self.replaced: set[str] = set()  # by a manual failover
 
     async def run(self) -> Report:
-        await self.stage.form(self.admin_timeout_s)
+        await self.harness.form(self.admin_timeout_s)
         for slot in TAGS:
             await self.clients.run([slot], think_s=0, count=5)
         for phase in (self._calm, self._outage, self._storm):
@@ -94,7 +94,7 @@ class Run:
         for slot in TAGS:
             await self._demand_write(slot, "after the faults")
         await self._stop_clients()
-        await asyncio.sleep(self.stage.lag_s)
+        await asyncio.sleep(self.harness.lag_s)
         self.report.lost = self.checker.examine(await self._agreed())
         self.report.acknowledged = sum(write.outcome == "acknowledged" for write in self.clients.writes)
         self.report.violations = self.checker.violations[:5]
@@ -137,7 +137,7 @@ class Run:
             await admin.insist(partial(self._is_master, replica), 6)
         elif operation.startswith("add"):
             self.note(f"operator: {operation}")
-            node = await self.stage.start_new()
+            node = await self.harness.start_new()
             await admin.add_node(node, choice(masters) if operation == "add a replica" else "", self.admin_timeout_s)
             if operation == "add a master":
                 await self._move(choice(list(TAGS)), await self._agreed(), [node])
@@ -167,7 +167,7 @@ class Run:
         source = next(name for name, line in layout.items() if line.owns(slot))
         target = self.random.choice([name for name in masters if name != source])
         await self._stop_clients()
-        await asyncio.sleep(self.stage.lag_s)  # their last writes arrive
+        await asyncio.sleep(self.harness.lag_s)  # their last writes arrive
         self.note(f"operator: move most keys of slot {slot} from {source} to {target}, and fix it")
         await admin.move_most(slot, source, target)
         if is_forgotten:
@@ -203,7 +203,7 @@ class Run:
         victim = owners[slot]
         voters = sum(bool(line.ranges) for line in layout.values())
         self.note(f"fault: {outage} of the master {victim}")
-        self.stage.begin(outage, [victim])
+        self.harness.begin(outage, [victim])
         await asyncio.sleep(1.5 * self.timeout_s + 1)
         if "partition" in outage and voters > 1:
             with suppress(ReplyError):
@@ -211,31 +211,31 @@ class Run:
                 raise Violated(f"{victim} still takes writes in a minority")
         if voters > 2 and followed:
             await self._demand_write(slot, "during the outage of a master with a replica")
-        elif voters > 2 and not self.stage.shape.needs_full_coverage:
+        elif voters > 2 and not self.harness.shape.needs_full_coverage:
             await self._demand_write(next(each for each in TAGS if owners[each] != victim), "during an outage")
-        self.stage.heal()
+        self.harness.heal()
 
     async def _storm(self) -> None:
-        stage = self.stage
+        harness = self.harness
         random = self.random
         members = self.admin.members
-        with stage.wrong_clocks():
+        with harness.wrong_clocks():
             for fault in self.plan.storm:
                 operating = asyncio.create_task(self._try_to_operate())
-                await asyncio.sleep(random.uniform(0, 100) * stage.world.network.options.latency_mean_s)
+                await asyncio.sleep(random.uniform(0, 100) * harness.world.network.options.latency_mean_s)
                 side = random.sample(members, random.randint(1, max(1, len(members) // 2)))
                 self.note(f"fault: {fault} of {', '.join(side)}")
                 if fault == "forced failovers":  # all replicas at once, so that they ask in the same epoch
                     asked = (self.admin.ask(node, "CLUSTER", "FAILOVER", "FORCE") for node in members)
                     await asyncio.gather(*asked, return_exceptions=True)
                 else:
-                    stage.begin(fault, side)
+                    harness.begin(fault, side)
                 await asyncio.sleep(random.choice((0.1, 1, 2.5)) * self.timeout_s)
                 if random.random() < 0.7:
-                    stage.heal()
+                    harness.heal()
                     await asyncio.sleep(random.choice((0, 1, 3)))
                 await operating
-        stage.heal()
+        harness.heal()
 
     async def _try_to_operate(self) -> None:
         """Move a slot or replace a master, as one node sees the cluster.  A move that fails leaves its slot open."""

@@ -17,7 +17,7 @@ from chaos.redis_cluster.invariants import Checker
 from chaos.redis_cluster.scenario import FAULTS, OPERATIONS, OUTAGES, Plan, Report, Run
 from chaos.redis_ha.invariants import after
 from chaos.redis_ha.simulated import PERSISTENCE
-from chaos.simulated import Stage, meet_all
+from chaos.simulated import Harness, meet_all
 from durable.replace_file import replace_file
 from miniredis.server import Server
 from simulation.world import World
@@ -72,7 +72,7 @@ def draw_shape(world: World) -> Shape:
     )
 
 
-class SimulatedStage(Stage):
+class SimulatedHarness(Harness):
     """The nodes.  Clients and the operator reach both sides of a partition."""
 
     def __init__(self, world: World, shape: Shape) -> None:
@@ -164,7 +164,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # Lost segments and a small window could cause a failover at any time, and then no phase would be calm.
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0, window_bytes=64 * 1024)
-    report = await Run(SimulatedStage(world, shape), shape.plan).run()
+    report = await Run(SimulatedHarness(world, shape), shape.plan).run()
     meet_all(world, "fault", shape.plan.storm, FAULTS)
     meet_all(world, "operator", shape.plan.operations, OPERATIONS)
     meet_all(world, "cause of a loss", report.lost, ("failover", "restart", "open slot"))

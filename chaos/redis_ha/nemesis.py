@@ -37,7 +37,7 @@ SETTING_CHANGES = {
 FAILOVER_EVENTS = ("+try-failover", "+elected-leader", "+selected-slave", "+promoted-slave")
 
 
-class Stage(Protocol):
+class Harness(Protocol):
     """What can be done to the nodes.  Real processes have no power failures and no `reset`."""
 
     cluster: Cluster
@@ -60,9 +60,9 @@ class Stage(Protocol):
 class Nemesis:
     """Causes faults, and remembers how to end them."""
 
-    def __init__(self, stage: Stage, random: Random, note: Note) -> None:
-        self.stage = stage
-        self.cluster = stage.cluster
+    def __init__(self, harness: Harness, random: Random, note: Note) -> None:
+        self.harness = harness
+        self.cluster = harness.cluster
         self.random = random
         self.note = note
         self.struck: dict[str, str] = {}  # the fault of each node that has one
@@ -72,15 +72,15 @@ class Nemesis:
     def strike(self, fault: str, node: str) -> None:
         if node not in self.struck:
             self.struck[node] = fault
-            self.stage.apply(fault, node)
+            self.harness.apply(fault, node)
 
     def mend(self, nodes: Sequence[str]) -> None:
         for node in nodes:
             if node in self.struck:
-                self.stage.apply(UNDO[self.struck.pop(node)], node)
+                self.harness.apply(UNDO[self.struck.pop(node)], node)
 
     def mend_all(self) -> None:
-        self.stage.heal()
+        self.harness.heal()
         self.mend(list(self.struck))
 
     async def begin_outage(self, kind: str, master: str, replicas: Sequence[str], lag_s: float) -> list[str]:
@@ -90,7 +90,7 @@ class Nemesis:
         sentinels = self.cluster.sentinels
         if kind == "lagging_replica":
             for name in replica:
-                self.stage.cut(master, name)
+                self.harness.cut(master, name)
             await asyncio.sleep(lag_s)
             kind = "power_loss"
         if kind in UNDO:
@@ -104,7 +104,7 @@ class Nemesis:
             "split_with_sentinels": [master, *minority[: len(sentinels) - quorum]],
             "minority": [*replica, *minority],
         }[kind]
-        self.stage.split(side)
+        self.harness.split(side)
         return side
 
     async def storm(self, faults: Sequence[str], count: int, seconds: float) -> None:
@@ -131,12 +131,12 @@ class Nemesis:
                 victims = [await cluster.master(random.choice(cluster.sentinels))]
         self.faults[fault] = self.faults.get(fault, 0) + 1
         if fault == "reset":
-            self.stage.reset(victims[0])
+            self.harness.reset(victims[0])
             return
         if fault == "split":
-            self.stage.split({*victims, *random.sample(nodes, random.randrange(len(nodes) // 2 + 1))})
+            self.harness.split({*victims, *random.sample(nodes, random.randrange(len(nodes) // 2 + 1))})
         elif fault == "one_link":
-            self.stage.cut(victims[0], random.choice([node for node in nodes if node not in victims]))
+            self.harness.cut(victims[0], random.choice([node for node in nodes if node not in victims]))
         elif fault == "abandoned_failover":
             self.strike(random.choice(list(UNDO)), victims[0])
             if leader := await self._first_to_publish(random.choice(FAILOVER_EVENTS), timeout_s=3 * seconds):
@@ -148,7 +148,7 @@ class Nemesis:
                 self.strike("power_loss" if fault == "blackout" else fault, node)
         await asyncio.sleep(seconds)
         if fault in ("split", "one_link"):
-            self.stage.heal()
+            self.harness.heal()
         else:
             self.mend(victims)
 

@@ -44,8 +44,8 @@ class Nodes(RealNodes[str]):
         return "the master"  # an outage kills or freezes no other node
 
 
-class RealStage:
-    """Implements `nemesis.Stage` with child processes."""
+class RealHarness:
+    """Implements `nemesis.Harness` with child processes."""
 
     def __init__(self, folder: Path, links: Links) -> None:
         first = free_ports(0, NODES)
@@ -100,7 +100,7 @@ class RealRun(Run):
         """Wait as `Run` does, but raise Violated as soon as a node has exited by itself."""
 
         async def look_unless_exited() -> T:
-            for name, child in cast(RealStage, self.nemesis.stage).children.items():
+            for name, child in cast(RealHarness, self.nemesis.harness).children.items():
                 if not child.running and name not in self.nemesis.struck:
                     raise Violated(f"{name} ended by itself, exit code {child.exit_code}\n{child.last_lines()}")
             return await look()
@@ -169,7 +169,7 @@ class AimedRun(RealRun):
     async def _before_outage(self, kind: str, master: str, replicas: list[str]) -> None:
         await super()._before_outage(kind, master, replicas)
         if kind == "kill":
-            self.nemesis.stage.cut(master, self.nemesis.random.choice(replicas))
+            self.nemesis.harness.cut(master, self.nemesis.random.choice(replicas))
             await asyncio.sleep(LAG_S)
 
 
@@ -207,20 +207,20 @@ async def play(
 ) -> Report:
     """Start the cluster and run the scenario.  `periods` are the arguments of a SENTINEL DEBUG for each sentinel."""
     with closing(Links()) as links:
-        stage = RealStage(folder, links)
+        harness = RealHarness(folder, links)
         try:
-            await stage.start(stage.cluster.servers)
-            await stage.start(stage.cluster.sentinels)
-            for sentinel in stage.cluster.sentinels:
-                await stage.cluster.ask(sentinel, "SENTINEL", "DEBUG", *periods)
-            run = run_type(stage, plan, random, quiet)
+            await harness.start(harness.cluster.servers)
+            await harness.start(harness.cluster.sentinels)
+            for sentinel in harness.cluster.sentinels:
+                await harness.cluster.ask(sentinel, "SENTINEL", "DEBUG", *periods)
+            run = run_type(harness, plan, random, quiet)
             run.rounds = timeline.rounds_of(len(plan.outages), rounds, seconds)
             await run.until_stable()
             note("a master, two replicas and three sentinels are up")
             note(f"{len(run.writers)} clients write, and one of them sends WAIT after each write")
             return await run.run(partial(mass_load, run, mass_keys) if mass_keys else None)
         finally:
-            await asyncio.gather(*(child.stopped() for child in stage.children.values()))
+            await asyncio.gather(*(child.stopped() for child in harness.children.values()))
 
 
 async def play_after_mass_load(

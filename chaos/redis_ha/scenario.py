@@ -22,7 +22,7 @@ from chaos.frame import Action, Note, Violated, cancel, counted, fork
 from chaos.losses import Harm, Losses
 from chaos.redis_ha.checker import Outcome, check_order, check_outage, lost_of
 from chaos.redis_ha.clients import FAILURES, Write, Writer
-from chaos.redis_ha.nemesis import OUTAGES, Nemesis, Stage
+from chaos.redis_ha.nemesis import OUTAGES, Harness, Nemesis
 from chaos.summary import Summary
 from chaos.timeline import Moment
 from chaos.violations import Severity, with_story
@@ -104,16 +104,16 @@ class Run:
 
     def __init__(
         self,
-        stage: Stage,
+        harness: Harness,
         plan: Plan,
         random: Random,
         note: Note,
         answered: Callable[[Write], None] = lambda write: None,
     ) -> None:
-        self.cluster = stage.cluster
+        self.cluster = harness.cluster
         self.plan = plan
         self.note = note
-        self.nemesis = Nemesis(stage, fork(random), note)
+        self.nemesis = Nemesis(harness, fork(random), note)
         self.writers = [
             Writer(number, self.cluster, fork(random), waits=waits and plan.waits, loyal=loyal, answered=answered)
             for number, (waits, loyal) in enumerate(WRITERS)

@@ -18,7 +18,7 @@ from chaos.redis_ha.clients import NAME, Cluster
 from chaos.redis_ha.nemesis import FAULTS, OPERATIONS, OUTAGES, SETTING_CHANGES
 from chaos.redis_ha.scenario import WRITERS, Plan, Report, Run
 from chaos.redis_ha.simulated_episodes import EPISODES, Episodes, is_possible
-from chaos.simulated import Stage, meet_all, stop_request
+from chaos.simulated import Harness, meet_all, stop_request
 from durable.replace_file import replace_file
 from miniredis.sentinel.group import Group
 from miniredis.sentinel.main import UptimeClock
@@ -101,8 +101,8 @@ def _draw_nodes_and_faults(world: World) -> Shape:
     )
 
 
-class SimulatedStage(Stage):
-    """Implements `nemesis.Stage`.  Each node has a port of its own, because the events name nodes by their ports."""
+class SimulatedHarness(Harness):
+    """Implements `nemesis.Harness`.  Each node has a port of its own, because the events name nodes by their ports."""
 
     def __init__(self, world: World, shape: Shape) -> None:
         super().__init__(world)
@@ -189,16 +189,16 @@ async def configured_sentinel(host: Host, started: Callable[[Server], object]) -
     await server.stop()
 
 
-def _keep_long_stalls_for_the_storm(stage: SimulatedStage, run: Run) -> None:
+def _keep_long_stalls_for_the_storm(harness: SimulatedHarness, run: Run) -> None:
     """Let the servers' disks stall only briefly until the storm begins.
 
     With `appendfsync always`, even a PING waits for the fsync.  After a long stall the sentinels would rightly replace the
     master, and an episode or an outage would be blamed for the writes that this loses.
     """
-    disks = [stage.host(name).disk for name in stage.cluster.servers]
+    disks = [harness.host(name).disk for name in harness.cluster.servers]
     drawn = [disk.options for disk in disks]
     for disk in disks:
-        disk.options = replace(disk.options, stall_s=(0.1, stage.shape.down_after_s / 4))
+        disk.options = replace(disk.options, stall_s=(0.1, harness.shape.down_after_s / 4))
 
     @contextmanager
     def with_long_stalls(other_faults: AbstractContextManager[None]) -> Iterator[None]:
@@ -217,26 +217,26 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # With short timeouts, lost segments could cause a failover at any time, and an outage would have no known outcome.
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0 if shape.tuned else drawn.loss)
-    stage = SimulatedStage(world, shape)
+    harness = SimulatedHarness(world, shape)
     await asyncio.sleep(0.5)  # the first INFO of a sentinel finds the replicas
-    for name in stage.cluster.sentinels:
-        world.start(name, stage.sentinel)
-    run = Run(stage, shape.plan, world.random("scenario"), world.note, stage.servers.answered)
+    for name in harness.cluster.sentinels:
+        world.start(name, harness.sentinel)
+    run = Run(harness, shape.plan, world.random("scenario"), world.note, harness.servers.answered)
     if shape.episode != "none":
-        episodes = Episodes(world, run, stage.servers.newest, stage.groups, stage.servers.data_deleted)
+        episodes = Episodes(world, run, harness.servers.newest, harness.groups, harness.servers.data_deleted)
         run.opening = partial(episodes.play, shape.episode)
 
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
-    clocks = WrongClocks(world, shape.clocks, lambda: stage.cluster.servers + stage.cluster.sentinels).going_wrong()
+    clocks = WrongClocks(world, shape.clocks, lambda: harness.cluster.servers + harness.cluster.sentinels).going_wrong()
     if sleeps := shape.clocks in ("sleep", "night"):
         run.during_storm = clocks
     if shape.persistence in DURABLE:
-        _keep_long_stalls_for_the_storm(stage, run)
+        _keep_long_stalls_for_the_storm(harness, run)
     with nullcontext() if sleeps else clocks:
         await run.run()
     meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)
     meet_all(world, "operator", run.nemesis.operations, [*OPERATIONS, *SETTING_CHANGES])
-    run.report.violations = [*dict.fromkeys(stage.violations)][:5] + run.report.violations[:5]
+    run.report.violations = [*dict.fromkeys(harness.violations)][:5] + run.report.violations[:5]
     return run.report.verify()
 
 

@@ -1,1 +1,1 @@
-"""Chaos tests of the applications in examples/.  stage.py runs one of them, and each has a folder with its chaos test."""
+"""Chaos tests of the applications in examples/.  harness.py runs one of them, and each has a folder with its chaos test."""

@@ -1,4 +1,4 @@
-"""What a named point does inside a service.  stage.py puts the calls into a copy of the application."""
+"""What a named point does inside a service.  harness.py puts the calls into a copy of the application."""
 
 import os
 import signal

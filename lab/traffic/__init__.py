@@ -29,10 +29,10 @@ from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
 from lab.traffic.client import Row
 from lab.traffic.flow import Flow, Pace
 from lab.traffic.harm import harm_of
+from lab.traffic.harness import Act, Harness
 from lab.traffic.knobs import valid_positions
 from lab.traffic.loops import Loop
 from lab.traffic.round import Round
-from lab.traffic.stage import Act, Stage
 from lab.traffic.status import Results, knob_status, loop_status
 
 VERBS = ("start", "stop", "status", "check", "remove", "round", "cancel")
@@ -202,8 +202,8 @@ class Traffic:
         self._rounds += 1
         flow = self._round_flow(chosen.knob.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
         flow.knobs = valid_positions({chosen.knob.name: position}, [chosen.knob])
-        stage = Stage(flow, partial(self._watched, chosen.knob.server), self._act, self._data, self._log)
-        self._round = Round(chosen, position, stage)
+        harness = Harness(flow, partial(self._watched, chosen.knob.server), self._act, self._data, self._log)
+        self._round = Round(chosen, position, harness)
         self._has_sent_since_round = False
 
     async def cancel(self) -> None:

@@ -12,9 +12,9 @@ from typing import Any
 
 from chaos.frame import cancel
 from lab.traffic.flow import reason
+from lab.traffic.harness import ASK_S, Harness, Spoiled
 from lab.traffic.loops import Loop
 from lab.traffic.snapshots import copies, take_snapshot
-from lab.traffic.stage import ASK_S, Spoiled, Stage
 from tooling.plurals import count_of, words_for
 
 CALM_ORDERS = 10
@@ -24,17 +24,17 @@ CALM_ORDERS = 10
 class Round:
     """A round that begins at once, in a task of its own.  `result` is None unless it has ended in the phase "done"."""
 
-    def __init__(self, loop: Loop, position: str, stage: Stage) -> None:
+    def __init__(self, loop: Loop, position: str, harness: Harness) -> None:
         self.loop = loop
         self.position = position
-        self._stage = stage
-        self._flow = stage.flow
+        self._harness = harness
+        self._flow = harness.flow
         self.result: dict[str, Any] | None = None
         self._phase = "prepare"
         self._began = time.time()
         self._ended = 0.0
         self._fault_from = self._fault_to = 0.0
-        self._stage.doing = "Deleting the data of any earlier round."
+        self._harness.doing = "Deleting the data of any earlier round."
         self._playing = asyncio.create_task(self._play())
         self._running = asyncio.create_task(self._run())
 
@@ -50,7 +50,7 @@ class Round:
             "position": self.position,
             "running": self.is_running,
             "phase": self._phase,
-            "text": self._stage.doing,
+            "text": self._harness.doing,
             "began": self._began,
             "ended": self._ended or None,
             "data": self._flow.name,
@@ -59,7 +59,7 @@ class Round:
 
     async def cancel(self, lab_ends: bool = False) -> None:
         """End the round early, and return when the nodes are restored and the setting is back."""
-        self._stage.is_over |= lab_ends
+        self._harness.is_over |= lab_ends
         self._playing.cancel()
         await asyncio.wait([self._running])
 
@@ -73,12 +73,12 @@ class Round:
         if not result:
             text += self._unknown_loss()
         try:
-            await self._stage.restore()
+            await self._harness.restore()
         except Spoiled as spoiled:
             text += f"  Not all nodes are restored: {spoiled}."
         if why := await self._flow.turn_back():
             text += f"  The setting could not be restored: {why}."
-        self._phase, self._stage.doing, self.result, self._ended = phase, text, result, time.time()
+        self._phase, self._harness.doing, self.result, self._ended = phase, text, result, time.time()
 
     async def _watch(self) -> dict[str, Any] | None:
         """Return the result of the play, or None if it was cancelled.  Raises the error of the play.
@@ -88,7 +88,7 @@ class Round:
         try:
             while not self._playing.done():
                 await asyncio.wait([self._playing], timeout=ASK_S)
-                self._stage.demand_undisturbed()
+                self._harness.demand_undisturbed()
         finally:
             self._playing.cancel()
             await asyncio.gather(self._playing, return_exceptions=True)
@@ -96,31 +96,31 @@ class Round:
 
     async def _play(self) -> dict[str, Any]:
         """Go through the phases, and return the result.  Raises Spoiled, or any error of a client."""
-        stage = self._stage
+        harness = self._harness
         flow = self._flow
         if self.loop.check:
-            await self.loop.check(stage)
+            await self.loop.check(harness)
         if why := await flow.remove():
             raise Spoiled(f"the data of the last round cannot be deleted ({why})")
         sending = asyncio.create_task(flow.run())
         try:
             await self._until_stable()
-            await take_snapshot(stage, "before", self.loop.holders)
+            await take_snapshot(harness, "before", self.loop.holders)
             failed_before = flow.status()["failed"]
             flow.longest_outage_s = 0.0
-            self._phase, stage.doing, self._fault_from = "fault", self.loop.fault, time.time()
-            await self.loop.play(stage)
-            await take_snapshot(stage, "during", self.loop.holders)
-            stage.demand_undisturbed()
+            self._phase, harness.doing, self._fault_from = "fault", self.loop.fault, time.time()
+            await self.loop.play(harness)
+            await take_snapshot(harness, "during", self.loop.holders)
+            harness.demand_undisturbed()
             self._phase, self._fault_to = "restore", time.time()
-            await stage.restore()
+            await harness.restore()
             self._phase = "settle"
             await self._until_stable()
         finally:
             await cancel([sending])
         self._phase = "read"
-        await stage.until(self._is_read_back, "all orders are read back")
-        await take_snapshot(stage, "after", self.loop.holders)
+        await harness.until(self._is_read_back, "all orders are read back")
+        await take_snapshot(harness, "after", self.loop.holders)
         return self._result(failed_before)
 
     async def _until_stable(self) -> None:
@@ -139,8 +139,8 @@ class Round:
             return True
 
         goal = self._flow.status()["acknowledged"] + CALM_ORDERS
-        await self._stage.until(lambda: orders_flow(goal), "the orders flow")
-        await self._stage.until(is_settled, "the server has settled")
+        await self._harness.until(lambda: orders_flow(goal), "the orders flow")
+        await self._harness.until(is_settled, "the server has settled")
 
     async def _is_read_back(self) -> bool:
         check = await self._flow.check()
@@ -173,8 +173,8 @@ class Round:
             "also": measured[1][0] if self.loop.also else None,
             "units": [words_for(value, unit) for value, unit in measured],
             "longest_outage_s": figures["longest_outage_s"],
-            "snapshots": self._stage.snapshots,
-            "marked": copies(self._stage, counted or ledger.noted(self.loop.measure)),
+            "snapshots": self._harness.snapshots,
+            "marked": copies(self._harness, counted or ledger.noted(self.loop.measure)),
             "text": ", and ".join(count_of(value, unit) for value, unit in measured) + ".",
             "time": time.time(),
             "fault_from": self._fault_from,

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from lab.traffic.client import Row
-from lab.traffic.stage import Stage
+from lab.traffic.harness import Harness
 
 TIMEOUT_S = 6.0
 
@@ -24,32 +24,32 @@ class Holder(NamedTuple):
     orders: Iterable[int] | None
 
 
-Holders = Callable[[Stage], Awaitable[list[Holder]]]
+Holders = Callable[[Harness], Awaitable[list[Holder]]]
 
 
-async def take_snapshot(stage: Stage, moment: str, holders: Holders | None) -> None:
-    """Keep a snapshot in `stage.snapshots`, unless the moment has one already."""
-    if moment in stage.snapshots:
+async def take_snapshot(harness: Harness, moment: str, holders: Holders | None) -> None:
+    """Keep a snapshot in `harness.snapshots`, unless the moment has one already."""
+    if moment in harness.snapshots:
         return
-    ledger = stage.flow.ledger
-    nodes = {node["name"]: node for node in stage.nodes()}
+    ledger = harness.flow.ledger
+    nodes = {node["name"]: node for node in harness.nodes()}
     found = [
         Holder("clients", "acknowledged", ledger.noted("acknowledged")),
         Holder("clients", "failed at least once", ledger.noted("failed")),
-        *(await holders(stage) if holders else ()),
+        *(await holders(harness) if holders else ()),
     ]
 
     def line(name: str, note: str, orders: Iterable[int] | None) -> dict[str, Any]:
         node = {key: nodes[name][key] for key in ("state", "killed", "cut")} if name in nodes else None
-        return {"name": name, "note": note, "node": node, "copies": None if orders is None else copies(stage, orders)}
+        return {"name": name, "note": note, "node": node, "copies": None if orders is None else copies(harness, orders)}
 
-    stage.snapshots[moment] = [line(*holder) for holder in found]
+    harness.snapshots[moment] = [line(*holder) for holder in found]
 
 
-def copies(stage: Stage, orders: Iterable[int]) -> str:
+def copies(harness: Harness, orders: Iterable[int]) -> str:
     """Return a digit for each order of the round, which says how often it is in `orders`.  9 stands for more too."""
     counts = Counter(orders)
-    ledger = stage.flow.ledger
+    ledger = harness.flow.ledger
     return "".join(str(min(9, counts[number])) for number in range(ledger.first, ledger.next))
 
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from chaos.rabbit.host import minirabbit
+from mini_infra.learn.lessons.rabbit.harness import with_a_broker
 from mini_infra.learn.lessons.rabbit.retries import dead_letters_to
-from mini_infra.learn.lessons.rabbit.stage import with_a_broker
 from minirabbit.client import connect
 from minirabbit.client.channel import PublishFailed
 from simulation.world import World

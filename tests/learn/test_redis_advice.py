@@ -12,7 +12,7 @@ import pytest
 from chaos.redis.host import PORT, miniredis
 from chaos.redis.wire import Client, ReplyError
 from chaos.redis_ha.scenario import Plan
-from chaos.redis_ha.simulated import Shape, SimulatedStage
+from chaos.redis_ha.simulated import Shape, SimulatedHarness
 from mini_infra.learn.pages import FOLDER
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -103,16 +103,16 @@ def test_a_command_that_fails_in_a_transaction_does_not_undo_the_others():
 @pytest.mark.parametrize(("sentinels", "promoted"), [(2, False), (3, True)])
 def test_it_takes_three_sentinels_to_survive_the_loss_of_one_however_low_the_quorum(sentinels, promoted):
     async def scene(world):
-        stage = SimulatedStage(
+        harness = SimulatedHarness(
             world, Shape(Plan(outages=()), servers=2, sentinels=sentinels, quorum=1, persistence="none")
         )
         await asyncio.sleep(1)
-        for name in stage.cluster.sentinels:
-            world.start(name, stage.sentinel)
+        for name in harness.cluster.sentinels:
+            world.start(name, harness.sentinel)
         await asyncio.sleep(3)
         world.kill("sentinel-1")
         world.kill("redis-1")
         await asyncio.sleep(20)
-        return (await stage.cluster.ask("redis-2", "ROLE"))[0] == b"master"
+        return (await harness.cluster.ask("redis-2", "ROLE"))[0] == b"master"
 
     assert World(1, network=NetworkOptions(split=0.0)).run(scene) is promoted

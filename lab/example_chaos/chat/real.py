@@ -17,7 +17,7 @@ from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
 from lab.example_chaos.chat.users import User
-from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
+from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 
 STORE = "await inboxes.send(await user_of(socket)"
 ACKNOWLEDGE = 'await socket.send_json({"acknowledged"'
@@ -79,9 +79,9 @@ async def talk(users: list[User], report: Report, random: Random) -> None:
             sender.outbox.append({"id": id, "to": to, "text": "hello"})
 
 
-async def tell_redis(stage: Stage, *commands: str) -> None:
+async def tell_redis(harness: Harness, *commands: str) -> None:
     """Run commands that have a reply of one line.  Raises Violated."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", stage.ports["redis"])
+    reader, writer = await asyncio.open_connection("127.0.0.1", harness.ports["redis"])
     for command in commands:
         writer.write(f"{command}\r\n".encode())
         if (reply := await reader.readline()).startswith(b"-"):
@@ -89,28 +89,28 @@ async def tell_redis(stage: Stage, *commands: str) -> None:
     writer.close()
 
 
-async def begin_fault(stage: Stage, fault: str, users: list[User], random: Random) -> str:
+async def begin_fault(harness: Harness, fault: str, users: list[User], random: Random) -> str:
     """Cause a fault, and return the process that it has hit.  Raises Violated."""
     if fault in POINTS:
-        return await stage.killed_at(fault)
+        return await harness.killed_at(fault)
     victim = random.choice(users[:-1]).node if fault.endswith("a server") else "redis"
     if fault == "break pub/sub":
         recording.fault("cut", "pub/sub")
         timeline.fault("the connections of pub/sub are cut")
-        await tell_redis(stage, "ACL SETUSER default -subscribe", "CLIENT KILL TYPE pubsub")
+        await tell_redis(harness, "ACL SETUSER default -subscribe", "CLIENT KILL TYPE pubsub")
     else:
-        (stage.pause if fault == "freeze a server" else stage.kill)(victim)
+        (harness.pause if fault == "freeze a server" else harness.kill)(victim)
     if fault == "kill redis":
-        await stage.started(victim)  # nothing works without it
+        await harness.started(victim)  # nothing works without it
     return victim
 
 
-async def one_round(stage: Stage, report: Report, fault: str, users: list[User], random: Random) -> None:
+async def one_round(harness: Harness, report: Report, fault: str, users: list[User], random: Random) -> None:
     """Let the users talk through a fault, see that all arrives while it lasts, and end it.  Raises Violated."""
     talking = asyncio.create_task(talk(users, report, frame.fork(random)))
     try:
         await asyncio.sleep(random.uniform(0.2, 1.0))
-        victim = await begin_fault(stage, fault, users, random)
+        victim = await begin_fault(harness, fault, users, random)
         wanted = len(report.readers) + MESSAGES_EACH_FAULT
         await wait_until("new messages", lambda: len(report.readers) >= wanted, TIMEOUT_S)
     finally:
@@ -121,11 +121,11 @@ async def one_round(stage: Stage, report: Report, fault: str, users: list[User],
     check(report, users)
 
     if fault == "break pub/sub":
-        await tell_redis(stage, "ACL SETUSER default +subscribe")
+        await tell_redis(harness, "ACL SETUSER default +subscribe")
     elif fault == "freeze a server":
-        stage.resume(victim)
-    elif not stage.running(victim):
-        await stage.started(victim)
+        harness.resume(victim)
+    elif not harness.running(victim):
+        await harness.started(victim)
 
 
 def check(report: Report, users: list[User]) -> None:
@@ -161,8 +161,8 @@ async def play(
     """Play `rounds` faults, or as many as `plan` says, until the first violation.  The kinds take turns."""
     report = Report()
     edits = [*QUICKER, *taken_out(without, PATTERNS), *(point(name, *place) for name, place in POINTS.items())]
-    async with staged("chat", folder, edits) as stage:
-        users = [User(name, stage.address) for name in NAMES]
+    async with running_example("chat", folder, edits) as harness:
+        users = [User(name, harness.address) for name in NAMES]
         await asyncio.gather(*(user.log_in() for user in users))
         await users[0].ask("/groups", {"group": "group", "members": GROUP})
         work = [*(user.use_websocket() for user in users[:-1]), users[-1].poll(), users[-1].post()]
@@ -172,12 +172,12 @@ async def play(
             for number in timeline.rounds_of(plan, rounds, seconds):
                 note(f"round {number + 1}: {(fault := FAULTS[number % len(FAULTS)])}")
                 report.faults[fault] += 1
-                await one_round(stage, report, fault, users, random)
+                await one_round(harness, report, fault, users, random)
                 if report.violations:
                     break
         except Violated as violation:
             report.violations.append(str(violation))
-        report.violations += [*map(repr, await cancel(tasks)), *stage.tracebacks()]
+        report.violations += [*map(repr, await cancel(tasks)), *harness.tracebacks()]
     return report
 
 

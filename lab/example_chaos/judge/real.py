@@ -17,7 +17,7 @@ from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
-from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
+from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from tooling.processes.kv import http
 
 POINTS = {
@@ -68,13 +68,13 @@ class Report(frame.Report):
         return {"faults": counted(self.faults), **{label: len(ids) for label, ids in figures.items()}}
 
 
-def verdicts_in(stage: Stage) -> Counter[str]:
+def verdicts_in(harness: Harness) -> Counter[str]:
     """Return how many verdicts are stored for each submission."""
-    with closing(sqlite3.connect(stage.data / "judge.sqlite", timeout=10)) as database:
+    with closing(sqlite3.connect(harness.data / "judge.sqlite", timeout=10)) as database:
         return Counter(id for (id,) in database.execute("SELECT id FROM verdicts"))
 
 
-async def submit(stage: Stage, report: Report, random: Random) -> None:
+async def submit(harness: Harness, report: Report, random: Random) -> None:
     """Send submissions without end."""
     while True:
         await asyncio.sleep(PAUSE_S)
@@ -82,40 +82,40 @@ async def submit(stage: Stage, report: Report, random: Random) -> None:
         with suppress(OSError):
             fields = {"Content-Type": "application/json"}
             if (
-                sent := await asyncio.to_thread(http, stage.address, "POST", "/submissions", body, fields)
+                sent := await asyncio.to_thread(http, harness.address, "POST", "/submissions", body, fields)
             ).status == 202:
                 report.confirmed.add(id := sent.json()["id"])
                 recording.answered(write=id)
 
 
-async def one_fault(stage: Stage, fault: str, random: Random) -> None:
+async def one_fault(harness: Harness, fault: str, random: Random) -> None:
     """Kill or freeze one process, see that verdicts still come, and bring it back.  Raises Violated."""
     if fault in POINTS:
-        victim = await stage.killed_at(fault)
+        victim = await harness.killed_at(fault)
     else:
-        victim = random.choice(stage.services if fault == "kill a service" else stage.servers)
-        (stage.pause if fault.startswith("freeze") else stage.kill)(victim)
-    wanted = len(verdicts_in(stage)) + VERDICTS_EACH_FAULT
-    await wait_until(f"verdicts without {victim}", lambda: len(verdicts_in(stage)) >= wanted, TIMEOUT_S, 0.2)
+        victim = random.choice(harness.services if fault == "kill a service" else harness.servers)
+        (harness.pause if fault.startswith("freeze") else harness.kill)(victim)
+    wanted = len(verdicts_in(harness)) + VERDICTS_EACH_FAULT
+    await wait_until(f"verdicts without {victim}", lambda: len(verdicts_in(harness)) >= wanted, TIMEOUT_S, 0.2)
     if fault.startswith("freeze"):
-        stage.resume(victim)
-        await stage.ready(victim)
+        harness.resume(victim)
+        await harness.ready(victim)
     else:
-        await stage.started(victim)
+        await harness.started(victim)
 
 
-async def until_all_have_ended(stage: Stage, report: Report) -> None:
+async def until_all_have_ended(harness: Harness, report: Report) -> None:
     """Read the verdicts and the dead-letter queue, until they have every confirmed submission or the time is over."""
     now = asyncio.get_running_loop().time
     aio_pika = import_module("aio_pika")
     deadline = now() + TIMEOUT_S / 2
-    async with await aio_pika.connect(stage.variables["AMQP_URL"]) as connection:
+    async with await aio_pika.connect(harness.variables["AMQP_URL"]) as connection:
         dead = await (await connection.channel()).get_queue("dead")
         while (open_ids := report.confirmed - report.verdicts.keys() - report.dead) and now() < deadline:
             await asyncio.sleep(0.5)
             while message := await dead.get(no_ack=True, fail=False):
                 report.dead.add(json.loads(message.body)["id"])
-            report.verdicts = verdicts_in(stage)
+            report.verdicts = verdicts_in(harness)
     report.lost = open_ids
     recording.lost(open_ids)
     report.violations += [f"{id} has no verdict, and is not in the dead-letter queue" for id in open_ids]
@@ -135,20 +135,20 @@ async def play(
     """Play `rounds` faults, or as many as `plan` says.  The kinds take turns."""
     report = Report()
     edits = [*QUICKER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged("judge", folder, edits) as stage:
-        user = asyncio.create_task(submit(stage, report, frame.fork(random)))
+    async with running_example("judge", folder, edits) as harness:
+        user = asyncio.create_task(submit(harness, report, frame.fork(random)))
         try:
             for number in timeline.rounds_of(plan, rounds, seconds):
                 await asyncio.sleep(random.uniform(0.2, 1.0))
                 note(f"round {number + 1}: {(fault := FAULTS[number % len(FAULTS)])}")
                 report.faults[fault] += 1
-                await one_fault(stage, fault, random)
+                await one_fault(harness, fault, random)
             report.violations += map(repr, await cancel([user]))
-            await until_all_have_ended(stage, report)
+            await until_all_have_ended(harness, report)
         except Violated as violation:
             report.violations.append(str(violation))
         await cancel([user])
-        report.violations += stage.tracebacks()
+        report.violations += harness.tracebacks()
     return report
 
 

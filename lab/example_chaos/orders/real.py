@@ -17,9 +17,9 @@ from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
+from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from lab.example_chaos.orders import checker
 from lab.example_chaos.orders.checker import Request
-from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
 from tooling.processes.kv import http
 
 # Two points wait for a payment of ada's, so that a repeated message would move money or stock.
@@ -71,14 +71,14 @@ class Report(frame.Report):
         return {"faults": counted(self.faults), "orders": counted(self.ends), "answered as known": self.repeated}
 
 
-async def place(stage: Stage, report: Report, key: str, request: Request) -> str:
+async def place(harness: Harness, report: Report, key: str, request: Request) -> str:
     """Send an order until it is answered, and return its id."""
     body = json.dumps(request._asdict()).encode()
     fields = {"Content-Type": "application/json", "Idempotency-Key": key}
     while True:
         await asyncio.sleep(PAUSE_S)
         with suppress(OSError):
-            response = await asyncio.to_thread(http, stage.address, "POST", "/orders", body, fields)
+            response = await asyncio.to_thread(http, harness.address, "POST", "/orders", body, fields)
             if response.status in (200, 201):
                 if response.status == 200:
                     report.repeated += 1
@@ -86,80 +86,82 @@ async def place(stage: Stage, report: Report, key: str, request: Request) -> str
                 return order_id
 
 
-async def use(stage: Stage, report: Report, name: str, random: Random, stop: asyncio.Event) -> None:
+async def use(harness: Harness, report: Report, name: str, random: Random, stop: asyncio.Event) -> None:
     """Place orders of both kinds until `stop` is set.  Every third is sent twice at once, as by a double click."""
     for number in count():
         if stop.is_set():
             return
         saga = random.choice(["choreography", "orchestration"])
         request = Request(*random.choice(WISHES), random.randint(1, 2), saga)
-        copies = [place(stage, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
+        copies = [place(harness, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
         report.orders[min(await asyncio.gather(*copies))] = request
 
 
-def have_ended(stage: Stage, order_ids: list[str]) -> bool:
-    states = checker.states(stage.data)
+def have_ended(harness: Harness, order_ids: list[str]) -> bool:
+    states = checker.states(harness.data)
     return all(states.get(each) in ENDS for each in order_ids)
 
 
-async def new_sagas_end(stage: Stage, report: Report, when: str) -> None:
+async def new_sagas_end(harness: Harness, report: Report, when: str) -> None:
     """Wait until some more orders have been placed, and their sagas have ended.  Raises Violated."""
     first = len(report.orders)
     last = len(report.orders) + ORDERS_EACH_FAULT
     await wait_until(f"new orders {when}", lambda: len(report.orders) >= last, TIMEOUT_S)
     new = list(report.orders)[first:last]
-    await wait_until(f"the end of new sagas {when}", lambda: have_ended(stage, new), TIMEOUT_S)
+    await wait_until(f"the end of new sagas {when}", lambda: have_ended(harness, new), TIMEOUT_S)
 
 
-async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
+async def one_fault(harness: Harness, report: Report, fault: str, random: Random) -> None:
     """Begin and end one fault, and see that the shop goes on.  Raises Violated."""
     if fault in POINTS:
-        victims = [await stage.killed_at(fault)]
+        victims = [await harness.killed_at(fault)]
     else:
-        among = stage.services if "service" in fault else stage.servers
+        among = harness.services if "service" in fault else harness.servers
         victims = among if "all" in fault else [random.choice(among)]
         for victim in victims:
-            stage.pause(victim) if "freeze" in fault else stage.kill(victim)
+            harness.pause(victim) if "freeze" in fault else harness.kill(victim)
 
-    if fault.endswith("a broker") and len(stage.servers) > 1:
-        await new_sagas_end(stage, report, f"without {victims[0]}")
+    if fault.endswith("a broker") and len(harness.servers) > 1:
+        await new_sagas_end(harness, report, f"without {victims[0]}")
     else:
         await asyncio.sleep(random.uniform(0, 12 if "freeze" in fault else 1))  # a group's session lasts 10 seconds
 
     if "freeze" in fault:
-        stage.resume(victims[0])
+        harness.resume(victims[0])
     else:
-        await stage.started(*victims)
-    await new_sagas_end(stage, report, f"after {fault}")
+        await harness.started(*victims)
+    await new_sagas_end(harness, report, f"after {fault}")
 
 
-async def complete_view(stage: Stage) -> dict[str, Any]:
+async def complete_view(harness: Harness) -> dict[str, Any]:
     """Wait until the view shows the end of every order, and return its documents.  Raises Violated."""
     documents: dict[str, Any] = {}
 
     def is_complete() -> bool:
-        rows = checker.query(stage.data, "orders-view", "SELECT id, document FROM orders")
+        rows = checker.query(harness.data, "orders-view", "SELECT id, document FROM orders")
         documents.update((order_id, json.loads(text)) for order_id, text in rows)
-        return {key for key, each in documents.items() if each["state"] != "pending"} == set(checker.states(stage.data))
+        return {key for key, each in documents.items() if each["state"] != "pending"} == set(
+            checker.states(harness.data)
+        )
 
     await wait_until("the end of every saga in the view", is_complete, TIMEOUT_S / 2, poll_s=0.2)
     return documents
 
 
-async def check(stage: Stage, report: Report, before: dict[str, tuple[int, int]]) -> None:
+async def check(harness: Harness, report: Report, before: dict[str, tuple[int, int]]) -> None:
     """Wait for the end of all sagas, check the books and the view, and rebuild the view.  Raises Violated."""
     try:
-        await wait_until("the end of every saga", lambda: have_ended(stage, list(report.orders)), TIMEOUT_S / 2)
+        await wait_until("the end of every saga", lambda: have_ended(harness, list(report.orders)), TIMEOUT_S / 2)
     finally:
-        states = checker.states(stage.data)
+        states = checker.states(harness.data)
         report.unfinished = [each for each in report.orders if states.get(each) not in ENDS]
         report.doubled = len(states.keys() - report.orders.keys())
-    documents = await complete_view(stage)
-    report.ends.update(checker.states(stage.data).values())
-    report.violations += checker.wrong_books(stage.data, before, report.orders)
-    report.violations += checker.wrong_stories(stage.data, documents)
-    emptied = await asyncio.to_thread(http, ("127.0.0.1", stage.ports["orders-view"]), "DELETE", "/view")
-    if emptied.status != 204 or await complete_view(stage) != documents:
+    documents = await complete_view(harness)
+    report.ends.update(checker.states(harness.data).values())
+    report.violations += checker.wrong_books(harness.data, before, report.orders)
+    report.violations += checker.wrong_stories(harness.data, documents)
+    emptied = await asyncio.to_thread(http, ("127.0.0.1", harness.ports["orders-view"]), "DELETE", "/view")
+    if emptied.status != 204 or await complete_view(harness) != documents:
         report.violations.append("the view is different after its replay")
 
 
@@ -182,22 +184,22 @@ async def play(
         faults.remove("refund-not-committed")
     stop = asyncio.Event()
     edits = [*(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged("orders", folder, edits, brokers) as stage:
-        before = checker.books(stage.data)
-        users = [asyncio.create_task(use(stage, report, f"user-{n}", frame.fork(random), stop)) for n in range(USERS)]
+    async with running_example("orders", folder, edits, brokers) as harness:
+        before = checker.books(harness.data)
+        users = [asyncio.create_task(use(harness, report, f"user-{n}", frame.fork(random), stop)) for n in range(USERS)]
         try:
             for number in timeline.rounds_of(plan, rounds, seconds):
                 await asyncio.sleep(random.uniform(0.2, 1.0))
                 fault = faults[number % len(faults)]
                 note(f"round {number + 1}: {fault}")
                 report.faults[fault] += 1
-                await one_fault(stage, report, fault, random)
+                await one_fault(harness, report, fault, random)
             stop.set()
             await wait_until("the last answers", lambda: all(user.done() for user in users), TIMEOUT_S)
-            await check(stage, report, before)
+            await check(harness, report, before)
         except Violated as violation:
             report.violations.append(str(violation))
-        report.violations += [*map(repr, await frame.cancel(users)), *stage.tracebacks()]
+        report.violations += [*map(repr, await frame.cancel(users)), *harness.tracebacks()]
     return report
 
 

@@ -16,7 +16,7 @@ from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
 from chaos.losses import Harm, Losses
 from chaos.real import by_name
-from lab.example_chaos.stage import Edit, Stage, point, staged, taken_out
+from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from tooling.processes.kv import http
 
 POINTS = {
@@ -64,9 +64,9 @@ class Report(frame.Report):
         return {"faults": counted(self.faults), "links": len(self.given)}
 
 
-async def follow(stage: Stage, report: Report, code: str) -> bool:
+async def follow(harness: Harness, report: Report, code: str) -> bool:
     """Follow a link that was given, note it if it leads elsewhere or nowhere, and return whether there was an answer."""
-    response = await asyncio.to_thread(http, stage.address, "GET", f"/{code}")
+    response = await asyncio.to_thread(http, harness.address, "GET", f"/{code}")
     if response.status < 500 and response.headers["Location"] != report.given[code]:
         report.violations.append(f"{code} does not lead to its address, but gives {response.status}")
         report.lost.add(code)
@@ -74,7 +74,7 @@ async def follow(stage: Stage, report: Report, code: str) -> bool:
     return response.status < 500
 
 
-async def use(stage: Stage, report: Report, name: str, random: Random) -> None:
+async def use(harness: Harness, report: Report, name: str, random: Random) -> None:
     """Make links of both kinds without end, and follow older ones."""
     for number in count():
         await asyncio.sleep(PAUSE_S)
@@ -82,25 +82,25 @@ async def use(stage: Stage, report: Report, name: str, random: Random) -> None:
         body = json.dumps({"url": url, "ids": ("range", "snowflake")[number % 2]}).encode()
         with suppress(OSError):
             fields = {"Content-Type": "application/json"}
-            if (made := await asyncio.to_thread(http, stage.address, "POST", "/links", body, fields)).status == 201:
+            if (made := await asyncio.to_thread(http, harness.address, "POST", "/links", body, fields)).status == 201:
                 report.answers += 1
                 recording.answered(write=made.json()["code"])
                 if report.given.setdefault(code := made.json()["code"], url) != url:
                     report.violations.append(f"the code {code} was given twice")
-                await follow(stage, report, random.choice(list(report.given)))
+                await follow(harness, report, random.choice(list(report.given)))
 
 
-async def one_fault(stage: Stage, report: Report, fault: str, random: Random) -> None:
+async def one_fault(harness: Harness, report: Report, fault: str, random: Random) -> None:
     """Kill one process, see that links are still made, and start it again.  Raises Violated."""
     if fault in POINTS:
-        victim = await stage.killed_at(fault)
+        victim = await harness.killed_at(fault)
     else:
-        store = [name for name in stage.servers if name != "redis"]
-        victim = random.choice({"kill a service": stage.services, "kill redis": ["redis"]}.get(fault, store))
-        stage.kill(victim)
+        store = [name for name in harness.servers if name != "redis"]
+        victim = random.choice({"kill a service": harness.services, "kill redis": ["redis"]}.get(fault, store))
+        harness.kill(victim)
     wanted = report.answers + LINKS_EACH_FAULT
     await wait_until(f"new links without {victim}", lambda: report.answers >= wanted, 30)
-    await stage.started(victim)
+    await harness.started(victim)
 
 
 async def play(
@@ -117,29 +117,29 @@ async def play(
     report = Report()
     faults = random.sample(FAULTS, len(FAULTS))
     edits = [*HARSHER, *(point(name, *place) for name, place in POINTS.items()), *taken_out(without, PATTERNS)]
-    async with staged("shortener", folder, edits) as stage:
-        users = [asyncio.create_task(use(stage, report, f"user-{each}", frame.fork(random))) for each in range(USERS)]
+    async with running_example("shortener", folder, edits) as harness:
+        users = [asyncio.create_task(use(harness, report, f"user-{each}", frame.fork(random))) for each in range(USERS)]
         try:
             for number in timeline.rounds_of(plan, rounds, seconds):
                 await asyncio.sleep(random.uniform(0.2, 1.0))
                 fault = faults[number % len(faults)]
                 note(f"round {number + 1}: {fault}")
                 report.faults[fault] += 1
-                await one_fault(stage, report, fault, random)
+                await one_fault(harness, report, fault, random)
         except Violated as violation:
             report.violations.append(str(violation))
         report.violations += map(repr, await cancel(users))
 
         # Empty the cache, and follow every link.
-        await stage.started(*(name for name in stage.children if not stage.running(name)))
-        reader, writer = await asyncio.open_connection("127.0.0.1", stage.ports["redis"])
+        await harness.started(*(name for name in harness.children if not harness.running(name)))
+        reader, writer = await asyncio.open_connection("127.0.0.1", harness.ports["redis"])
         writer.write(b"FLUSHALL\r\n")
         await reader.readline()
         writer.close()
         report.violations += [
-            f"{code} gets no answer" for code in report.given if not await follow(stage, report, code)
+            f"{code} gets no answer" for code in report.given if not await follow(harness, report, code)
         ]
-        report.violations += stage.tracebacks()
+        report.violations += harness.tracebacks()
     return report
 
 

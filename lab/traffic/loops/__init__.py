@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
 from lab.traffic.flow import Pace
+from lab.traffic.harness import Harness
 from lab.traffic.knobs import Knob
 from lab.traffic.snapshots import Holders
-from lab.traffic.stage import Stage
 
 
 @dataclass(frozen=True)
@@ -22,7 +22,7 @@ class Loop:
     knob: Knob
     positions: tuple[str, str]  # the first value is expected to measure more than the second
     fault: str  # a sentence that says what `play` does
-    play: Callable[[Stage], Awaitable[None]]  # causes the fault, and returns when the round may restore all nodes
+    play: Callable[[Harness], Awaitable[None]]  # causes the fault, and returns when the round may restore all nodes
     measure: str  # "lost", "doubled", "failed", or a key of `Client.counts` under which the ledger notes the orders
     unit: str  # the words after the measured number, in the plural
     lesson: str
@@ -31,6 +31,6 @@ class Loop:
     pace: Pace = field(default_factory=Pace)
     also: tuple[str, str] | None = None  # a second measure and its unit, which show the price of the second value
     nodes_min: Mapping[str, int] = field(default_factory=dict)  # how many nodes of a server the fault needs
-    check: Callable[[Stage], Awaitable[None]] | None = None  # raises Spoiled if the lab does not fit
+    check: Callable[[Harness], Awaitable[None]] | None = None  # raises Spoiled if the lab does not fit
     holders: Holders | None = None  # reads who has which order, for a snapshot
     legend: str = ""  # says what the snapshots show, and which orders are red

@@ -5,67 +5,67 @@ import asyncio
 from chaos.kafka.wire import LeaderAndIsr
 from lab.traffic.client import Row
 from lab.traffic.flow import Pace
+from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.kafka import ACKS, EARLIEST, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
 from lab.traffic.ledger import orders_in
 from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, read_nodes
-from lab.traffic.stage import Spoiled, Stage
 
 
-async def partitions(stage: Stage) -> dict[int, LeaderAndIsr]:
+async def partitions(harness: Harness) -> dict[int, LeaderAndIsr]:
     """Return the leader and the ISR of each partition of the round's topic."""
-    async with stage.client(Kafka) as kafka:
+    async with harness.client(Kafka) as kafka:
         return kafka.leaders
 
 
-async def first_partition(stage: Stage, replicas_min: int) -> LeaderAndIsr:
+async def first_partition(harness: Harness, replicas_min: int) -> LeaderAndIsr:
     """Return partition 0.  Raises Spoiled if it has too few replicas, as in a cluster that has grown from one broker."""
-    first = (await partitions(stage))[0]
+    first = (await partitions(harness))[0]
     if len(first.replicas) < replicas_min:
         raise Spoiled(f"it needs {replicas_min} replicas, and default.replication.factor is {len(first.replicas)}")
     return first
 
 
-async def logs(stage: Stage) -> list[Holder]:
+async def logs(harness: Harness) -> list[Holder]:
     """Return the orders in each broker's segment files.  A fetch would not show those above the high watermark."""
 
     def read(node: Row) -> Holder:
-        files = list((stage.data / node["name"]).rglob(f"{stage.flow.name}-[0-9]/*.log"))
+        files = list((harness.data / node["name"]).rglob(f"{harness.flow.name}-[0-9]/*.log"))
         orders = [number for file in files for number in orders_in(file.read_bytes())]
         return Holder(node["name"], "in its logs", orders if files else None)
 
-    return await read_nodes(stage.nodes(), lambda node: asyncio.to_thread(read, node))
+    return await read_nodes(harness.nodes(), lambda node: asyncio.to_thread(read, node))
 
 
-async def cut_the_leader_off(stage: Stage) -> None:
-    former = (await first_partition(stage, replicas_min=3)).leader
+async def cut_the_leader_off(harness: Harness) -> None:
+    former = (await first_partition(harness, replicas_min=3)).leader
 
     async def is_replaced() -> bool:
         """The new leader must serve already.  As a follower, it would fetch the old leader's orders after the healing."""
-        async with stage.client(Kafka) as kafka:
+        async with harness.client(Kafka) as kafka:
             return kafka.leaders[0].leader not in (former, -1) and await kafka.offset(0, EARLIEST) >= 0
 
-    await stage.do("cut", f"kafka-{former}")
-    await stage.until(is_replaced, "another broker is elected")
+    await harness.do("cut", f"kafka-{former}")
+    await harness.until(is_replaced, "another broker is elected")
 
 
-async def kill_a_broker(stage: Stage) -> None:
-    victim = max((await first_partition(stage, replicas_min=3)).isr)
+async def kill_a_broker(harness: Harness) -> None:
+    victim = max((await first_partition(harness, replicas_min=3)).isr)
 
     async def has_left_the_isr() -> bool:
-        return all(victim not in partition.isr for partition in (await partitions(stage)).values())
+        return all(victim not in partition.isr for partition in (await partitions(harness)).values())
 
-    await stage.do("kill", f"kafka-{victim}")
-    await stage.until(has_left_the_isr, f"kafka-{victim} has left the ISR")
-    await stage.hold(3, "Two replicas are in sync, and the producers keep trying.")
+    await harness.do("kill", f"kafka-{victim}")
+    await harness.until(has_left_the_isr, f"kafka-{victim} has left the ISR")
+    await harness.hold(3, "Two replicas are in sync, and the producers keep trying.")
 
 
-async def freeze_the_followers(stage: Stage) -> None:
+async def freeze_the_followers(harness: Harness) -> None:
     """Make the leader append orders that it cannot acknowledge.  So each retry meets a first copy in the log."""
-    first = await first_partition(stage, replicas_min=2)
-    await stage.do("pause", *(f"kafka-{broker}" for broker in sorted(first.isr) if broker != first.leader))
-    goal = stage.flow.status()["failed"] + 2 * PARTITIONS
-    await stage.until(lambda: stage.flow.status()["failed"] >= goal, "the producers have sent their orders again")
+    first = await first_partition(harness, replicas_min=2)
+    await harness.do("pause", *(f"kafka-{broker}" for broker in sorted(first.isr) if broker != first.leader))
+    goal = harness.flow.status()["failed"] + 2 * PARTITIONS
+    await harness.until(lambda: harness.flow.status()["failed"] >= goal, "the producers have sent their orders again")
 
 
 LOOPS = (

@@ -1,38 +1,38 @@
 """The experiments of the key-value store.  Both inject a network partition, with clients on both sides."""
 
 from lab.traffic.client import Row
+from lab.traffic.harness import Harness
 from lab.traffic.kv import CONFLICTS, QUORUM, KeyValueStore, beliefs_in
 from lab.traffic.ledger import orders_in
 from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, read_nodes
-from lab.traffic.stage import Stage
 
 W = 2
 CUT_S = 2
 
 
-async def replicas(stage: Stage) -> list[Holder]:
+async def replicas(harness: Harness) -> list[Holder]:
     """Return the orders that each node has in any sibling of any cart, as an owner or as a fallback."""
 
     async def read(node: Row) -> Holder:
-        async with stage.client(KeyValueStore) as store:
+        async with harness.client(KeyValueStore) as store:
             carts = await store.carts(node, "local=true")
         return Holder(node["name"], "in its carts", {number for cart in carts for number in orders_in(cart.body)})
 
-    return await read_nodes(stage.nodes(), read)
+    return await read_nodes(harness.nodes(), read)
 
 
-async def cut_in_two(stage: Stage) -> None:
+async def cut_in_two(harness: Harness) -> None:
     """Cut W nodes off from the others, so that each side can reach a sloppy quorum."""
-    nodes = stage.nodes()
-    await stage.do("cut", *(node["name"] for node in nodes[:W]))
+    nodes = harness.nodes()
+    await harness.do("cut", *(node["name"] for node in nodes[:W]))
 
     async def is_noticed() -> bool:
-        async with stage.client(KeyValueStore) as store:
+        async with harness.client(KeyValueStore) as store:
             return all(["dead" in beliefs_in(await store.status_of(node)).values() for node in nodes])
 
-    await stage.until(is_noticed, "each side declares the other dead")
-    await stage.hold(CUT_S, "Clients write the same carts on both sides of the network partition.")
+    await harness.until(is_noticed, "each side declares the other dead")
+    await harness.hold(CUT_S, "Clients write the same carts on both sides of the network partition.")
 
 
 FAULT = f"A network partition separates two nodes from the rest.  It heals {CUT_S} s after each side declares the other dead."

@@ -1,10 +1,10 @@
 """The experiments of the load balancer."""
 
 from lab.traffic.flow import Pace
+from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.lb import RETRIES, LoadBalancer
 from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, take_snapshot
-from lab.traffic.stage import Spoiled, Stage
 
 VICTIM = "demo-1"
 USERS = 8
@@ -12,15 +12,15 @@ WAITING = 3
 """The backend is killed when it holds so many requests.  The steady traffic has two at most, so one is the round's."""
 
 
-async def waiting(stage: Stage) -> list[Holder]:
+async def waiting(harness: Harness) -> list[Holder]:
     """Return the requests that have no response yet."""
-    return [Holder("clients", "waiting for a response", set(stage.flow.ledger.pending))]
+    return [Holder("clients", "waiting for a response", set(harness.flow.ledger.pending))]
 
 
-async def require_demo_backends(stage: Stage) -> None:
+async def require_demo_backends(harness: Harness) -> None:
     """Raise Spoiled unless lb has just the demo backends.  The round's POSTs must reach no service of the user's."""
-    demos = {node["address"]: node["name"] for node in stage.nodes() if node["server"] == "demo"}
-    async with stage.client(LoadBalancer) as balancer:
+    demos = {node["address"]: node["name"] for node in harness.nodes() if node["server"] == "demo"}
+    async with harness.client(LoadBalancer) as balancer:
         names = [demos.get(backend["address"], backend["address"]) for backend in await balancer.backends()]
     if VICTIM not in names:
         raise Spoiled(f"{VICTIM} is not a backend of lb")
@@ -28,28 +28,28 @@ async def require_demo_backends(stage: Stage) -> None:
         raise Spoiled(f"it sends POSTs, and lb's backend {others[0]} is no demo backend")
 
 
-async def kill_a_busy_backend(stage: Stage) -> None:
+async def kill_a_busy_backend(harness: Harness) -> None:
     """Kill a backend that holds requests.  An idle one would harm nobody, since lb repeats every failed connect."""
-    address = next((node["address"] for node in stage.nodes() if node["name"] == VICTIM), None)
+    address = next((node["address"] for node in harness.nodes() if node["name"] == VICTIM), None)
 
     async def requests_held() -> list[int]:
-        async with stage.client(LoadBalancer) as balancer:
+        async with harness.client(LoadBalancer) as balancer:
             return [backend["active"] for backend in await balancer.backends() if backend["address"] == address]
 
     async def is_busy() -> bool:
         return sum(await requests_held()) >= WAITING
 
     async def retries() -> int:
-        async with stage.client(LoadBalancer) as balancer:
+        async with harness.client(LoadBalancer) as balancer:
             return sum(pool["retries"] for pool in await balancer.pools())
 
-    await stage.do("pause", VICTIM)
-    await stage.until(is_busy, f"{VICTIM} holds {WAITING} requests")
+    await harness.do("pause", VICTIM)
+    await harness.until(is_busy, f"{VICTIM} holds {WAITING} requests")
     before = await retries()
-    await take_snapshot(stage, "during", waiting)
-    await stage.do("kill", VICTIM)
-    await stage.hold(2, "The other backends serve the users.")
-    stage.flow.counts["retries"] = await retries() - before
+    await take_snapshot(harness, "during", waiting)
+    await harness.do("kill", VICTIM)
+    await harness.hold(2, "The other backends serve the users.")
+    harness.flow.counts["retries"] = await retries() - before
 
 
 LOOPS = (

@@ -1,9 +1,9 @@
 """The experiments of RabbitMQ."""
 
+from lab.traffic.harness import Harness
 from lab.traffic.loops import Loop
 from lab.traffic.rabbit import AUTO_ACK, CONFIRMS, Rabbit
 from lab.traffic.snapshots import Holder, take_snapshot
-from lab.traffic.stage import Stage
 from tooling.plurals import count_of
 
 FROZEN_S = 2
@@ -12,42 +12,42 @@ IN_HAND = 3
 NEVER_PACKED = "never packed"
 
 
-async def queue(stage: Stage) -> list[Holder]:
+async def queue(harness: Harness) -> list[Holder]:
     """Return the acknowledged orders that a check finds in the queue `archive`."""
-    expected = set(stage.flow.ledger.acknowledged)
-    orders = None if (await stage.flow.check())["unreadable"] else expected - stage.flow.ledger.lost
-    return [Holder(stage.nodes()[0]["name"], "in its queue", orders)]
+    expected = set(harness.flow.ledger.acknowledged)
+    orders = None if (await harness.flow.check())["unreadable"] else expected - harness.flow.ledger.lost
+    return [Holder(harness.nodes()[0]["name"], "in its queue", orders)]
 
 
-async def consumer(stage: Stage) -> list[Holder]:
+async def consumer(harness: Harness) -> list[Holder]:
     """Return the orders that the consumers have received, and those that they have processed."""
-    return [Holder("consumer", event, stage.flow.ledger.noted(event)) for event in ("received", "processed")]
+    return [Holder("consumer", event, harness.flow.ledger.noted(event)) for event in ("received", "processed")]
 
 
-async def freeze_and_kill(stage: Stage) -> None:
+async def freeze_and_kill(harness: Harness) -> None:
     """Freeze the broker before it is killed.  The kernel goes on taking bytes for it, and nobody will read them."""
-    broker = stage.nodes()[0]["name"]
-    await stage.do("pause", broker)
-    await stage.hold(FROZEN_S, "The broker is frozen, but its connections stay open.")
-    await stage.do("kill", broker)
+    broker = harness.nodes()[0]["name"]
+    await harness.do("pause", broker)
+    await harness.hold(FROZEN_S, "The broker is frozen, but its connections stay open.")
+    await harness.do("kill", broker)
 
 
-async def drop_the_worker(stage: Stage) -> None:
+async def drop_the_worker(harness: Harness) -> None:
     """Drop the worker while it holds orders, and count the orders that no later worker gets."""
-    async with stage.client(Rabbit) as rabbit:
+    async with harness.client(Rabbit) as rabbit:
         for _ in range(DROPS):
-            await stage.until(lambda: rabbit.in_hand >= IN_HAND, "the consumer holds some orders")
-            stage.log.info(
+            await harness.until(lambda: rabbit.in_hand >= IN_HAND, "the consumer holds some orders")
+            harness.log.info(
                 "Crashed a consumer of rabbit with %s", count_of(rabbit.in_hand, "orders"), extra={"event": "crashed"}
             )
             rabbit.drop_worker()
-        await take_snapshot(stage, "during", consumer)
+        await take_snapshot(harness, "during", consumer)
         # An order that returns to the queue gets its old place.  So it is packed before any order that is sent from now on.
         sent = set(rabbit.ledger.acknowledged)
         next_order = rabbit.ledger.next
-        await stage.until(lambda: max(rabbit.packed, default=0) > next_order, "a new consumer has caught up")
+        await harness.until(lambda: max(rabbit.packed, default=0) > next_order, "a new consumer has caught up")
         dropped = sent - set(rabbit.packed)
-        stage.flow.counts[NEVER_PACKED] = len(dropped)
+        harness.flow.counts[NEVER_PACKED] = len(dropped)
         rabbit.ledger.note(NEVER_PACKED, *dropped)
 
 

@@ -1,30 +1,30 @@
 """The experiments of the rate limiter."""
 
+from lab.traffic.harness import Harness
 from lab.traffic.loops import Loop
 from lab.traffic.ratelimit import ON_FAILURE, RateLimiter
 from lab.traffic.snapshots import Holder
-from lab.traffic.stage import Stage
 
 
-async def decisions(stage: Stage) -> list[Holder]:
+async def decisions(harness: Harness) -> list[Holder]:
     """Return the requests that the limiter has allowed, and those that it has denied with 429."""
-    return [Holder("ratelimit", event, stage.flow.ledger.noted(event)) for event in ("allowed", "denied with 429")]
+    return [Holder("ratelimit", event, harness.flow.ledger.noted(event)) for event in ("allowed", "denied with 429")]
 
 
-async def kill_the_store(stage: Stage) -> None:
+async def kill_the_store(harness: Harness) -> None:
     """Count the answers from the moment at which the limiter misses its store.  Earlier ones may still be on their way."""
 
     async def is_missed() -> bool:
-        async with stage.client(RateLimiter) as limiter:
+        async with harness.client(RateLimiter) as limiter:
             return bool(await limiter.unsettled())
 
-    ledger = stage.flow.ledger
-    await stage.do("kill", "redis")
-    await stage.until(is_missed, "the limiter notices that its store is down")
+    ledger = harness.flow.ledger
+    await harness.do("kill", "redis")
+    await harness.until(is_missed, "the limiter notices that its store is down")
     before = set(ledger.noted("allowed"))
-    await stage.hold(3, "The limiter decides without its store.")
+    await harness.hold(3, "The limiter decides without its store.")
     passed = set(ledger.noted("allowed")) - before
-    stage.flow.counts["passed"] = len(passed)
+    harness.flow.counts["passed"] = len(passed)
     ledger.note("passed", *passed)
 
 

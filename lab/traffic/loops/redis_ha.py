@@ -4,45 +4,45 @@ from typing import cast
 
 from chaos.redis import wire
 from lab.traffic.client import Row
+from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.ledger import orders_in
 from lab.traffic.loops import Loop
 from lab.traffic.redis_ha import MAX_LAG_S, MIN_REPLICAS, RedisWithSentinels, directives_of
 from lab.traffic.snapshots import Holder, read_nodes
-from lab.traffic.stage import Spoiled, Stage
 from tooling.processes.redis_ha import SERVERS
 
 CUT_S = 5
 
 
-async def servers(stage: Stage) -> list[Holder]:
+async def servers(harness: Harness) -> list[Holder]:
     """Return the role and the orders of each Redis server."""
 
     async def read(node: Row) -> Holder:
-        async with stage.flow.client() as client:  # not opened, because that would need a master
+        async with harness.flow.client() as client:  # not opened, because that would need a master
             assert isinstance(client, RedisWithSentinels)
             server = wire.Client(await client.connect(node))
             role = cast(list[bytes], await server.call("ROLE"))[0]
             fields = cast(list[bytes], await server.call("HKEYS", client.key))
         return Holder(node["name"], "master" if role == b"master" else "replica", orders_in(b"".join(fields)))
 
-    return await read_nodes(stage.nodes()[: len(SERVERS)], read)
+    return await read_nodes(harness.nodes()[: len(SERVERS)], read)
 
 
-async def cut_the_master_off(stage: Stage) -> None:
+async def cut_the_master_off(harness: Harness) -> None:
     """Cut the master off until it is replaced.  It stays a master for some seconds after that, and the round waits."""
-    async with stage.client(RedisWithSentinels) as client:
+    async with harness.client(RedisWithSentinels) as client:
         former = client.master["name"]
         found = (await directives_of(client.redis))[MIN_REPLICAS.name]
         if found != client.position(MIN_REPLICAS):
             raise Spoiled(f"{former} has its own {MIN_REPLICAS.name} {found}")
-    await stage.do("cut", former)
-    await stage.hold(CUT_S, f"{former} is isolated, but its client still reaches it.")
+    await harness.do("cut", former)
+    await harness.hold(CUT_S, f"{former} is isolated, but its client still reaches it.")
 
     async def is_replaced() -> bool:
-        async with stage.client(RedisWithSentinels) as client:
+        async with harness.client(RedisWithSentinels) as client:
             return bool(client.master["name"] != former)
 
-    await stage.until(is_replaced, "the sentinels have promoted a replica")
+    await harness.until(is_replaced, "the sentinels have promoted a replica")
 
 
 LOOPS = (

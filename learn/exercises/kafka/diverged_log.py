@@ -6,8 +6,8 @@ from minikafka.replication import rules
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story
+from .harness import Harness, begin
 from .real import REAL
-from .stage import Stage, begin
 
 
 def has_diverged(leader_epochs: list[tuple[int, int]], leader_end: int, follower_epoch: int, follower_end: int) -> bool:
@@ -41,44 +41,44 @@ HINTS = (
 
 async def old_leader_returns(world: World, story: Story) -> None:
     """Let an isolated leader accept a record, and let its successor use that offset again."""
-    stage = await begin(world, story)
-    await stage.must_send(1, "apple", "all brokers are healthy")
+    harness = await begin(world, story)
+    await harness.must_send(1, "apple", "all brokers are healthy")
     world.network.partition(["n1"], ["n2", "n3", "n4"])
     story.say("A network partition isolates broker 1, but producers still reach it.")
-    await stage.send(1, "bread")
-    leader = await stage.next_leader(1)
-    await stage.must_send(leader, "cheese", "two brokers are healthy")
-    stage.cluster.heal()
+    await harness.send(1, "bread")
+    leader = await harness.next_leader(1)
+    await harness.must_send(leader, "cheese", "two brokers are healthy")
+    harness.cluster.heal()
     story.turning_point("Broker 1 returns as a follower.")
-    await take_over(stage, 1, leader, {1, 2, 3})
+    await take_over(harness, 1, leader, {1, 2, 3})
 
 
 async def two_leaders_die(world: World, story: Story) -> None:
     """Let a follower return with a record of an epoch that the leader has never seen (KIP-279)."""
-    stage = await begin(world, story)
-    stage.cluster.cut(1, 2)
-    await stage.send(1, "apple")
-    stage.cluster.kill(1)
-    stage.cluster.cut(2, 3)
+    harness = await begin(world, story)
+    harness.cluster.cut(1, 2)
+    await harness.send(1, "apple")
+    harness.cluster.kill(1)
+    harness.cluster.cut(2, 3)
     story.say("Only broker 3 has copied it.  Broker 1 is killed.")
-    await stage.next_leader(1)
-    await stage.send(2, "bread")
-    stage.cluster.kill(2)
+    await harness.next_leader(1)
+    await harness.send(2, "bread")
+    harness.cluster.kill(2)
     story.say("Nobody has copied it.  Broker 2 is killed.")
-    await stage.next_leader(2)
-    stage.cluster.heal()
-    stage.cluster.start(2)
+    await harness.next_leader(2)
+    harness.cluster.heal()
+    harness.cluster.start(2)
     story.turning_point("Broker 2 returns as a follower.")
-    await take_over(stage, 2, 3, {2, 3})
+    await take_over(harness, 2, 3, {2, 3})
 
 
-async def take_over(stage: Stage, returned: int, leader: int, in_sync: set[int]) -> None:
+async def take_over(harness: Harness, returned: int, leader: int, in_sync: set[int]) -> None:
     """Wait until a follower is in sync again, and let it take over.  Consumers must then read the same as before."""
-    await stage.in_sync(leader, in_sync, f"Broker {returned} is back, but clients never see it in sync again.")
-    await stage.read_back(leader)
-    stage.cluster.kill(leader)
-    stage.story.say(f"Broker {returned} counts as in sync again.  Broker {leader} is killed.")
-    await stage.read_back(await stage.next_leader(leader))
+    await harness.in_sync(leader, in_sync, f"Broker {returned} is back, but clients never see it in sync again.")
+    await harness.read_back(leader)
+    harness.cluster.kill(leader)
+    harness.story.say(f"Broker {returned} counts as in sync again.  Broker {leader} is killed.")
+    await harness.read_back(await harness.next_leader(leader))
 
 
 # The cases

@@ -11,8 +11,8 @@ from minikafka.replication.partition import Partition
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story
+from .harness import begin
 from .real import REAL
-from .stage import begin
 
 
 def high_watermark(leader_end: int, follower_ends: dict[int, int], in_sync: list[int]) -> int:
@@ -55,26 +55,26 @@ def asking_after_each_append() -> AbstractContextManager[object]:
 
 async def leader_dies(world: World, story: Story) -> None:
     """Let the leader die while its successor lacks a record, which the other follower has."""
-    stage = await begin(world, story)
-    await stage.must_send(1, "apple", "all brokers are healthy")
+    harness = await begin(world, story)
+    await harness.must_send(1, "apple", "all brokers are healthy")
     await asyncio.sleep(0.2)  # so that the followers have it under any rule
-    stage.cluster.cut(1, 2)
+    harness.cluster.cut(1, 2)
     story.turning_point("The link to broker 2 stalls.  It still counts as in sync.")
-    await stage.send(1, "bread")
-    stage.cluster.kill(1)
+    await harness.send(1, "bread")
+    harness.cluster.kill(1)
     story.say("Broker 1 is killed, and so it is no longer in sync.")
-    await stage.read_back(await stage.next_leader(1))
+    await harness.read_back(await harness.next_leader(1))
 
 
 async def follower_dies(world: World, story: Story) -> None:
     """Let the only follower die, in a topic that may go on with one replica."""
-    stage = await begin(world, story, followers=(2,), min_in_sync=1)
-    await stage.must_send(1, "apple", "all brokers are healthy")
-    stage.cluster.kill(2)
-    await stage.in_sync(1, {1}, "A dead follower stays in the in-sync set.")
+    harness = await begin(world, story, followers=(2,), min_in_sync=1)
+    await harness.must_send(1, "apple", "all brokers are healthy")
+    harness.cluster.kill(2)
+    await harness.in_sync(1, {1}, "A dead follower stays in the in-sync set.")
     story.turning_point("Broker 2 is killed, and leaves the in-sync set.  The topic allows that.")
-    await stage.must_send(1, "bread", "only a follower is down")
-    await stage.read_back(1)
+    await harness.must_send(1, "bread", "only a follower is down")
+    await harness.read_back(1)
 
 
 # The cases

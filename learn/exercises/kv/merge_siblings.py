@@ -13,8 +13,8 @@ from kvstore.replica import Replica
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story
+from .harness import Shop
 from .real import split
-from .stage import Shop
 
 
 def surviving(

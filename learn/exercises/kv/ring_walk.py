@@ -13,8 +13,8 @@ from kvstore.keys import PARTITION_SHIFT, partition_of
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story
+from .harness import Shop
 from .real import kill_a_node
-from .stage import Shop
 
 
 def nodes_after(positions: list[int], nodes: list[str], position: int, count: int) -> list[str]:

@@ -8,8 +8,8 @@ from lb.health import checks
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story
+from .harness import Shop
 from .real import backend_falls_silent
-from .stage import Shop
 
 
 def is_up(was_up: bool, results: list[bool], fall: int, rise: int) -> bool:

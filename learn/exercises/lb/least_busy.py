@@ -9,10 +9,10 @@ from lb.balancing import algorithm
 from simulation.world import World
 from tooling.processes.lb import LB_TOML
 
-from ...lessons.lb import balancing_stage
+from ...lessons.lb import balancing_harness
 from ..exercise import Arguments, Exercise, Function, Real, Scene, Score, Story
+from .harness import REPORT_S, Shop
 from .real import backend_is_slow
-from .stage import REPORT_S, Shop
 
 
 def least_busy(loads: list[float], last: int) -> int:
@@ -139,7 +139,7 @@ def series(choose: Function) -> str | None:
 
 def p99_ms() -> float:
     """Return the p99 in the scene of `mini learn balancing` in which one backend dies, and another one is slow."""
-    return balancing_stage.play("least_connections", balancing_stage.SCENES[-1], seed=1).p99_ms
+    return balancing_harness.play("least_connections", balancing_harness.SCENES[-1], seed=1).p99_ms
 
 
 EXERCISE = Exercise(

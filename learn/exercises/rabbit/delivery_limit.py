@@ -14,7 +14,7 @@ from minirabbit.queues import quorum_queue
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story, Variant
-from .stage import HOST, real_channel, simulated_channel
+from .harness import HOST, real_channel, simulated_channel
 
 if TYPE_CHECKING:
     from ..real_lab import RealLab

@@ -14,7 +14,7 @@ from minirabbit.routing.topic_tree import words_of
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story
-from .stage import real_channel, simulated_channel
+from .harness import real_channel, simulated_channel
 
 if TYPE_CHECKING:
     from ..real_lab import RealLab

@@ -7,8 +7,8 @@ from raft.ready import Settings
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story
+from .harness import Harness
 from .real import REAL
-from .stage import Stage
 
 
 def commit_index(match_indexes: list[int], committed: int, term_start: int) -> int:
@@ -39,41 +39,41 @@ HINTS = (
 
 async def a_follower_dies(world: World, story: Story) -> None:
     """Read before anything is written, and write while one of three servers is dead."""
-    stage = Stage(world, story)
-    stage.begin()
+    harness = Harness(world, story)
+    harness.begin()
     story.say("All have its empty first entry.  A read waits until that is committed.")
-    stage.read(1)
-    stage.connect({1, 2})
+    harness.read(1)
+    harness.connect({1, 2})
     story.turning_point("S3 dies.")
-    stage.must_write(1, "apple", "two of three servers have it")
+    harness.must_write(1, "apple", "two of three servers have it")
 
 
 async def the_leader_is_in_a_minority(world: World, story: Story) -> None:
     """Let clients write to a leader that reaches only one of four followers, and then let the others take over."""
-    stage = Stage(world, story, servers=5)
-    stage.begin()
-    stage.connect({1, 2}, {3, 4, 5})
+    harness = Harness(world, story, servers=5)
+    harness.begin()
+    harness.connect({1, 2}, {3, 4, 5})
     story.turning_point("A network partition separates S1 and S2 from the other three.")
-    stage.write(1, "apple", "bread", "cheese")
-    stage.read(stage.elect(3))
+    harness.write(1, "apple", "bread", "cheese")
+    harness.read(harness.elect(3))
 
 
 async def an_old_entry_reaches_a_majority(world: World, story: Story) -> None:
     """Play Figure 8 of the Raft paper with three servers.  Each message carries only one entry."""
-    stage = Stage(world, story, settings=Settings(append_bytes_max=1))
-    stage.begin()
-    stage.connect({2, 3})
+    harness = Harness(world, story, settings=Settings(append_bytes_max=1))
+    harness.begin()
+    harness.connect({2, 3})
     story.say("S1 is isolated, so its next entry reaches nobody.")
-    stage.write(1, "apple")
-    stage.elect(3)
-    stage.connect({1, 2})
+    harness.write(1, "apple")
+    harness.elect(3)
+    harness.connect({1, 2})
     story.say("S3 is isolated before it sends its first entry, at index 2.  S1 is back.")
-    stage.elect(1)
+    harness.elect(1)
     story.turning_point("S1 replicates apple, at index 2 of term 1, to S2.  Two of three have it.")
-    stage.deliver(until=lambda: stage.nodes[1].match_index(2) >= 2)
-    stage.connect({2, 3})
+    harness.deliver(until=lambda: harness.nodes[1].match_index(2) >= 2)
+    harness.connect({2, 3})
     story.say("S1 dies before S2 gets any entry of term 3.  S3 is back.")
-    stage.read(stage.elect(3))
+    harness.read(harness.elect(3))
 
 
 # The cases

@@ -7,8 +7,8 @@ from raft import rules
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story
+from .harness import Harness
 from .real import REAL
-from .stage import Stage
 
 
 def grants_vote(
@@ -40,45 +40,45 @@ HINTS = (
 
 async def a_follower_has_missed_a_write(world: World, story: Story) -> None:
     """Let the server that lacks a committed entry time out first."""
-    stage = Stage(world, story)
-    stage.begin()
-    stage.connect({1, 2})
+    harness = Harness(world, story)
+    harness.begin()
+    harness.connect({1, 2})
     story.say("S3 is isolated.")
-    stage.must_write(1, "apple", "two of three servers have it")
-    stage.connect({2, 3})
+    harness.must_write(1, "apple", "two of three servers have it")
+    harness.connect({2, 3})
     story.turning_point("S1 dies, and S3 is back.  Only S2 has apple, at index 2.")
-    stage.read(stage.elect(3, 2))
+    harness.read(harness.elect(3, 2))
 
 
 async def an_old_leader_has_the_longest_log(world: World, story: Story) -> None:
     """Let a former leader with many uncommitted entries time out first."""
-    stage = Stage(world, story)
-    stage.begin()
-    stage.connect({2, 3})
+    harness = Harness(world, story)
+    harness.begin()
+    harness.connect({2, 3})
     story.say("S1 is isolated, and does not know it.")
-    stage.write(1, "apple", "bread", "cheese")
-    stage.must_write(stage.elect(2), "honey", "two of three servers have it")
-    stage.connect({1, 3})
+    harness.write(1, "apple", "bread", "cheese")
+    harness.must_write(harness.elect(2), "honey", "two of three servers have it")
+    harness.connect({1, 3})
     story.turning_point("S2 dies, and S1 is back.  Only S3 has honey, at index 3 in term 2.")
-    stage.read(stage.elect(1, 3))
+    harness.read(harness.elect(1, 3))
 
 
 async def two_servers_time_out_at_once(world: World, story: Story) -> None:
     """Let two candidates that cannot reach each other ask the third server in the same term."""
-    stage = Stage(world, story)
-    stage.connect({1, 2}, {2, 3})
+    harness = Harness(world, story)
+    harness.connect({1, 2}, {2, 3})
     story.turning_point("3 servers start.  The link between S1 and S3 is broken.")
     story.say("S1 and S3 time out at the same moment, and both ask S2 for its vote.")
-    stage.nodes[1].campaign()
-    stage.nodes[3].campaign()
-    stage.deliver()
-    leaders = [id for id in (1, 3) if stage.leads(id)]
+    harness.nodes[1].campaign()
+    harness.nodes[3].campaign()
+    harness.deliver()
+    leaders = [id for id in (1, 3) if harness.leads(id)]
     if not leaders:
         raise Violated("A client finds no leader, although a majority of the servers reach each other.")
     for id, word in zip(leaders, ("apple", "bread"), strict=False):
-        story.say(f"S{id} leads term {stage.nodes[id].term}.")
-        stage.write(id, word)
-    stage.read(leaders[0])
+        story.say(f"S{id} leads term {harness.nodes[id].term}.")
+        harness.write(id, word)
+    harness.read(leaders[0])
 
 
 # The cases

@@ -8,8 +8,8 @@ from ratelimit.algorithms import plain
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story, Variant
+from .harness import Caller, real_service
 from .plain_path import plain_path
-from .stage import Caller, real_service
 
 
 def count_hit(previous: int, current: int, last_ms: int, now_ms: int, rate: int, per_ms: int) -> tuple[bool, int, int]:

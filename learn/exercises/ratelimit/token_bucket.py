@@ -9,8 +9,8 @@ from ratelimit.algorithms import plain
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story, Variant
+from .harness import Caller, real_service
 from .plain_path import plain_path
-from .stage import Caller, real_service
 
 
 def take_token(tokens: float, elapsed_ms: int, tokens_per_ms: float, burst: int) -> tuple[bool, float]:

@@ -56,7 +56,7 @@ QUICK_S = 3
 TIMEOUT_S = 12
 
 
-class Stage:
+class Harness:
     """Servers that begin as replicas of redis-1, and a client that keeps a list in them.  Its methods raise Violated."""
 
     def __init__(self, world: World, story: Story, servers: int) -> None:
@@ -64,7 +64,7 @@ class Stage:
         self.story = story
         self.cluster = Cluster({f"redis-{number}": (f"redis-{number}", PORT) for number in range(1, servers + 1)}, {})
 
-    async def begin(self) -> "Stage":
+    async def begin(self) -> "Harness":
         """Start the servers, and write the first word.  From then on, a full resync takes FULL_COPY_S."""
         self.world.network.options = NetworkOptions(split=0.0)
         master, *replicas = self.cluster.servers
@@ -111,51 +111,51 @@ class Stage:
 
 async def short_breaks(world: World, story: Story) -> None:
     """Break the link of a replica twice.  The first time it misses one write, and the second time none."""
-    stage = await Stage(world, story, 2).begin()
+    harness = await Harness(world, story, 2).begin()
     world.network.cut("redis-1", "redis-2")
     story.turning_point("The link to redis-2 breaks for a moment.")
-    await stage.append("redis-1", "bread")
+    await harness.append("redis-1", "bread")
     world.network.reset("redis-1", "redis-2")
     world.network.heal()
-    await stage.must_follow("redis-2", "redis-1", quickly=True)
+    await harness.must_follow("redis-2", "redis-1", quickly=True)
     story.turning_point("redis-2 catches up.  The link breaks again, but it misses nothing.")
     world.network.reset("redis-1", "redis-2")
     await asyncio.sleep(1.2)
-    await stage.append("redis-1", "honey")
-    await stage.must_follow("redis-2", "redis-1", quickly=True)
+    await harness.append("redis-1", "honey")
+    await harness.must_follow("redis-2", "redis-1", quickly=True)
 
 
 async def a_long_break(world: World, story: Story) -> None:
     """Let a replica miss more than the backlog holds."""
-    stage = await Stage(world, story, 2).begin()
+    harness = await Harness(world, story, 2).begin()
     world.network.partition(["redis-1"], ["redis-2"])
     world.network.reset("redis-1", "redis-2")
     story.say("The link to redis-2 breaks.")
-    await stage.append("redis-1", "bread")
-    await stage.cluster.ask("redis-1", "SET", "picture", "x" * 20_000)
+    await harness.append("redis-1", "bread")
+    await harness.cluster.ask("redis-1", "SET", "picture", "x" * 20_000)
     story.say("Another client stores a picture, which is larger than the backlog.")
-    await stage.append("redis-1", "honey")
+    await harness.append("redis-1", "honey")
     world.network.heal()
     story.turning_point("The link works again, and redis-2 asks for a partial resync.")
-    await stage.must_follow("redis-2", "redis-1")
+    await harness.must_follow("redis-2", "redis-1")
 
 
 async def a_failover(world: World, story: Story) -> None:
     """Promote a replica while the old master goes on.  Then let the other replica and the old master follow it."""
-    stage = await Stage(world, story, 3).begin()
+    harness = await Harness(world, story, 3).begin()
     world.network.partition(["redis-1"], ["redis-2", "redis-3"])
-    await stage.cluster.ask("redis-2", "REPLICAOF", "NO", "ONE")
+    await harness.cluster.ask("redis-2", "REPLICAOF", "NO", "ONE")
     story.say("A network partition isolates redis-1, and redis-2 is promoted.")
-    await stage.append("redis-1", "bread")
-    await stage.append("redis-2", "honey")
-    await stage.append("redis-2", "lemon")
+    await harness.append("redis-1", "bread")
+    await harness.append("redis-2", "honey")
+    await harness.append("redis-2", "lemon")
     story.turning_point("redis-3 is told to follow redis-2.")
-    await stage.cluster.ask("redis-3", "REPLICAOF", "redis-2", PORT)
-    await stage.must_follow("redis-3", "redis-2", quickly=True)
+    await harness.cluster.ask("redis-3", "REPLICAOF", "redis-2", PORT)
+    await harness.must_follow("redis-3", "redis-2", quickly=True)
     world.network.heal()
     story.turning_point("The partition heals, and redis-1 is told to follow redis-2.")
-    await stage.cluster.ask("redis-1", "REPLICAOF", "redis-2", PORT)
-    await stage.must_follow("redis-1", "redis-2")
+    await harness.cluster.ask("redis-1", "REPLICAOF", "redis-2", PORT)
+    await harness.must_follow("redis-1", "redis-2")
 
 
 # The cases

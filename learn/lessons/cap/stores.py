@@ -50,11 +50,11 @@ class Redis:
     """A master, two replicas, and a sentinel beside each of them.  A client asks its sentinel for the master."""
 
     async def start(self, world: World) -> Sides:
-        stage = redis.SimulatedStage(world, redis.Shape(RedisPlan(())))
-        self.cluster = stage.cluster
+        harness = redis.SimulatedHarness(world, redis.Shape(RedisPlan(())))
+        self.cluster = harness.cluster
         await asyncio.sleep(1)  # the servers start before their sentinels
         for name in self.cluster.sentinels:
-            world.start(name, stage.sentinel)
+            world.start(name, harness.sentinel)
         await asyncio.sleep(START_S)
         return ["sentinel-1", "redis-1"], ["sentinel-2", "redis-2", "sentinel-3", "redis-3"]
 
@@ -93,13 +93,13 @@ class Rabbit:
     """Three nodes with a quorum queue.  A read acknowledges nothing, so its messages return to the queue."""
 
     async def start(self, world: World) -> Sides:
-        stage = rabbit.SimulatedStage(world, rabbit.Shape(RabbitPlan()))
-        for node in stage.nodes:
-            stage.start(node)
+        harness = rabbit.SimulatedHarness(world, rabbit.Shape(RabbitPlan()))
+        for node in harness.nodes:
+            harness.start(node)
         await asyncio.sleep(START_S)
         async with self._connected("n1") as client:
             await client.call("queue.declare", 0, NAME, False, True, False, False, False, {"x-queue-type": "quorum"})
-        return sides_around(await stage.leader())
+        return sides_around(await harness.leader())
 
     async def write(self, host: str, value: bytes) -> None:
         async with self._connected(host) as client:
@@ -118,7 +118,7 @@ class Rabbit:
 
     @asynccontextmanager
     async def _connected(self, host: str) -> AsyncIterator[amqp.Client]:
-        client = await amqp.Client.connected(partial(asyncio.open_connection, host, rabbit.SimulatedStage.port))
+        client = await amqp.Client.connected(partial(asyncio.open_connection, host, rabbit.SimulatedHarness.port))
         try:
             yield client
         finally:

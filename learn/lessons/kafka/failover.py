@@ -50,7 +50,7 @@ class Settings(Shape):
         }
 
 
-class Stage:
+class Harness:
     """The cluster, and what was seen of it so far."""
 
     def __init__(self, world: World) -> None:
@@ -126,7 +126,7 @@ class Stage:
         return max(leading)[1] if leading else None
 
     async def ask(self, node: int, key: int, body: bytes) -> wire.Reader:
-        connection = wire.Connection(await asyncio.open_connection(name_of(node), CLIENTS), "stage")
+        connection = wire.Connection(await asyncio.open_connection(name_of(node), CLIENTS), "harness")
         try:
             return await connection.ask(key, body, TIMEOUT_S)
         finally:
@@ -165,82 +165,84 @@ async def play(world: World) -> list[str]:
     return (await played(world)).lines
 
 
-async def played(world: World) -> Stage:
-    """Play the three scenes, and return the stage with all that was seen."""
-    stage = Stage(world)
+async def played(world: World) -> Harness:
+    """Play the three scenes, and return the harness with all that was seen."""
+    harness = Harness(world)
     for node in NODES:
-        stage.cluster.start(node)
-    await stage.until(lambda: len(live := stage.cluster.live()) == len(NODES) and all(n.ready for n in live.values()))
-    stage.began = world.loop.time()
-    watching = asyncio.create_task(stage.watch())
+        harness.cluster.start(node)
+    await harness.until(
+        lambda: len(live := harness.cluster.live()) == len(NODES) and all(n.ready for n in live.values())
+    )
+    harness.began = world.loop.time()
+    watching = asyncio.create_task(harness.watch())
     try:
-        await committed(stage)
-        dead = await killed(stage)
-        await returned(stage, dead)
+        await committed(harness)
+        dead = await killed(harness)
+        await returned(harness, dead)
     finally:
         watching.cancel()
-    return stage
+    return harness
 
 
-async def committed(stage: Stage) -> None:
-    stage.tell(
+async def committed(harness: Harness) -> None:
+    harness.tell(
         "1  Three replicas are in sync.  A record is committed when all of them have it.",
         "   A follower learns the high watermark from the response to its next fetch.",
     )
-    await stage.ask(1, wire.CREATE_TOPICS, wire.create_topics_request(TOPIC, 1, 3, {}, 10_000))
-    await stage.until(lambda: stage.leader() is not None and len(stage.partitions()) == len(NODES))
+    await harness.ask(1, wire.CREATE_TOPICS, wire.create_topics_request(TOPIC, 1, 3, {}, 10_000))
+    await harness.until(lambda: harness.leader() is not None and len(harness.partitions()) == len(NODES))
     for value in "ab":
-        await stage.produce(value)
-    await stage.until(lambda: all(each.log.high_watermark == 2 for each in stage.partitions().values()))
+        await harness.produce(value)
+    await harness.until(lambda: all(each.log.high_watermark == 2 for each in harness.partitions().values()))
 
 
-async def killed(stage: Stage) -> int:
-    leader = stage.leader()
+async def killed(harness: Harness) -> int:
+    leader = harness.leader()
     assert leader is not None
-    stage.tell(
+    harness.tell(
         '2  The leader is isolated from the others, accepts "x" with acks=1, and dies.',
         "   The controller misses its heartbeats, and elects a replica that is in sync.",
     )
     for node in NODES:
         if node != leader:
-            stage.cluster.cut(leader, node)
-            stage.cluster.cut(node, leader)
-    await stage.produce("x", LEADER_ALONE)
-    stage.remember("the leader takes x alone")
-    stage.event(f"broker {leader} is killed")
-    stage.cluster.kill(leader)
-    await stage.until(lambda: stage.leader() not in (None, leader))
-    await stage.produce("c")
-    stage.remember("its successor takes c")
+            harness.cluster.cut(leader, node)
+            harness.cluster.cut(node, leader)
+    await harness.produce("x", LEADER_ALONE)
+    harness.remember("the leader takes x alone")
+    harness.event(f"broker {leader} is killed")
+    harness.cluster.kill(leader)
+    await harness.until(lambda: harness.leader() not in (None, leader))
+    await harness.produce("c")
+    harness.remember("its successor takes c")
     return leader
 
 
-async def returned(stage: Stage, dead: int) -> None:
-    stage.tell(
+async def returned(harness: Harness, dead: int) -> None:
+    harness.tell(
         "3  The old leader returns, and asks where its leader epoch ended.  The record",
         '   "x" was never committed, so the broker truncates it and fetches "c".',
     )
-    stage.cluster.heal()
-    stage.event(f"broker {dead} is started again")
-    stage.cluster.start(dead)
+    harness.cluster.heal()
+    harness.event(f"broker {dead} is started again")
+    harness.cluster.start(dead)
 
     def one() -> bool:
-        found = stage.partitions()
+        found = harness.partitions()
         return len(found) == len(NODES) and all(
             each.log.high_watermark == 3 and len(each.isr) == len(NODES) for each in found.values()
         )
 
-    await stage.until(one)
+    await harness.until(one)
     await asyncio.sleep(2 * LOOK_S)  # let the watcher see the last change
-    stage.remember("the old leader is back")
-    stage.tell("The three logs are equal, and no committed record was lost.")
+    harness.remember("the old leader is back")
+    harness.tell("The three logs are equal, and no committed record was lost.")
 
 
-def _run(seed: int) -> Stage:
+def _run(seed: int) -> Harness:
     quiet = NetworkOptions(latency_min_s=0.0005, latency_mean_s=0.001)
-    stage = World(seed, network=quiet).run(played, until=UNTIL_S)
-    assert stage is not None
-    return stage
+    harness = World(seed, network=quiet).run(played, until=UNTIL_S)
+    assert harness is not None
+    return harness
 
 
 def perform(seed: int) -> Iterator[str]:
@@ -251,7 +253,7 @@ def perform(seed: int) -> Iterator[str]:
 def lesson(seed: int = 1) -> Iterator[Part]:
     """Play the failover line by line, and then show the logs at three moments."""
     yield OPENING
-    stage = _run(seed)
-    yield from (Line(PAUSE_S, line) for line in stage.lines[1:-1])
-    yield Table("The logs at three moments", ["", "leader", *(f"broker {node}" for node in NODES)], stage.moments)
+    harness = _run(seed)
+    yield from (Line(PAUSE_S, line) for line in harness.lines[1:-1])
+    yield Table("The logs at three moments", ["", "leader", *(f"broker {node}" for node in NODES)], harness.moments)
     yield CLOSING

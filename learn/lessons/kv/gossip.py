@@ -9,7 +9,7 @@ from chaos.story import logged_in
 from kvstore.cluster.membership import ALIVE, STATUS_NAMES, Membership
 
 from ..picture import Curves, Part, Strips, Tone
-from .stage import perform
+from .harness import perform
 
 SIZES = (8, 32, 128)
 ROUNDS = 6

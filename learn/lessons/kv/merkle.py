@@ -11,7 +11,7 @@ from kvstore.versions import decode
 from kvstore.wire.peer import DIGESTS, HASHES, Message
 
 from ..picture import Part, Strips, Tone
-from .stage import NO_ANTI_ENTROPY, perform
+from .harness import NO_ANTI_ENTROPY, perform
 
 KEYS = 10_000
 CHANGED = "key-7"

@@ -10,7 +10,7 @@ from chaos.kv.simulated_cluster import SimulatedCluster
 from chaos.redis.wire import ReplyError
 
 from ..picture import Bars, Cell, Part, Table, Tone
-from .stage import NO_ANTI_ENTROPY, perform
+from .harness import NO_ANTI_ENTROPY, perform
 
 TRIALS = 50
 OUTCOMES: dict[str, Tone] = {"fresh": "green", "stale": "red", "write failed": "orange", "read failed": "orange"}

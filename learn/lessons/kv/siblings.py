@@ -7,7 +7,7 @@ from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from kvstore.versions import decode
 
 from ..picture import Cell, Part, Table
-from .stage import perform
+from .harness import perform
 
 OPENING = """\
 A cart has three owners among five nodes.  After each of these four steps, the

@@ -1,6 +1,6 @@
 """`mini learn balancing`: where each algorithm sends the same requests, and how long they then take.
 
-balancing_stage.py runs the experiment, and balancing_plot.py draws the three panels of one algorithm.
+balancing_harness.py runs the experiment, and balancing_plot.py draws the three panels of one algorithm.
 """
 
 from collections.abc import Iterator, Sequence
@@ -11,8 +11,8 @@ from textwrap import fill
 from lb.balancing import ALGORITHMS
 
 from ..picture import WIDTH, Bars, Curves, Part, Tone
+from .balancing_harness import SCENES, SECONDS, Outcome, play
 from .balancing_plot import LEGEND, as_svg, as_text
-from .balancing_stage import SCENES, SECONDS, Outcome, play
 
 BLIND = ("round_robin", "weighted_round_robin", "ip_hash", "maglev", "random")
 """The algorithms that do not look at the load."""

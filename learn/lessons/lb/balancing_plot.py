@@ -1,8 +1,8 @@
-"""The outcomes of balancing_stage.py as text and as SVG: a panel for each scene, with the shares over time."""
+"""The outcomes of balancing_harness.py as text and as SVG: a panel for each scene, with the shares over time."""
 
 from collections.abc import Iterator, Sequence
 
-from .balancing_stage import NAMES, RATE, SECONDS, Outcome
+from .balancing_harness import NAMES, RATE, SECONDS, Outcome
 
 LEGEND = (
     f"The backends a to d get {RATE} requests a second for {SECONDS} s.  A bar is a backend's\n"

@@ -6,7 +6,7 @@ from functools import partial
 from minirabbit.client import Connection
 
 from ..picture import Cell, Part, Table
-from .stage import with_a_broker
+from .harness import with_a_broker
 
 TYPES = ("direct", "fanout", "topic")
 BINDINGS = ("eu.order", "*.order", "eu.*", "eu.#")

@@ -8,7 +8,7 @@ from minirabbit.client import Connection
 from minirabbit.client.channel import Consumer
 
 from ..picture import Bars, Part, Strips
-from .stage import with_a_broker
+from .harness import with_a_broker
 
 JOBS = 60
 WORKERS = {"Q": 0.01, "s": 0.1}  # the letter of each worker, and the seconds that it needs for a job

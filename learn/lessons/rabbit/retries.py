@@ -9,7 +9,7 @@ from minirabbit.client import Connection
 from minirabbit.client.channel import Message
 
 from ..picture import Part, Strips, Tone
-from .stage import with_a_broker
+from .harness import with_a_broker
 
 JOBS = "abXcdefg"
 POISON = "X"

@@ -1,6 +1,6 @@
 """The four scenes of `mini learn raft`: an election, replication, a network partition, and the repair of its log.
 
-Each scene names its sections of the paper.  The servers are those of raft/, and stage.py draws their messages.  The seed
+Each scene names its sections of the paper.  The servers are those of raft/, and harness.py draws their messages.  The seed
 decides which of them leads and how long each message takes, so a test can compare the output of one seed line by line.
 
 [R] is Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", extended version, 2014; [T] is Ongaro's
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from raft.ready import Role
 
 from .. import picture
-from .stage import Line, Stage
+from .harness import Harness, Line
 
 PAUSE_S = (0.02, 1.2)  # the shortest and the longest pause between two lines
 OPENING = """\
@@ -37,67 +37,69 @@ def lesson(seed: int = 1) -> Iterator[picture.Part]:
             yield picture.Line(min(longest_s, max(PAUSE_S[0], 0.05 * (line.ms - before.ms))), line.text)
 
 
-def leader_of(stage: Stage, among: set[int]) -> int | None:
+def leader_of(harness: Harness, among: set[int]) -> int | None:
     """Return the leader among these servers, or None."""
-    return next((id for id in sorted(among) if stage.nodes[id].role is Role.LEADER), None)
+    return next((id for id in sorted(among) if harness.nodes[id].role is Role.LEADER), None)
 
 
 def perform(seed: int) -> Iterator[Line]:
     """Yield the lines of all four scenes."""
-    stage = Stage(seed)
+    harness = Harness(seed)
     shown = 0
     for scene in (election, replication, cut_off, repair):
-        scene(stage)
-        yield from stage.lines[shown:]
-        shown = len(stage.lines)
+        scene(harness)
+        yield from harness.lines[shown:]
+        shown = len(harness.lines)
 
 
-def election(stage: Stage) -> None:
-    stage.tell(
+def election(harness: Harness) -> None:
+    harness.tell(
         "1  A leader is elected                                      [R] §5.2, [T] §9.6",
         "",
         "Three servers start as followers │ with empty logs.  Each waits a random time for a leader, so that they do "
         "not all start an election at once.  The first to time out asks whether the others would vote for it ╎.  "
         "Only then does it begin a new term and ask for votes.  With two votes of three it leads ┃.",
     )
-    stage.heads()
-    everyone = set(stage.nodes)
-    stage.run(lambda: (leader := leader_of(stage, everyone)) is not None and stage.nodes[leader].commit_index == 1)
-    stage.wait(60)
-    stage.lanes(f"S{leader_of(stage, everyone)} has won the election, and has committed its first entry.")
-    stage.tell(
+    harness.heads()
+    everyone = set(harness.nodes)
+    harness.run(
+        lambda: (leader := leader_of(harness, everyone)) is not None and harness.nodes[leader].commit_index == 1
+    )
+    harness.wait(60)
+    harness.lanes(f"S{leader_of(harness, everyone)} has won the election, and has committed its first entry.")
+    harness.tell(
         "A leader's first entry ( · ) is empty.  A leader may count copies only for entries of its own term.  When "
         "it commits such an entry, all earlier entries are committed with it ([R] §5.4.2, figure 8)."
     )
 
 
-def replication(stage: Stage) -> None:
-    leader = leader_of(stage, set(stage.nodes))
+def replication(harness: Harness) -> None:
+    leader = leader_of(harness, set(harness.nodes))
     assert leader is not None
-    stage.tell(
+    harness.tell(
         "2  A client's command goes into the log                               [R] §5.3",
         "",
         "The leader appends the command and sends it on, naming the entry before it.  A follower that has that entry "
         "accepts the new one.  Once a majority has it, it is committed: nothing can undo it, and the client may be "
         "told.",
     )
-    stage.heads()
+    harness.heads()
     for command in ("x=1", "y=2"):
-        stage.propose(leader, command)
-        wanted = stage.nodes[leader].last_index
-        stage.run(lambda wanted=wanted: stage.nodes[leader].commit_index >= wanted)  # type: ignore[misc]
-        stage.wait(50)
-    stage.tell(
+        harness.propose(leader, command)
+        wanted = harness.nodes[leader].last_index
+        harness.run(lambda wanted=wanted: harness.nodes[leader].commit_index >= wanted)  # type: ignore[misc]
+        harness.wait(50)
+    harness.tell(
         "[1 x=1] is an entry of term 1 that this server knows to be committed.  Any other entry is shown as (1 x=1)."
     )
-    stage.logs("The logs after two commands")
+    harness.logs("The logs after two commands")
 
 
-def cut_off(stage: Stage) -> None:
-    old = leader_of(stage, set(stage.nodes))
+def cut_off(harness: Harness) -> None:
+    old = leader_of(harness, set(harness.nodes))
     assert old is not None
-    others = set(stage.nodes) - {old}
-    stage.tell(
+    others = set(harness.nodes) - {old}
+    harness.tell(
         "3  The leader is isolated, and does not know it      [R] §5.2, §5.4, [T] §3.10",
         "",
         f"From now on, every message to or from S{old} is lost ╳.  Two clients still send it commands.  It appends "
@@ -105,45 +107,45 @@ def cut_off(stage: Stage) -> None:
         "§6.2).  The others hear no heartbeat, and elect a leader in a newer term.  In the end that leader hands "
         "over to the third server, without waiting for a timeout.",
     )
-    stage.heads()
-    stage.cut_off = {old}
-    stage.propose(old, "x=7")
-    stage.propose(old, "y=8")
-    stage.run(lambda: leader_of(stage, others) is not None)
-    new = leader_of(stage, others)
+    harness.heads()
+    harness.cut_off = {old}
+    harness.propose(old, "x=7")
+    harness.propose(old, "y=8")
+    harness.run(lambda: leader_of(harness, others) is not None)
+    new = leader_of(harness, others)
     assert new is not None
-    stage.run(lambda: stage.nodes[new].commit_index == stage.nodes[new].last_index)
-    stage.propose(new, "z=3")
-    stage.run(lambda: stage.nodes[new].commit_index == stage.nodes[new].last_index)
-    stage.run(lambda: stage.nodes[old].role is not Role.LEADER)
+    harness.run(lambda: harness.nodes[new].commit_index == harness.nodes[new].last_index)
+    harness.propose(new, "z=3")
+    harness.run(lambda: harness.nodes[new].commit_index == harness.nodes[new].last_index)
+    harness.run(lambda: harness.nodes[old].role is not Role.LEADER)
     (third,) = others - {new}
-    stage.hand_over(new, third)
-    stage.run(lambda: stage.nodes[third].role is Role.LEADER)
-    stage.run(lambda: stage.nodes[third].commit_index == stage.nodes[third].last_index)
-    stage.wait(30)
-    stage.tell(
+    harness.hand_over(new, third)
+    harness.run(lambda: harness.nodes[third].role is Role.LEADER)
+    harness.run(lambda: harness.nodes[third].commit_index == harness.nodes[third].last_index)
+    harness.wait(30)
+    harness.tell(
         f"The logs have diverged.  The last two entries of S{old} are on only one server of three, and were never "
         "acknowledged."
     )
-    stage.logs("The logs at the end of the partition")
+    harness.logs("The logs at the end of the partition")
 
 
-def repair(stage: Stage) -> None:
-    (old,) = stage.cut_off
-    stage.tell(
+def repair(harness: Harness) -> None:
+    (old,) = harness.cut_off
+    harness.tell(
         "4  The partition heals, and the logs are repaired           [R] §5.3, figure 7",
         "",
         f"While S{old} was isolated, it could only ask whether it would get votes.  So its term has not grown, and it "
         "disturbs nobody ([T] §9.6).  The leader sends it the next entry, and learns that their logs differ.  The "
         "leader goes back to where they agree, and the entries after that point are overwritten.",
     )
-    stage.heads()
-    stage.cut_off = set()
-    nodes = stage.nodes.values()
-    stage.run(lambda: len({(node.commit_index, node.last_index) for node in nodes}) == 1)
-    stage.wait(60)
-    stage.tell(
+    harness.heads()
+    harness.cut_off = set()
+    nodes = harness.nodes.values()
+    harness.run(lambda: len({(node.commit_index, node.last_index) for node in nodes}) == 1)
+    harness.wait(60)
+    harness.tell(
         "x=7 and y=8 never took effect.  z=3 was on two servers of three, and no election can be won without one of "
         "those two ([R] §5.4.3).  That is Raft's guarantee: a committed entry is never lost."
     )
-    stage.logs("The logs after the repair")
+    harness.logs("The logs after the repair")

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from chaos.redis_ha.clients import FAILURES
 from chaos.redis_ha.scenario import Plan
-from chaos.redis_ha.simulated import Shape, SimulatedStage
+from chaos.redis_ha.simulated import Shape, SimulatedHarness
 from simulation.network import NetworkOptions
 from simulation.world import World
 
@@ -66,7 +66,7 @@ Neither helps if the old master still has a replica on its side."""
 
 async def lag(world: World) -> Strips:
     """Write to the master, and read from a replica behind a slow link."""
-    cluster = SimulatedStage(world, SHAPE).cluster
+    cluster = SimulatedHarness(world, SHAPE).cluster
     await asyncio.sleep(2)  # the replicas get their full resyncs
     await cluster.ask(MASTER, "SET", "counter", 0)
     await asyncio.sleep(STEP_S)
@@ -85,11 +85,11 @@ async def lag(world: World) -> Strips:
 
 async def failover(world: World, case: Case) -> str:
     """Write during a network partition and a failover.  Return a letter of LEGEND for each write."""
-    stage = SimulatedStage(world, SHAPE)
-    cluster = stage.cluster
+    harness = SimulatedHarness(world, SHAPE)
+    cluster = harness.cluster
     await asyncio.sleep(1)
     for name in cluster.sentinels:
-        world.start(name, stage.sentinel)
+        world.start(name, harness.sentinel)
     for name in cluster.servers:
         await cluster.ask(name, "CONFIG", "SET", "min-replicas-to-write", case.min_replicas, "min-replicas-max-lag", 1)
     await asyncio.sleep(2)  # the sentinels find each other
@@ -101,9 +101,9 @@ async def failover(world: World, case: Case) -> str:
     for step in range(STEPS):
         await asyncio.sleep(began + step * STEP_S - world.loop.time())
         if step == SPLIT.start:
-            stage.split(case.cut_off)
+            harness.split(case.cut_off)
         elif step == SPLIT.stop:
-            stage.heal()
+            harness.heal()
         try:
             await cluster.ask(server, "RPUSH", "numbers", step)
             letters.append("?" if case.waits and await cluster.ask(server, "WAIT", 1, 100) == 0 else "L")

@@ -1,4 +1,4 @@
-"""The chaos tests' stage with real processes and relays: a small mass load, and then one split."""
+"""The chaos tests' harness with real processes and relays: a small mass load, and then one split."""
 
 from dataclasses import replace
 from functools import partial

@@ -4,7 +4,7 @@ import pytest
 
 from chaos.frame import report_lines
 from chaos.real import run
-from lab.example_chaos.stage import edited_copy
+from lab.example_chaos.harness import edited_copy
 from tests.effort import THOROUGH
 
 

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from chaos.kafka.admin import TOPIC_RESOURCE
+from lab.traffic.harness import Spoiled
 from lab.traffic.kafka import MIN_ISR, Kafka
 from lab.traffic.ledger import Ledger, Reading
 from lab.traffic.loops.kafka import LOOPS
-from lab.traffic.stage import Spoiled
 from minikafka.client import admin
 from tests.contracts.servers.kafka import subject as kafka
 from tests.contracts.subject import play

@@ -15,11 +15,11 @@ from serving.logs import ROOT
 from tests.lab.traffic.toy_lab import in_toy_lab
 
 
-async def inject_every_fault(stage):
-    await stage.do("cut", "toy-1")
-    await stage.do("pause", "toy-1")
-    await stage.do("kill", "toy-2")
-    await stage.hold(3, "All is broken.")
+async def inject_every_fault(harness):
+    await harness.do("cut", "toy-1")
+    await harness.do("pause", "toy-1")
+    await harness.do("kill", "toy-2")
+    await harness.hold(3, "All is broken.")
 
 
 RESTORING = ["heal toy-1", "resume toy-1", "start toy-2"]
@@ -75,7 +75,7 @@ def test_a_round_keeps_its_outage_and_three_snapshots_in_which_a_silent_node_is_
         await lab.play("safe")
         return lab.traffic.status()["loops"][0]["results"].values()
 
-    fast, safe = in_toy_lab(tmp_path, story, holders=lambda stage: read_nodes(stage.nodes()[:1], read))
+    fast, safe = in_toy_lab(tmp_path, story, holders=lambda harness: read_nodes(harness.nodes()[:1], read))
     is_unknown = {moment: holders[-1]["copies"] is None for moment, holders in fast["snapshots"].items()}
     assert is_unknown == {"before": False, "during": True, "after": False}
     assert re.fullmatch(f"0+{'1' * fast['lost']}0+", fast["marked"])
@@ -88,7 +88,7 @@ def test_an_experiment_whose_results_are_equal_does_not_claim_its_lesson(tmp_pat
         await lab.play("safe")
         return lab.traffic.status()["loops"][0]["as_promised"]
 
-    assert in_toy_lab(tmp_path, story, lambda stage: stage.hold(1, "Nothing happens.")) is False
+    assert in_toy_lab(tmp_path, story, lambda harness: harness.hold(1, "Nothing happens.")) is False
 
 
 def test_a_round_has_fresh_data_of_its_own_which_remove_deletes(tmp_path):
@@ -117,8 +117,8 @@ def test_a_cancelled_round_restores_all_nodes_and_the_setting_and_has_no_result(
 
 
 def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(tmp_path):
-    async def fault(stage):
-        await inject_every_fault(stage)
+    async def fault(harness):
+        await inject_every_fault(harness)
         raise Failed("it broke")
 
     async def story(lab):
@@ -147,9 +147,9 @@ def test_a_round_without_evidence_has_no_result(tmp_path, method, why):
 
 
 WAITS = {
-    "for some time": lambda stage: stage.hold(30, "It is cut off."),
-    "for a condition": lambda stage: stage.until(lambda: False, "toy-2 has noticed"),
-    "for a response": lambda stage: asyncio.Event().wait(),
+    "for some time": lambda harness: harness.hold(30, "It is cut off."),
+    "for a condition": lambda harness: harness.until(lambda: False, "toy-2 has noticed"),
+    "for a response": lambda harness: asyncio.Event().wait(),
 }
 
 

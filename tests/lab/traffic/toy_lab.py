@@ -21,9 +21,9 @@ from simulation.world import World
 CARE = Knob("care", "toy", ("fast", "safe"), default="fast", setting="the toy's care", whole_server=True)
 
 
-async def cut_for_a_while(stage):
-    await stage.do("cut", "toy-1")
-    await stage.hold(3, "It is cut off.")
+async def cut_for_a_while(harness):
+    await harness.do("cut", "toy-1")
+    await harness.hold(3, "It is cut off.")
 
 
 class ToyLab:

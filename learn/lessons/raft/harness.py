@@ -93,7 +93,7 @@ class Line:
     picture: Picture | None = None
 
 
-class Stage:
+class Harness:
     """The nodes, the network between them, and the drawing.  `lines` grows as things happen."""
 
     def __init__(self, seed: int, servers: int = 3) -> None:

@@ -30,7 +30,7 @@ LOOK_S = 0.05
 
 
 @dataclass
-class Stage:
+class Harness:
     """The brokers, and what their clients were promised.  Its methods raise Violated."""
 
     course: Course
@@ -102,7 +102,7 @@ class Stage:
         self.promised = {offset: (value, "read") for offset, value in found.items()} | self.promised
 
 
-async def begin(world: World, story: Story, followers: tuple[int, ...] = (2, 3), min_in_sync: int = 2) -> Stage:
+async def begin(world: World, story: Story, followers: tuple[int, ...] = (2, 3), min_in_sync: int = 2) -> Harness:
     """Start four nodes on a good network, and create a partition that broker 1 leads.  Node 4 is the controller."""
     world.network.options = NetworkOptions()
     for node in range(1, NODES + 1):
@@ -113,4 +113,4 @@ async def begin(world: World, story: Story, followers: tuple[int, ...] = (2, 3),
         await admin.create_topic(client, TOPIC, assignments=[(1, *followers)], configs=configs)
     await asyncio.sleep(0.5)  # the followers begin to fetch
     story.turning_point(f"Broker 1 leads.  In sync with it: {' and '.join(f'broker {each}' for each in followers)}.")
-    return Stage(Course(cluster), story)
+    return Harness(Course(cluster), story)

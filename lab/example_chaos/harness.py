@@ -59,7 +59,7 @@ def edited_copy(example: str, edits: Sequence[Edit], sources: Path) -> None:
         path.write_text(edit.applied_to(path.read_text()))
 
 
-class Stage(RealNodes[str]):
+class Harness(RealNodes[str]):
     """The processes of one application, in a lab that has started them.
 
     address     of the application's balancer
@@ -113,7 +113,9 @@ def _answers(member: Member) -> bool:
 
 
 @asynccontextmanager
-async def staged(example: str, folder: Path, edits: Sequence[Edit], cluster_nodes: int = 3) -> AsyncIterator[Stage]:
+async def running_example(
+    example: str, folder: Path, edits: Sequence[Edit], cluster_nodes: int = 3
+) -> AsyncIterator[Harness]:
     """Run an application for the length of a block, as `mini up` would.  Raises PeerMissing and ChildError."""
     require_libraries(example)
     edited_copy(example, edits, folder / "source")
@@ -124,10 +126,10 @@ async def staged(example: str, folder: Path, edits: Sequence[Edit], cluster_node
     with lab.kept_ports:
         try:
             await start.servers(servers)
-            stage = Stage(example, lab)
-            await stage.ready(*stage.services)
+            harness = Harness(example, lab)
+            await harness.ready(*harness.services)
             timeline.step("the application and its servers are up")
-            yield stage
+            yield harness
         finally:
             for member in lab.members.values():
                 member.child.kill()

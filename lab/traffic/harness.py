@@ -23,7 +23,7 @@ class Spoiled(Exception):
     """A round cannot give a result.  The text says why."""
 
 
-class Stage:
+class Harness:
     """The nodes and the traffic of one round.
 
     flow     the round's own traffic; `flow.status()` has its figures, and `flow.counts` what its clients count

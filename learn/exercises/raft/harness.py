@@ -22,7 +22,7 @@ from ..exercise import Story
 MESSAGES_MAX = 2000  # in one step of a scene; a right rule needs fewer than a hundred
 
 
-class Stage:
+class Harness:
     """A cluster whose servers have the numbers from 1 on.
 
     done   the words for which a client was told "done"

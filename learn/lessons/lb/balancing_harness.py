@@ -68,7 +68,7 @@ def play(algorithm: str, scene: Scene, seed: int) -> Outcome:
     """Send the requests of `seed` through a pool with `algorithm`."""
     weights = dict(zip(NAMES, scene.weights, strict=True))
     members = [BackendSettings(address=Address(name, 80), weight=weight) for name, weight in weights.items()]
-    pool = Pool("stage", Random(f"choices {seed}"), b"", lambda call: None)
+    pool = Pool("harness", Random(f"choices {seed}"), b"", lambda call: None)
     pool.configure(PoolSettings(algorithm=algorithm, ejection=EjectionSettings(time=1, max_time=1)), members, 0)
     free_at = {name: [0.0] * WORKERS * weight for name, weight in weights.items()}  # a heap of workers for each backend
     counts = {name: [0] * SECONDS for name in NAMES}
