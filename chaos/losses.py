@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from tooling.plurals import count_of
 
 
-class Harm(NamedTuple):
+class Anomaly(NamedTuple):
     """One way in which a write or a request can end badly.
 
     word      what has happened, such as "lost" or "stored twice"
@@ -28,7 +28,7 @@ class Losses(NamedTuple):
     faults: int
     examined: int
     things: str
-    harms: Sequence[Harm] = ()
+    anomalies: Sequence[Anomaly] = ()
 
     def why_inconclusive(self) -> str:
         """Return a sentence if the run cannot have tested anything, and otherwise an empty text."""
@@ -36,20 +36,20 @@ class Losses(NamedTuple):
             return f"Nothing was examined: there were no {self.things}"
         return "" if self.faults else "Nothing was examined: the chaos test ended before its first fault"
 
-    def sentences(self, is_broken: bool) -> list[tuple[Harm, str]]:
+    def sentences(self, is_broken: bool) -> list[tuple[Anomaly, str]]:
         """Return each harm with its sentence.
 
         A violated guarantee may end a run before everything is read back.  So then a count of 0 proves nothing and is left
         out, and no harm is called allowed.
         """
         said = []
-        for harm in self.harms:
-            figures = f"{harm.number:,} of {count_of(self.examined, self.things)}"
-            if harm.number:
-                allowed = f", {harm.allowed}" if harm.allowed and not is_broken else ""
-                said.append((harm, f"{percent(harm.number, self.examined)} {harm.word}{allowed}: {figures}"))
+        for anomaly in self.anomalies:
+            figures = f"{anomaly.number:,} of {count_of(self.examined, self.things)}"
+            if anomaly.number:
+                allowed = f", {anomaly.allowed}" if anomaly.allowed and not is_broken else ""
+                said.append((anomaly, f"{percent(anomaly.number, self.examined)} {anomaly.word}{allowed}: {figures}"))
             elif not is_broken:
-                said.append((harm, f"None {harm.word}: {figures}"))
+                said.append((anomaly, f"None {anomaly.word}: {figures}"))
         return said
 
 
@@ -57,7 +57,9 @@ def headlines_of(losses: Losses, is_broken: bool) -> list[dict[str, Any]]:
     """Return the kind, the count and the sentence of each harm, or the reason why nothing was examined."""
     if not is_broken and losses.why_inconclusive():
         return [{"kind": "unexamined", "count": None, "text": losses.why_inconclusive()}]
-    return [{"kind": harm.word, "count": harm.number, "text": text} for harm, text in losses.sentences(is_broken)]
+    return [
+        {"kind": anomaly.word, "count": anomaly.number, "text": text} for anomaly, text in losses.sentences(is_broken)
+    ]
 
 
 def percent(part: int, whole: int) -> str:

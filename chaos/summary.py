@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 
 
 @dataclass(frozen=True)
@@ -19,7 +19,7 @@ class Summary:
     """
 
     guaranteed: Losses
-    permitted: Sequence[Harm] = ()
+    permitted: Sequence[Anomaly] = ()
     no_reply: int | None = None
     refused: int | None = None
     outage_s: float | None = None
@@ -27,7 +27,9 @@ class Summary:
 
     def rows(self) -> dict[str, str]:
         """Return the figures below the headline, by their labels."""
-        permitted = [f"{harm.number:,} {harm.word}, {harm.allowed}" for harm in self.permitted if harm.number]
+        permitted = [
+            f"{anomaly.number:,} {anomaly.word}, {anomaly.allowed}" for anomaly in self.permitted if anomaly.number
+        ]
         figures = {
             "permitted": "; ".join(permitted) or None,
             "faults": self.guaranteed.faults,

@@ -24,7 +24,7 @@ from chaos import frame, recording, timeline
 from chaos.frame import LOST, Note, Violated, cancel, counted, wait_until
 from chaos.lb.checker import lab_name
 from chaos.lb.wire import message, read_body, read_head
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.summary import Summary
 from chaos.timeline import Moment
 from chaos.violations import Severity, with_story
@@ -88,7 +88,7 @@ class Report(frame.Report):
 
     def summary(self) -> Summary:
         # The first failed request is a violation, and then a count of 0 is not printed.
-        requests = Losses(self.happened.total(), self.answered, "requests", [Harm("failed", 0)])
+        requests = Losses(self.happened.total(), self.answered, "requests", [Anomaly("failed", 0)])
         return Summary(requests, more={"removed after": self.rows()["removed after"]})
 
     def rows(self) -> dict[str, object]:

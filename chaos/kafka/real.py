@@ -32,7 +32,7 @@ from chaos.kafka.real_clients import Load
 from chaos.kafka.real_cluster import STOP_S, RealCluster
 from chaos.kafka.stories import stories_of
 from chaos.kafka.wire import LeaderAndIsr, Stored, records_of
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from chaos.summary import Summary
 from chaos.violations import Violation
@@ -152,27 +152,27 @@ class Report(frame.Report):
         return max((seconds for seconds, _ in self.outages.values()), default=0.0)
 
     def losses(self) -> Losses:
-        twice = Harm("stored twice", self.twice + self.twice_idempotent, "as Kafka allows without idempotence")
-        harms = [Harm("lost", self.lost), twice]
+        twice = Anomaly("stored twice", self.twice + self.twice_idempotent, "as Kafka allows without idempotence")
+        anomalies = [Anomaly("lost", self.lost), twice]
         if self.read_twice:
-            harms.append(Harm("read twice", self.read_twice, "as Kafka allows after a rebalance"))
-        return Losses(sum(self.faults.values()), self.acknowledged, "acknowledged records", harms)
+            anomalies.append(Anomaly("read twice", self.read_twice, "as Kafka allows after a rebalance"))
+        return Losses(sum(self.faults.values()), self.acknowledged, "acknowledged records", anomalies)
 
     def summary(self) -> Summary:
-        harms = [Harm("lost", self.lost)]
+        anomalies = [Anomaly("lost", self.lost)]
         if self.twice_idempotent:
-            harms.append(Harm("stored twice in spite of idempotence", self.twice_idempotent))
+            anomalies.append(Anomaly("stored twice in spite of idempotence", self.twice_idempotent))
         reason = "after retries without idempotence"
         permitted = [
-            Harm("stored twice", self.twice, reason),
-            Harm("out of order", self.moved, reason),
-            Harm("read twice", self.read_twice, "after a rebalance"),
+            Anomaly("stored twice", self.twice, reason),
+            Anomaly("out of order", self.moved, reason),
+            Anomaly("read twice", self.read_twice, "after a rebalance"),
         ]
         more = {"elections": f"{self.elections} of partition leaders, {self.takeovers} of controllers"}
         if self.left_out:
             more["left out"] = f"the {words_for(len(self.left_out), 'rounds')} for {listed(self.left_out)}"
         return Summary(
-            Losses(sum(self.faults.values()), self.acknowledged, "acknowledged records", harms),
+            Losses(sum(self.faults.values()), self.acknowledged, "acknowledged records", anomalies),
             permitted=permitted,
             refused=sum(self.refused.values()) or None,
             outage_s=self.longest_unavailability_s,

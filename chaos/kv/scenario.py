@@ -25,7 +25,7 @@ from chaos.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read,
 from chaos.kv.clients import USUAL, Asked, Workload
 from chaos.kv.nemesis import Harness, Nemesis
 from chaos.kv.outage import Outage, OwnersOf
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.summary import Summary
 from chaos.violations import Severity, Violation, found_now, with_story
 from tooling.plurals import listed
@@ -115,13 +115,17 @@ class Report(frame.Report):
 
     def losses(self) -> Losses:
         acknowledged = sum(write.outcome == ACKNOWLEDGED for history in self.histories for write in history.writes)
-        return Losses(len(self.faults), acknowledged, "acknowledged writes", [Harm("lost", self.lost, "as W=1 allows")])
+        return Losses(
+            len(self.faults), acknowledged, "acknowledged writes", [Anomaly("lost", self.lost, "as W=1 allows")]
+        )
 
     def summary(self) -> Summary:
         outcomes = Counter(write.outcome for history in self.histories for write in history.writes)
         return Summary(
-            Losses(len(self.faults), outcomes[ACKNOWLEDGED], "acknowledged writes", [Harm("lost", len(self.missed))]),
-            permitted=[] if self.violations else self.losses().harms,
+            Losses(
+                len(self.faults), outcomes[ACKNOWLEDGED], "acknowledged writes", [Anomaly("lost", len(self.missed))]
+            ),
+            permitted=[] if self.violations else self.losses().anomalies,
             no_reply=outcomes[OPEN],
             refused=outcomes[REFUSED],
             outage_s=self.stall_s,

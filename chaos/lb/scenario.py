@@ -22,7 +22,7 @@ from chaos.lb.backend import MISBEHAVIOURS
 from chaos.lb.checker import PRIMARIES, STANDBY, Fault, failed, is_failure_forbidden, lab_name, violations
 from chaos.lb.clients import Call, Clients, layer_of
 from chaos.lb.visitors import VISITS, Visitors
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.summary import Summary
 from chaos.timeline import Moment
 from chaos.violations import NO_FAULT, Severity, severity_of, with_story
@@ -130,21 +130,21 @@ class Report(frame.Report):
     LAYOUT = Layout(label_width=42, violation_prefix="", violations_max=20)
 
     def losses(self) -> Losses:
-        failures = Harm("failed", sum(map(failed, self.calls)), "where no retry was allowed or could help")
+        failures = Anomaly("failed", sum(map(failed, self.calls)), "where no retry was allowed or could help")
         return Losses(len(self.faults), len(self.calls), "requests", [failures])
 
     def summary(self) -> Summary:
         forbidden = sum(is_failure_forbidden(call, self.faults) for call in self.calls)
         excused = sum(map(failed, self.calls)) - forbidden
         twice = sum(severity_of(each) is Severity.DUPLICATED for each in self.violations)
-        harms = [Harm("failed", forbidden)]
+        anomalies = [Anomaly("failed", forbidden)]
         if twice:
-            harms.insert(0, Harm("sent twice", twice))
+            anomalies.insert(0, Anomaly("sent twice", twice))
         reason = "since a retry was not safe, as for a POST that a backend had received before it failed"
         served = sorted(call.ended for call in self.calls if not failed(call))
         return Summary(
-            Losses(len(self.faults), len(self.calls) - excused, "requests that had to succeed", harms),
-            permitted=[Harm("failed", excused, reason)],
+            Losses(len(self.faults), len(self.calls) - excused, "requests that had to succeed", anomalies),
+            permitted=[Anomaly("failed", excused, reason)],
             outage_s=max((later - earlier for earlier, later in pairwise(served)), default=None),
             more={"slowest request": f"{max((call.ended - call.began for call in self.calls), default=0):.1f} s"},
         )

@@ -38,7 +38,7 @@ from chaos.frame import (
     fork,
     quiet,
 )
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.rabbit import stories
 from chaos.rabbit.checker import History, Windows
 from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher
@@ -125,20 +125,20 @@ class Report(frame.Report):
     final_crashes: int = field(default=0, kw_only=True, repr=False)  # after the rounds, with empty queues
 
     def losses(self) -> Losses:
-        harms = [
-            Harm("lost", self.lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}"),
-            Harm("delivered again after an ack", self.doubled, "as RabbitMQ allows"),
+        anomalies = [
+            Anomaly("lost", self.lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}"),
+            Anomaly("delivered again after an ack", self.doubled, "as RabbitMQ allows"),
         ]
-        return Losses(sum(self.faults.values()), self.confirmed, "confirmed messages", harms)
+        return Losses(sum(self.faults.values()), self.confirmed, "confirmed messages", anomalies)
 
     def summary(self) -> Summary:
         faults = sum(self.faults.values()) + self.final_crashes
         guaranteed = Losses(
-            faults, self.had_to_survive, "messages that had to survive", [Harm("lost", self.wrongly_lost)]
+            faults, self.had_to_survive, "messages that had to survive", [Anomaly("lost", self.wrongly_lost)]
         )
-        permitted = [Harm("lost", self.lost - self.wrongly_lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}")]
+        permitted = [Anomaly("lost", self.lost - self.wrongly_lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}")]
         if not self.violations:  # otherwise, some of these may be the violation
-            permitted.append(Harm("delivered again", self.doubled, "since an ack can get lost with its connection"))
+            permitted.append(Anomaly("delivered again", self.doubled, "since an ack can get lost with its connection"))
         return Summary(guaranteed, permitted, self.unknown, self.refused, self.longest_unavailability_s)
 
     def rows(self) -> dict[str, object]:

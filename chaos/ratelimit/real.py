@@ -23,7 +23,7 @@ from random import Random
 
 from chaos import frame, recording, timeline
 from chaos.frame import LOST, Action, ChaosTest, Note, Violated, cancel, wait_until
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.ratelimit.checker import check_bounded, check_closed, lab_name
 from chaos.ratelimit.scenario import BUCKETS, Hit, Limit
 from chaos.real import RealServer
@@ -84,7 +84,7 @@ class Report(frame.Report):
 
     def losses(self) -> Losses:
         return Losses(
-            self.faults, self.statuses[ADMITTED], "admitted requests", [Harm("over the limit", self.too_many)]
+            self.faults, self.statuses[ADMITTED], "admitted requests", [Anomaly("over the limit", self.too_many)]
         )
 
     def summary(self) -> Summary:

@@ -44,7 +44,7 @@ from chaos.frame import (
     next_fault,
     quiet,
 )
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.redis.cache import CacheWriter
 from chaos.redis.checker import DATABASES, Claim, History, Session, Unit
 from chaos.redis.model import Model, draw
@@ -132,12 +132,12 @@ class Report(frame.Report):
     operations: list[str] = field(default_factory=list)  # those that the server has carried out
 
     def losses(self) -> Losses:
-        lost = Harm("lost", self.lost, "as Redis allows")
+        lost = Anomaly("lost", self.lost, "as Redis allows")
         return Losses(sum(self.faults.values()), self.acknowledged, "acknowledged writes", [lost])
 
     def summary(self) -> Summary:
         """Return what a chaos test prints.  It has no power failures, so every acknowledged write has to survive."""
-        guaranteed = self.losses()._replace(harms=[Harm("lost", self.lost)])
+        guaranteed = self.losses()._replace(anomalies=[Anomaly("lost", self.lost)])
         return Summary(guaranteed, no_reply=self.unknown, refused=self.refused, outage_s=self.longest_unavailability_s)
 
     def rows(self) -> dict[str, object]:

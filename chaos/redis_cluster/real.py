@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, fork
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import RealNodes
 from chaos.redis_cluster.admin import SLOTS, Admin, Layout
 from chaos.redis_cluster.checker import Contents, Failover, History, read_slot
@@ -60,15 +60,15 @@ class Report(frame.Report):
     outage_s: float | None = None
 
     def losses(self) -> Losses:
-        lost = Harm("lost", self.lost, "as Redis allows")
+        lost = Anomaly("lost", self.lost, "as Redis allows")
         return Losses(self.faults, self.outcomes["acknowledged"], "acknowledged writes", [lost])
 
     def summary(self) -> Summary:
         guaranteed = Losses(
-            self.faults, self.had_to_survive, "writes that had to survive", [Harm("lost", self.wrongly_lost)]
+            self.faults, self.had_to_survive, "writes that had to survive", [Anomaly("lost", self.wrongly_lost)]
         )
         reason = "since a master acknowledges a write before it replicates it"
-        permitted = Harm("lost", self.lost - self.wrongly_lost, reason)
+        permitted = Anomaly("lost", self.lost - self.wrongly_lost, reason)
         return Summary(guaranteed, [permitted], self.outcomes["unknown"], self.outcomes["refused"], self.outage_s)
 
     def rows(self) -> dict[str, object]:

@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from chaos import frame, recording, timeline
 from chaos.frame import Action, Note, Violated, cancel, counted, fork
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.redis_ha.checker import Outcome, check_order, check_outage, lost_of
 from chaos.redis_ha.clients import FAILURES, Write, Writer
 from chaos.redis_ha.nemesis import OUTAGES, Harness, Nemesis
@@ -76,13 +76,15 @@ class Report(frame.Report):
     unknown: int = 0
 
     def losses(self) -> Losses:
-        lost = Harm("lost", self.lost, "as Redis allows")
+        lost = Anomaly("lost", self.lost, "as Redis allows")
         return Losses(sum(self.faults.values()), self.acknowledged, "acknowledged writes", [lost])
 
     def summary(self) -> Summary:
-        lost = Harm("lost", len(self.wrongly_lost))
+        lost = Anomaly("lost", len(self.wrongly_lost))
         guaranteed = Losses(sum(self.faults.values()), len(self.had_to_survive), "writes that had to survive", [lost])
-        permitted = Harm("lost", self.lost - lost.number, "since a master acknowledges a write before it replicates it")
+        permitted = Anomaly(
+            "lost", self.lost - lost.number, "since a master acknowledges a write before it replicates it"
+        )
         outage_s = max((outcome.resumed_s for outcome in self.outcomes if outcome.resumed_s), default=None)
         return Summary(
             guaranteed, [permitted], self.unknown, self.refused, outage_s, {"acknowledged": self.acknowledged}

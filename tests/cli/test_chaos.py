@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from chaos import frame, real, timeline
-from chaos.losses import Harm, Losses, percent
+from chaos.losses import Anomaly, Losses, percent
 from chaos.mechanisms import hint_at_tests
 from chaos.summary import Summary
 from chaos.timeline import Moment
@@ -32,14 +32,14 @@ class Report(frame.Report):
     violations: list[str] = field(default_factory=list)
 
     def losses(self):
-        return Losses(self.faults, self.durable + 200, "writes", [Harm("lost", self.lost + 131)])
+        return Losses(self.faults, self.durable + 200, "writes", [Anomaly("lost", self.lost + 131)])
 
     def rows(self):
         return {"released key": 1}
 
     def summary(self):
-        guaranteed = Losses(self.faults, self.durable, "durable writes", [Harm("lost", self.lost)])
-        return Summary(guaranteed, permitted=[Harm("lost", 131, "since they were transient")], outage_s=2.84)
+        guaranteed = Losses(self.faults, self.durable, "durable writes", [Anomaly("lost", self.lost)])
+        return Summary(guaranteed, permitted=[Anomaly("lost", 131, "since they were transient")], outage_s=2.84)
 
 
 @pytest.fixture

@@ -25,7 +25,7 @@ from chaos.kafka.real_clients import CLIENT, PRODUCER, confluent
 from chaos.kafka.real_cluster import RealCluster
 from chaos.kafka.transactions.clients import GROUP, TRANSACTION
 from chaos.kafka.transactions.real_worker import INPUT, NAME, OUTPUT
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
@@ -58,11 +58,11 @@ class Report(frame.Report):
 
     def losses(self) -> Losses:
         missing = sum(b"RECORD %d" % number not in self.outputs for number in range(self.inputs))
-        harms = [
-            Harm("missing in the output", missing),
-            Harm("processed twice", self.outputs.total() - len(self.outputs)),
+        anomalies = [
+            Anomaly("missing in the output", missing),
+            Anomaly("processed twice", self.outputs.total() - len(self.outputs)),
         ]
-        return Losses(self.kills.total(), self.inputs, "inputs", harms)
+        return Losses(self.kills.total(), self.inputs, "inputs", anomalies)
 
     def rows(self) -> dict[str, object]:
         return {

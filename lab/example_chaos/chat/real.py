@@ -14,7 +14,7 @@ from random import Random
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from lab.example_chaos.chat.users import User
 from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
@@ -58,8 +58,8 @@ class Report(frame.Report):
     LAYOUT = frame.Layout(violations_max=10)
 
     def losses(self) -> Losses:
-        harms = [Harm("missed by a reader", len(self.missed)), Harm("seen twice", len(self.doubled))]
-        return Losses(self.faults.total(), len(self.readers), "messages", harms)
+        anomalies = [Anomaly("missed by a reader", len(self.missed)), Anomaly("seen twice", len(self.doubled))]
+        return Losses(self.faults.total(), len(self.readers), "messages", anomalies)
 
     def rows(self) -> dict[str, object]:
         return {"faults": counted(self.faults), "messages": len(self.readers)}

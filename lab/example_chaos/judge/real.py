@@ -15,7 +15,7 @@ from random import Random
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from tooling.processes.kv import http
@@ -60,8 +60,8 @@ class Report(frame.Report):
 
     def losses(self) -> Losses:
         twice = sum(count > 1 for count in self.verdicts.values())
-        harms = [Harm("lost", len(self.lost)), Harm("judged twice", twice)]
-        return Losses(self.faults.total(), len(self.confirmed), "confirmed submissions", harms)
+        anomalies = [Anomaly("lost", len(self.lost)), Anomaly("judged twice", twice)]
+        return Losses(self.faults.total(), len(self.confirmed), "confirmed submissions", anomalies)
 
     def rows(self) -> dict[str, object]:
         figures = {"confirmed": self.confirmed, "judged": self.verdicts, "in the dead queue": self.dead}

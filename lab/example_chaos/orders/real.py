@@ -15,7 +15,7 @@ from typing import Any
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, counted, wait_until
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from lab.example_chaos.orders import checker
@@ -64,8 +64,8 @@ class Report(frame.Report):
     LAYOUT = frame.Layout(violations_max=10)
 
     def losses(self) -> Losses:
-        harms = [Harm("left unfinished", len(self.unfinished)), Harm("placed twice", self.doubled)]
-        return Losses(self.faults.total(), len(self.orders), "accepted orders", harms)
+        anomalies = [Anomaly("left unfinished", len(self.unfinished)), Anomaly("placed twice", self.doubled)]
+        return Losses(self.faults.total(), len(self.orders), "accepted orders", anomalies)
 
     def rows(self) -> dict[str, object]:
         return {"faults": counted(self.faults), "orders": counted(self.ends), "answered as known": self.repeated}

@@ -14,7 +14,7 @@ from random import Random
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, counted, wait_until
-from chaos.losses import Harm, Losses
+from chaos.losses import Anomaly, Losses
 from chaos.real import by_name
 from lab.example_chaos.harness import Edit, Harness, point, running_example, taken_out
 from tooling.processes.kv import http
@@ -57,7 +57,7 @@ class Report(frame.Report):
     LAYOUT = frame.Layout(violations_max=10)
 
     def losses(self) -> Losses:
-        lost = Harm("lost or overwritten", len(self.lost))
+        lost = Anomaly("lost or overwritten", len(self.lost))
         return Losses(self.faults.total(), len(self.given), "links", [lost])
 
     def rows(self) -> dict[str, object]:

@@ -55,7 +55,7 @@ def test_an_election_from_outside_the_isr_is_caught_and_the_rounds_end_there():
 def test_records_that_a_group_has_read_twice_are_permitted():
     summary = Report(faults={"kill_member": 1}, acknowledged=100, read_twice=7).summary()
     assert summary.rows()["permitted"] == "7 read twice, after a rebalance"
-    assert [harm.number for harm in summary.guaranteed.harms] == [0]
+    assert [anomaly.number for anomaly in summary.guaranteed.anomalies] == [0]
 
 
 @pytest.mark.parametrize("chaos_test", CHAOS_TESTS.values(), ids=lambda chaos_test: chaos_test.name)
