@@ -9,8 +9,8 @@ from pathlib import Path
 
 import click
 
-from cli._other_lab import check_data_variable
 from cli.open import open_in_browser
+from cli.other_lab import check_data_variable
 from cli.up import done, on_offer, parsed, say, start_detached, supervise
 from cli.words import Choice
 from lab import control, finding

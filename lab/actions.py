@@ -15,7 +15,7 @@ from typing import Any
 from lab.members import Lab, Member, ending
 from lab.servers import meaning_of
 from tooling.plurals import listed
-from tooling.processes import _demo_faults
+from tooling.processes import demo_faults
 from tooling.processes.links import Links
 from tooling.terminal import mini
 
@@ -165,8 +165,8 @@ def _notify_demo_backends(lab: Lab, members: Sequence[Member], **changes: Any) -
     for member in members:
         if member.server.plays_faults:
             row = member.row()
-            present = _demo_faults.Faults(row["cut"], row["slow_ms"])
+            present = demo_faults.Faults(row["cut"], row["slow_ms"])
             wanted = present._replace(**changes)
             if wanted != present:
                 orders[lab.data / member.name] = wanted
-    _demo_faults.order(orders)
+    demo_faults.order(orders)

@@ -20,8 +20,8 @@ from typing import Any
 
 from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER
 from durable.system import flock
-from lab._folder_advice import ADVICE
-from tooling.processes._whole_files import naming
+from lab.folder_advice import ADVICE
+from tooling.processes.whole_files import naming
 from tooling.terminal import mini
 
 SOCKET = "control.sock"

@@ -10,9 +10,9 @@ from pathlib import Path
 
 from durable.real_disk import PRIVATE_FOLDER
 from lab import control, last_ports, log_files
-from lab._copies import IN_THE_WAY
+from lab.copies import IN_THE_WAY
 from lab.servers import ALL_SERVERS, Server
-from tooling.processes._whole_files import read_whole, write_whole
+from tooling.processes.whole_files import read_whole, write_whole
 
 OURS = (
     *("/.gitignore", f"/{control.LOCK}", f"/{control.SOCKET}", "/page.url", "/traffic.name", "/*.added", "/*.nodes"),

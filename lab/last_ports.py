@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from tooling.processes._whole_files import write_whole
+from tooling.processes.whole_files import write_whole
 
 FILE = "lab.ports"
 

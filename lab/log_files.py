@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER
-from serving._log_handlers import LogFile
+from serving.log_handlers import LogFile
 from serving.logs import HumanFormatter
 
 LOG_BYTES_MAX = 4 * 1024 * 1024

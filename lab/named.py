@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from durable.real_disk import PRIVATE_FILE
-from lab import _copies
+from lab import copies
 from lab.logins import last_values
 from mini_infra.fast_settings import FAST_SETTINGS, REDIS_SERVER_DEFAULTS
 from serving.config import Given
@@ -119,9 +119,9 @@ def command_of(
             f"{name}: `config` names {file}, which the lab writes at each start; move your file out of there"
         )
     users = server.values().get("aclfile")
-    is_copied = users and Path(users).resolve() != (folder / _copies.ACL_FILE).resolve()
-    acl_files = [_copies.ACL_FILE] if is_copied else []
-    _copies.claim_folder(folder, [kind.file, READY_FILE, *acl_files])
+    is_copied = users and Path(users).resolve() != (folder / copies.ACL_FILE).resolve()
+    acl_files = [copies.ACL_FILE] if is_copied else []
+    copies.claim_folder(folder, [kind.file, READY_FILE, *acl_files])
 
     if server.has_bus():
         nodes = {folder.with_name(peer.name): ports[peer.name] for peer in peers if peer.has_bus()}
@@ -157,7 +157,7 @@ def _redis_overrides(placed: Placed) -> Overrides:
         if "requirepass" in values and "masterauth" not in values:
             settings["masterauth"] = values["requirepass"]
     if users := placed.server.values().get("aclfile"):
-        settings["aclfile"] = str(_copies.copy_acl_file(Path(users), placed.folder))
+        settings["aclfile"] = str(copies.copy_acl_file(Path(users), placed.folder))
     dials = [("dial", f"{HOST}:{port}={HOST}:{relay}") for port, relay in placed.relays.items()]
     return [(key, value.split() if key == "bind" else [value]) for key, value in (*settings.items(), *dials)]
 

@@ -24,7 +24,6 @@ from lab.ports import is_listened_on, lock_ports
 from lab.servers import ALL_SERVERS, Server
 from tooling.plurals import listed, words_for
 from tooling.processes import demo
-from tooling.processes._whole_files import has_text, write_whole
 from tooling.processes.child import (
     FIRST_EPHEMERAL_PORT,
     PORT_TAKEN,
@@ -39,6 +38,7 @@ from tooling.processes.family import FamilyChild
 from tooling.processes.forker import ForkedChild
 from tooling.processes.holders import holders_of
 from tooling.processes.links import Links
+from tooling.processes.whole_files import has_text, write_whole
 
 ASK_S = 0.06
 """The pause between two questions to a node that starts.  Asking fifteen nodes more often would slow them down."""

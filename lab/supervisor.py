@@ -22,11 +22,11 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from lab import _copies, control, log_files
-from lab._kv_membership import KvMembership
+from lab import control, copies, log_files
 from lab.actions import Refused
 from lab.dashboard.address import announcement, serving_page
 from lab.events import STOPPING_THE_LAB, SUPERVISOR, Logs
+from lab.kv_membership import KvMembership
 from lab.members import LACK_OF_FILES, Lab, Member, ending
 from lab.named import KINDS
 from lab.overview import summary
@@ -145,7 +145,7 @@ class Supervisor:
 
     def _protect_older_files(self) -> None:
         """Make an older lab's copies private, and delete what its supervisor has printed, because that has passwords."""
-        _copies.make_older_copies_private(self.data, [kind.file for kind in KINDS.values()])
+        copies.make_older_copies_private(self.data, [kind.file for kind in KINDS.values()])
         output = self.lab.log_of("up")
         log_files.older_part(output).unlink(missing_ok=True)
         if not self._prints_to_its_log():  # otherwise `mini up -d` has emptied it

@@ -13,8 +13,8 @@ from random import Random
 from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.definitions.policies import Policies
-from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.held_letters import HeldLetters
+from minirabbit.queues.large_headers import LargeHeaders
 from minirabbit.queues.timers import TURN_WORK, Timers
 from minirabbit.resources.alarms import Alarms
 from minirabbit.resources.counters import Counts

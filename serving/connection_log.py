@@ -6,7 +6,7 @@ All servers of a run append to the file that the variable MINI_CONNECTION_LOG na
 import asyncio
 import logging
 
-from serving._log_handlers import LogFile
+from serving.log_handlers import LogFile
 
 VARIABLE = "MINI_CONNECTION_LOG"
 CONNECTIONS_MAX = 1000

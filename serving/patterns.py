@@ -8,7 +8,7 @@ A pattern may match anywhere in a name: `^` and `$` must be written if they are 
 
 PCRE gives up on a name if a pattern such as `^([a-z]+-?)+$` has too many ways to match it.  Python does not, and the broker
 would freeze because a client chose a long name.  So patterns with many choices are matched in another way
-(position_sets.py, or _bounded_search.py for the syntax that it lacks).  Both count their steps.  A name that takes too many
+(position_sets.py, or bounded_search.py for the syntax that it lacks).  Both count their steps.  A name that takes too many
 does not match, unless `re` finds the match promptly.
 
 There are two ways to use a pattern.  In each, whatever passes the check can be matched:
@@ -27,7 +27,7 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
-from serving._bounded_search import StepCounter, TooManySteps, is_quick, searcher
+from serving.bounded_search import StepCounter, TooManySteps, is_quick, searcher
 from serving.documents import reason_in
 from serving.position_sets import NotUnderstood, parse
 

@@ -114,8 +114,8 @@ HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving
 HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
 HANDED_DOWN |= {
-    "serving._bounded_search",
-    "serving._cpu_limit",
+    "serving.bounded_search",
+    "serving.cpu_limit",
     "serving.reserved_files",
     "ratelimit.matching.credentials",
 }
@@ -133,7 +133,7 @@ MEETS_THE_MACHINE = {
     "minikafka/network/zero_copy.py",  # real files only; a simulated disk has no mappings
     "minikafka/security/tls.py",  # key stores, and the pipe through which `ssl` reads a key
     "miniredis/process/file_claims.py",  # a lock on the data folder
-    "miniredis/process/_working_folder.py",  # the working directory
+    "miniredis/process/working_folder.py",  # the working directory
     "miniredis/process/machine.py",  # INFO about the process, CONFIG REWRITE
     "miniredis/main.py",  # chooses the real clock, random generator and disk
     "miniredis/persistence/fork_snapshotter.py",  # fork
@@ -144,12 +144,12 @@ MEETS_THE_MACHINE = {
     "ratelimit/stores/shards.py",  # locks: its callers may be threads
     "ratelimit/stores/redis_link.py",  # the same
     "ratelimit/idempotency/memory_store.py",  # the same
-    "ratelimit/_lines.py",  # the same
+    "ratelimit/lines.py",  # the same
     "ratelimit/config/watched_file.py",  # the file of rules
-    "serving/_cpu_limit.py",  # only a signal can interrupt `re`
+    "serving/cpu_limit.py",  # only a signal can interrupt `re`
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket
-    "serving/_log_handlers.py",  # the log file
+    "serving/log_handlers.py",  # the log file
     "serving/program.py",  # the configuration file, the environment, signals
     "serving/open_files.py",  # the mode of a new log file
     "serving/reserved_files.py",  # the pause between two warnings

@@ -8,16 +8,16 @@ from typing import TypeVar
 
 import click
 
-from cli._reporting import say_missing
 from cli.addresses import json_option
-from cli.kafka._faults import sending
-from cli.kafka._listing import fenced_brokers, listed_groups
 from cli.kafka.client import bootstrap_option, with_cluster
+from cli.kafka.faults import sending
+from cli.kafka.listing import fenced_brokers, listed_groups
+from cli.reporting import say_missing
 from cli.status import print_json
 from cli.words import Group
 from minikafka.client import admin
-from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Address, Cluster
+from minikafka.client.outcomes import NO_ANSWER
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import DescribeConfigsResponse
 from tooling.terminal import printable

@@ -2,11 +2,11 @@
 
 import click
 
-from cli._reporting import MAY_TAKE_EFFECT
 from cli.addresses import json_option
-from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
+from cli.kafka.faults import sending
 from cli.kafka.topics import known_topics
+from cli.reporting import MAY_TAKE_EFFECT
 from cli.status import limit_option, more, print_json
 from minikafka.client import admin
 from minikafka.client.cluster import Address, Cluster

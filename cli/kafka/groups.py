@@ -11,11 +11,11 @@ from datetime import datetime, timedelta, timezone
 
 import click
 
-from cli._reporting import OutcomeUnknown, or_unknown, say_failure, say_missing, unknown_outcome
 from cli.addresses import json_option
-from cli.kafka._faults import EARLIER_ATTEMPT, say_missing_partitions, sending
-from cli.kafka._listing import listed_groups
 from cli.kafka.client import bootstrap_option, text_of, with_cluster
+from cli.kafka.faults import EARLIER_ATTEMPT, say_missing_partitions, sending
+from cli.kafka.listing import listed_groups
+from cli.reporting import OutcomeUnknown, or_unknown, say_failure, say_missing, unknown_outcome
 from cli.status import print_json
 from cli.words import Group
 from minikafka.client import admin

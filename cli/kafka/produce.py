@@ -11,12 +11,12 @@ from collections.abc import AsyncIterator
 
 import click
 
-from cli._input import pieces
-from cli._reporting import say_after_interrupt, say_failure, unknown_outcome
-from cli.kafka._faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
+from cli.input import pieces
 from cli.kafka.client import TIMEOUT_S, bootstrap_option, setting, text_of, with_cluster
-from minikafka.client._outcomes import InDoubt
+from cli.kafka.faults import TERMINATED, cancel_at_sigterm, reason_for_doubt
+from cli.reporting import say_after_interrupt, say_failure, unknown_outcome
 from minikafka.client.cluster import Address, Cluster
+from minikafka.client.outcomes import InDoubt
 from minikafka.client.producer import RECORD_OVERHEAD, Producer, ProducerSettings, Promise
 from minikafka.records.compression import Codec
 from minikafka.wire.errors import KafkaError

@@ -11,11 +11,11 @@ from typing import Any
 
 import click
 
-from cli._reporting import UNKNOWN, say_after_interrupt, say_failure
 from cli.addresses import json_option
-from cli.kafka._faults import sending
 from cli.kafka.client import bootstrap_option, with_cluster
+from cli.kafka.faults import sending
 from cli.kafka.status import words
+from cli.reporting import UNKNOWN, say_after_interrupt, say_failure
 from cli.status import limit_option, more, print_json
 from minikafka.client import reassignment
 from minikafka.client.cluster import Address, Cluster, PartitionInfo

@@ -12,8 +12,8 @@ from typing import Any
 
 import click
 
-from cli._reporting import say_missing
 from cli.ratelimit.service import asked, url_option
+from cli.reporting import say_missing
 from tooling.terminal import table
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
-from cli._asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
-from cli._reporting import Change, changing, waiting_for
 from cli.addresses import Command, address_option, failure_of, json_option
+from cli.asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
+from cli.reporting import Change, changing, waiting_for
 from cli.status import TIMEOUT_S, limit_option, more, report
 from tooling.status import json_api, ratelimit
 from tooling.terminal import table

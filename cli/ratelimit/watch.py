@@ -6,8 +6,8 @@ from typing import Any
 
 import click
 
-from cli._asking import follow
 from cli.addresses import json_option
+from cli.asking import follow
 from cli.ratelimit.service import asked, url_option
 from tooling.plurals import count_of
 from tooling.terminal import table

@@ -17,7 +17,7 @@ from pathlib import Path
 from lab.control import LOCK, Answer
 from lab.events import Logs
 from serving.taken_ports import check_port
-from tooling.processes._whole_files import DISK_IS_FULL
+from tooling.processes.whole_files import DISK_IS_FULL
 
 PORT = 8400
 ADDRESS_FILE = "page.url"

@@ -10,11 +10,11 @@ from ratelimit.matching.client_address import Network
 
 from ..balancing import ALGORITHMS
 from ..pool import algorithm_of
-from ._members import members_of
 from .configuration import Configuration
 from .consistency import pools_used
 from .declaring import ANY_MODE, REQUIRED, Key, keys_of
 from .listeners import CacheSettings, ForwardProxy, Handling, ListenerSettings, Route
+from .members import members_of
 from .pools import BackendSettings, BackendTls, PoolSettings, Timeouts
 from .values import UnixAddress
 

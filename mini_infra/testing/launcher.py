@@ -31,9 +31,9 @@ with our_packages():  # a test's process may import this module too, and may hav
     from serving.advancing import jumps
     from serving.program import before_waiting_for_peers
     from serving.system import FORKS_ARE_SAFE
-    from tooling.processes._private_options import as_variables, take_options
     from tooling.processes.forker import fork, preload
     from tooling.processes.lifeline import Lifeline
+    from tooling.processes.private_options import as_variables, take_options
 
 DEADLINE_S = 60.0
 POLL_S = 0.001

@@ -18,11 +18,11 @@ from contextlib import suppress
 from types import TracebackType
 
 from minikafka.client import admin
-from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Cluster
 from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings, place_of
 from minikafka.client.group_member import AGAIN, GroupMember, MemberSettings
 from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition
+from minikafka.client.outcomes import InDoubt
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 LOOK_S = 0.1

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
-from minikafka.client._outcomes import NoAnswer
 from minikafka.client.cluster import Cluster, Pauses
+from minikafka.client.outcomes import NoAnswer
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.fetch import ListOffsetsRequest, ListOffsetsResponse
 

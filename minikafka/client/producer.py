@@ -29,8 +29,8 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import NamedTuple
 
-from minikafka.client._outcomes import AFTER_THE_WRITE, InDoubt
 from minikafka.client.cluster import Cluster, Pauses, raise_for
+from minikafka.client.outcomes import AFTER_THE_WRITE, InDoubt
 from minikafka.client.partitioner import Partitioner
 from minikafka.records.batch import build_batch
 from minikafka.records.compression import Codec

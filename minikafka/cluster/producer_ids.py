@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minikafka.network._timeouts import GrowingTimeout
 from minikafka.network.controller_channel import ControllerUnavailable
+from minikafka.network.timeouts import GrowingTimeout
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.controller import AllocateProducerIdsRequest
 

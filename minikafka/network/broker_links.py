@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from minikafka.network._timeouts import CONNECT_S, GrowingTimeout
 from minikafka.network.peer_link import Answered, PeerLink, connect
+from minikafka.network.timeouts import CONNECT_S, GrowingTimeout
 
 if TYPE_CHECKING:
     from minikafka.broker import Broker

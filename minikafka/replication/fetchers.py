@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from random import Random
 
-from minikafka.network._timeouts import CONNECT_S, GrowingTimeout
 from minikafka.network.peer_link import PeerLink, connect
+from minikafka.network.timeouts import CONNECT_S, GrowingTimeout
 from minikafka.replication.fetcher import Fetcher, FetchSettings
 from minikafka.replication.partition import Partition
 from minikafka.replication.throttle import Throttle

@@ -7,8 +7,8 @@ from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.resources.paging import holders
 
 if TYPE_CHECKING:

@@ -10,9 +10,9 @@ from minirabbit.definitions.parameters import COMPONENTS, LIMITS_NAME, BadParame
 from minirabbit.definitions.policies import OPERATOR_POLICY, check_matchable
 from minirabbit.definitions.transfer import DIGEST, global_parameter_entries
 from minirabbit.management import node
-from minirabbit.management._slow_patterns import check_policy
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.objects import DONE, answer_created, find_named
+from minirabbit.management.slow_patterns import check_policy
 from minirabbit.management.users import user_of
 from minirabbit.management.views import View, policy_view
 

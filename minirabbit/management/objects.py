@@ -15,9 +15,9 @@ from aiohttp import web
 from minirabbit.definitions.policies import check_matchable
 from minirabbit.definitions.transfer import fits_short_string
 from minirabbit.errors import NotFound
-from minirabbit.management._slow_patterns import check_policy
 from minirabbit.management.call import Call, Refused, not_found
 from minirabbit.management.reports import key_of
+from minirabbit.management.slow_patterns import check_policy
 from minirabbit.management.views import (
     View,
     binding_view,

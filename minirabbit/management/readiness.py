@@ -12,9 +12,9 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from minirabbit.management._slow_patterns import check_compiling, check_matching
 from minirabbit.management.call import Call, Refused
 from minirabbit.management.node import Unhealthy, health, quorum_queues
+from minirabbit.management.slow_patterns import check_compiling, check_matching
 from minirabbit.management.views import View, online_of
 from serving.patterns import finder
 

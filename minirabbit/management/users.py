@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from minirabbit.cluster.changes import hashed
 from minirabbit.definitions.access import check_limits
-from minirabbit.management._slow_patterns import check_compiling
 from minirabbit.management.call import Call, bad_request, not_found
 from minirabbit.management.objects import DONE, answer_created, missing
+from minirabbit.management.slow_patterns import check_compiling
 from minirabbit.management.views import View, user_view
 
 if TYPE_CHECKING:

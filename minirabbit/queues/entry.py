@@ -29,7 +29,7 @@ class Entry:
     expires_at_ms  when its time to live ends; 0 if it has none
     redelivered    whether it may have been delivered before
     deliveries     how many deliveries failed
-    large_header   the header that counts for the memory alarm (_large_headers.py); None if it is small
+    large_header   the header that counts for the memory alarm (large_headers.py); None if it is small
     is_paged_out   it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
     """
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
-    from minirabbit.queues._large_headers import LargeHeaders
     from minirabbit.queues.held_letters import HeldLetters
+    from minirabbit.queues.large_headers import LargeHeaders
     from minirabbit.queues.queue import Queue
     from minirabbit.queues.timers import Timers
     from minirabbit.versions import Version

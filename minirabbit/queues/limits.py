@@ -4,7 +4,7 @@
            dropped   dropped   a timer is set for its end; the one behind it waits until it is the head
 
 The two types of queue differ in what is too long.  A requeue into a full classic queue drops messages, whereas a quorum queue
-first serves its consumers.  Neither counts the messages that wait only because a consumer is paused (_sparing.py).
+first serves its consumers.  Neither counts the messages that wait only because a consumer is paused (sparing.py).
 
 There may be a million messages to drop at once, for example after a policy has lowered the limit.  So one turn of the
 event loop does only a certain amount of this work (`Timers.work_left`).  If it is used up, a function here returns False,
@@ -17,9 +17,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from minirabbit.queues._sparing import Room
 from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
 from minirabbit.queues.rules import DROP_HEAD
+from minirabbit.queues.sparing import Room
 from minirabbit.queues.timers import WORK_FOR_CLIENTS
 
 if TYPE_CHECKING:

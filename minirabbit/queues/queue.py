@@ -31,18 +31,18 @@ from typing import TYPE_CHECKING, Any
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import limits
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
-from minirabbit.queues._sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
 from minirabbit.queues.declared import DeclaredQueue
 from minirabbit.queues.entry import ENTRY_OCTETS, Entry
 from minirabbit.queues.host import QueueHost
+from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
 from minirabbit.queues.purging import log_purge
 from minirabbit.queues.ready_messages import Line, PriorityLines
 from minirabbit.queues.rules import DROP_HEAD, REJECT_AND_DEAD_LETTER
+from minirabbit.queues.sparing import UNSENT_MAX, Room, counted_bytes
 from serving.garbage import count_ended
 
 if TYPE_CHECKING:
@@ -387,7 +387,7 @@ class Queue(DeclaredQueue):
         return False
 
     def spared_for(self, consumer: Consumer) -> int:
-        """Return how many ready messages the length limit spares for a consumer (_sparing.py).  A hook."""
+        """Return how many ready messages the length limit spares for a consumer (sparing.py).  A hook."""
         if not consumer.paused or consumer.is_closing:
             return 0
         if consumer.no_ack:

@@ -26,8 +26,8 @@ from itertools import chain, islice, repeat
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from minirabbit.queues._sparing import Sizes
 from minirabbit.queues.entry import Entry
+from minirabbit.queues.sparing import Sizes
 
 if TYPE_CHECKING:
     from minirabbit.message import Message

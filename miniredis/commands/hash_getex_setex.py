@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, FAST, WRITE, command
-from miniredis.commands._reply_limits import check_repeats
 from miniredis.commands.hash_expiry import FIELDS, parse_deadline
 from miniredis.commands.options import EXPIRY_UNITS
+from miniredis.commands.reply_limits import check_repeats
 from miniredis.errors import RedisError, printed_whole
 from miniredis.keyspace.field_expiry import has_expired, live_values
 from miniredis.numbers import integer_between

@@ -12,8 +12,8 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import DENYOOM, FAST, READONLY, WRITE, command
-from miniredis.commands._reply_limits import check_count, check_size
 from miniredis.commands.options import counted_keys, named_options
+from miniredis.commands.reply_limits import check_count, check_size
 from miniredis.commands.scanning import parse_cursor, parse_options, reply, scan_buckets
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.keyspace.glob import matching

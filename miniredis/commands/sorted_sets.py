@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.clients.blocking import Wait, timeout_ms
 from miniredis.command import BLOCKING, DENYOOM, FAST, READONLY, WRITE, command
-from miniredis.commands._reply_limits import check_count, check_size
 from miniredis.commands.options import counted_keys
+from miniredis.commands.reply_limits import check_count, check_size
 from miniredis.commands.scanning import parse_cursor, parse_options, scan_buckets
 from miniredis.commands.scanning import reply as scan_reply
 from miniredis.errors import RedisError, SyntaxFault

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, DENYOOM, READONLY, WRITE, command
-from miniredis.commands import _reply_limits
+from miniredis.commands import reply_limits
 from miniredis.errors import RedisError, SyntaxFault, WrongType
 from miniredis.keyspace.field_expiry import live_value
 from miniredis.keyspace.slots import hash_tag, key_slot
@@ -218,17 +218,17 @@ class _Lookups:
 
     def values(self, patterns: list[bytes], elements: list[bytes]) -> list[bytes | None]:
         """Return the value of each pattern for each element.  Raises RedisError."""
-        has_many_patterns = len(patterns) > _reply_limits.FEW_NAMES
-        if self.is_limited and has_many_patterns and len(patterns) * len(elements) > _reply_limits.PICKS_MAX:
-            raise RedisError(f"ERR SORT would look up more than {_reply_limits.PICKS_MAX} values")
+        has_many_patterns = len(patterns) > reply_limits.FEW_NAMES
+        if self.is_limited and has_many_patterns and len(patterns) * len(elements) > reply_limits.PICKS_MAX:
+            raise RedisError(f"ERR SORT would look up more than {reply_limits.PICKS_MAX} values")
         return [self.value(pattern, element) for element in elements for pattern in patterns]
 
     def value(self, pattern: bytes, element: bytes) -> bytes | None:
         """Return the value of one pattern for one element.  Raises RedisError."""
         value = look_up(self.db, pattern, element)
         self.bytes_read += len(value or b"")
-        if self.is_limited and self.bytes_read > _reply_limits.PICKED_BYTES_MAX:
-            raise RedisError(f"ERR SORT would look up more than {_reply_limits.PICKED_BYTES_MAX} bytes")
+        if self.is_limited and self.bytes_read > reply_limits.PICKED_BYTES_MAX:
+            raise RedisError(f"ERR SORT would look up more than {reply_limits.PICKED_BYTES_MAX} bytes")
         return value
 
 

@@ -32,8 +32,8 @@ from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
 from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
-from miniredis.persistence._superseded import remove_mark
 from miniredis.persistence.aof_manifest import NO_NOTE, LogFile, Manifest, ManifestError, Note, parse
+from miniredis.persistence.superseded import remove_mark
 from miniredis.persistence.temporary_files import remove_temporary, set_aside
 
 logger = logging.getLogger("miniredis")

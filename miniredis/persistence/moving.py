@@ -1,6 +1,6 @@
 """Moving the log while the server runs: to another folder, or to its usual name.
 
-At CONFIG SET dir, the log moves before the reply, and the old one gets a mark (_superseded.py).
+At CONFIG SET dir, the log moves before the reply, and the old one gets a mark (superseded.py).
 Redis moves its log only with the next rewrite.  Until then, a start in the new folder would lack all the data.
 """
 
@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 
-from miniredis.persistence import _superseded
+from miniredis.persistence import superseded
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import Manifest, ManifestError
 from miniredis.persistence.child import Child
@@ -80,7 +80,7 @@ class Mover:
         if folder.is_written:
             with suppress(OSError):  # a failing disk may be the reason for the move
                 self._logs_left[self.engine.data_folder.identity] = folder.manifest, folder.size()
-                _superseded.make_size_durable(folder)
+                superseded.make_size_durable(folder)
 
     def _take_log_along(self, identity: Hashable) -> None:
         """Use the log's folder in the new `dir`, and write all data there if the log is on.  Raises OSError, ValueError.
@@ -93,7 +93,7 @@ class Mover:
         try:
             folder.read()
             is_ours = self._logs_left.get(identity) == (folder.manifest, folder.size())
-            folder.is_unread = folder.exists and not is_ours and _superseded.moved_to(folder) is None
+            folder.is_unread = folder.exists and not is_ours and superseded.moved_to(folder) is None
         except (ManifestError, OSError):
             folder.is_unread = True
 
@@ -109,7 +109,7 @@ class Mover:
         try:
             # The mark sends the next start to the new folder.  A node without its nodes.conf there would lose its id.
             self.engine.data_folder.store_node_state()
-            _superseded.write_mark(old_folder, self.engine.settings.dir)
+            superseded.write_mark(old_folder, self.engine.settings.dir)
         except (OSError, ValueError) as error:
             logger.warning(
                 "cannot mark the log in %s as superseded, so a start there would lose writes: %s", old_dir, error

@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
-from miniredis.persistence import _superseded
+from miniredis.persistence import superseded
 from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.restore import Restore
-from miniredis.process._data_folder import TAKEN
+from miniredis.process.data_folder import TAKEN
 
 
 class LoadFailed(Exception):
@@ -32,12 +32,12 @@ def claim_log(pairing: Pairing) -> bool:
 
 def load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
     """Load the log, unless CONFIG SET dir has moved it out of this folder.  Raises LoadFailed, UNREADABLE."""
-    new_dir = _superseded.moved_to(pairing.folder)
+    new_dir = superseded.moved_to(pairing.folder)
     if new_dir is None:
         return restore.from_log(pairing.folder)
 
-    mark = _superseded.mark_path(pairing.folder)
-    if _superseded.names_this_folder(new_dir, pairing.engine.data_folder):
+    mark = superseded.mark_path(pairing.folder)
+    if superseded.names_this_folder(new_dir, pairing.engine.data_folder):
         raise LoadFailed(
             "CONFIG SET dir has moved the append-only file to this folder, but the one here is the old file, "
             f"as after restoring a backup.  It lacks all later writes.  To start from it anyway, delete {mark}"

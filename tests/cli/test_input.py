@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from cli._input import lines_of_input
+from cli.input import lines_of_input
 
 
 @pytest.mark.parametrize(
@@ -19,6 +19,6 @@ from cli._input import lines_of_input
 )
 def test_each_read_that_ends_a_line_gives_a_piece(reads, pieces, monkeypatch):
     remaining = iter(reads)
-    monkeypatch.setattr("cli._input.reader", lambda: lambda: next(remaining, b""))
+    monkeypatch.setattr("cli.input.reader", lambda: lambda: next(remaining, b""))
     monkeypatch.setattr("sys.stdin", io.StringIO())
     assert list(lines_of_input()) == pieces

@@ -5,8 +5,8 @@ import os
 import pytest
 from click.testing import CliRunner
 
-from cli._other_lab import READING_COMMANDS
 from cli.main import main
+from cli.other_lab import READING_COMMANDS
 from lab import control
 
 CHANGES = ["kill redis", "down", "up -d", "env", "example chat", "traffic start", "kafka topics delete t", "kv del b k"]

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from cli._interrupts import Interrupts
-from cli._output import message_output
-from cli._reporting import OutputFailed
+from cli.interrupts import Interrupts
+from cli.output import message_output
+from cli.reporting import OutputFailed
 from serving import system
 from tests.systems import only_linux
 from tests.waiting import eventually
@@ -51,8 +51,8 @@ async def read(pipe, size):
 
 async def test_a_message_is_printed_only_when_its_last_byte_is_read(pipe, printed, monkeypatch):
     said = []
-    monkeypatch.setattr("cli._output.EXPLAIN_S", 0)
-    monkeypatch.setattr("cli._output.say_waiting", said.append)
+    monkeypatch.setattr("cli.output.EXPLAIN_S", 0)
+    monkeypatch.setattr("cli.output.say_waiting", said.append)
     printing = asyncio.create_task(printed(b"one\n"))
     assert await read(pipe, 3) == b"one"
     assert not printing.done()
@@ -107,7 +107,7 @@ async def test_the_pipe_gets_its_size_back(pipe, printed):
 
 
 async def test_the_wait_is_not_explained_into_the_same_pipe(pipe, printed, monkeypatch):
-    monkeypatch.setattr("cli._output.EXPLAIN_S", 0)
+    monkeypatch.setattr("cli.output.EXPLAIN_S", 0)
     monkeypatch.setattr(sys, "stderr", pipe.writer)
     printing = asyncio.create_task(printed(b"one\n"))
     await read(pipe, 4)

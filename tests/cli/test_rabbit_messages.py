@@ -304,8 +304,8 @@ def test_a_slow_output_holds_up_neither_acknowledgements_nor_the_event_loop(run,
 
     clock = Mock()
     clock.monotonic.return_value = 0
-    monkeypatch.setattr("cli.rabbit._subscriber.time", clock)
-    monkeypatch.setattr("cli._output.write_output", write_slowly)
+    monkeypatch.setattr("cli.rabbit.subscriber.time", clock)
+    monkeypatch.setattr("cli.output.write_output", write_slowly)
     assert run(consume, "jobs", "--count", "150") == (0, "")
     assert events == ["printed", "loop"] * 150
     assert sum(BasicAck.ID in frames for frames in writes) > 50  # `--count` holds those of the last 100 messages

@@ -23,8 +23,8 @@ from lab import control
 from lab.servers import ALL_SERVERS
 from tests.lab.conftest import mini as mini
 from tests.systems import only_linux
-from tooling.processes._whole_files import write_whole
 from tooling.processes.kv import http
+from tooling.processes.whole_files import write_whole
 
 NO_SPACE = os.strerror(errno.ENOSPC)
 NO_DASHBOARD = "The lab has no dashboard, because the disk was full."

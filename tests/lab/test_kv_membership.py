@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab import _kv_membership
+from lab import kv_membership
 from lab.log_files import new_logger
 from lab.members import Lab, Member
 from lab.servers import kv_server
@@ -130,12 +130,12 @@ class Scripted:
         )
         self.lab.members["kv-3"] = Member("kv-3", CLUSTER, 3, ended, ready=was_ready)
         self.lab.added_mark("kv-3").touch()
-        self.membership = _kv_membership.KvMembership(self.lab)
-        monkeypatch.setattr(_kv_membership, "_ring_at", lambda _: self.ring)
+        self.membership = kv_membership.KvMembership(self.lab)
+        monkeypatch.setattr(kv_membership, "_ring_at", lambda _: self.ring)
 
     async def after(self, version, members=""):
         """Let kv-1 answer with a ring, or not at all.  Return whether kv-3 has left, and whether the next lab starts it."""
-        self.ring = _kv_membership.Ring(version, frozenset(members.split())) if version else None
+        self.ring = kv_membership.Ring(version, frozenset(members.split())) if version else None
         await self.membership.update()
         return self.lab.members["kv-3"].has_left, self.lab.added_mark("kv-3").exists()
 

@@ -15,7 +15,7 @@ import pytest
 
 from ratelimit import AsyncLimiter, CostTooHigh, Limit, Limiter, MemoryStore, RateLimited
 from ratelimit import limiter as limiter_module
-from ratelimit._lines import LINES
+from ratelimit.lines import LINES
 from simulation.world import World
 from tests.waiting import until
 

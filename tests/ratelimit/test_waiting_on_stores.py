@@ -12,7 +12,7 @@ from anyio.from_thread import start_blocking_portal
 
 from mini_infra.testing import Redis, RedisCluster
 from ratelimit import AsyncLimiter, Limit, Limiter, MemoryStore, RateLimited, RedisStore, SyncRedisStore
-from ratelimit._lines import LINES
+from ratelimit.lines import LINES
 from ratelimit.stores.circuit_breaker import CircuitBreaker
 from ratelimit.stores.failing import GuardedStore, SyncGuardedStore
 from ratelimit.stores.redis_link import RedisLink

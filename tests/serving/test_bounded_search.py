@@ -6,8 +6,8 @@ from itertools import product
 
 import pytest
 
-from serving import _bounded_search
-from serving._bounded_search import is_quick, searcher
+from serving import bounded_search
+from serving.bounded_search import is_quick, searcher
 from serving.patterns import is_found
 
 NAMES = ["".join(letters) for length in range(5) for letters in product("abÉ", repeat=length)] + ["éÉ", "aA"]
@@ -19,8 +19,8 @@ SYNTAX = [
 
 @pytest.mark.parametrize("text", SYNTAX)
 def test_the_same_names_are_found_as_by_re(text, monkeypatch):
-    monkeypatch.setattr(_bounded_search, "QUICK_WORK_MAX", 0)
-    monkeypatch.setattr(_bounded_search, "can_interrupt", lambda: False)
+    monkeypatch.setattr(bounded_search, "QUICK_WORK_MAX", 0)
+    monkeypatch.setattr(bounded_search, "can_interrupt", lambda: False)
     pattern = re.compile(text, re.IGNORECASE)
     assert list(filter(searcher.__wrapped__(pattern), NAMES)) == list(filter(pattern.search, NAMES))
 
@@ -39,8 +39,8 @@ def test_no_syntax_makes_a_permission_take_exponential_time(text):
 
 @pytest.mark.parametrize("text", ["(a+)+$", "(?i:(a+)+$)"])
 def test_a_name_that_takes_too_many_steps_does_not_match_and_the_next_one_does(text, monkeypatch, caplog):
-    monkeypatch.setattr(_bounded_search, "STEPS_MAX", 100)
-    monkeypatch.setattr(_bounded_search, "LAST_TRY_S", 0.01)
+    monkeypatch.setattr(bounded_search, "STEPS_MAX", 100)
+    monkeypatch.setattr(bounded_search, "LAST_TRY_S", 0.01)
     assert (is_found(text, "a" * 90 + "!a"), is_found(text, "a")) == (False, True)
     assert caplog.text.count("takes too many steps") == 1
 
@@ -52,5 +52,5 @@ def test_the_first_match_ends_the_search_also_in_a_thread_where_re_cannot_be_int
 
 @pytest.mark.parametrize("text", [r"(.*)(.*)(.*)\1", r"(.+)a(.+)a\1$", "(?=.*a)(?=.*aa)(?=.*aaa)(?!.*b).{3}$"])
 def test_what_re_finds_promptly_is_found_however_many_steps_it_would_take(text, monkeypatch):
-    monkeypatch.setattr(_bounded_search, "STEPS_MAX", 100)
+    monkeypatch.setattr(bounded_search, "STEPS_MAX", 100)
     assert is_found(text, "a" * 255)

@@ -12,7 +12,7 @@ import pytest
 
 from lab import log_files
 from serving import connection_log
-from serving._log_handlers import LogFile, SystemLog
+from serving.log_handlers import LogFile, SystemLog
 from tooling.processes.child import environment
 
 
@@ -23,7 +23,7 @@ def log(handler, *lines):
 
 def run_python(code, *arguments, **options):
     """Run `code` in a new Python, in which `logger` writes to the file that the first argument names."""
-    start = "import logging, os, sys; from serving._log_handlers import LogFile\n"
+    start = "import logging, os, sys; from serving.log_handlers import LogFile\n"
     start += "logger = logging.Logger('test'); logger.addHandler(LogFile(sys.argv[1]))\n"
     command = [sys.executable, "-P", "-c", start + code, *arguments]
     subprocess.run(command, env=environment(), check=True, timeout=60, **options)

@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from serving import _bounded_search
+from serving import bounded_search
 from serving.patterns import compiled, finder, matches
 from serving.position_sets import NotUnderstood, parse
 
@@ -103,8 +103,8 @@ def test_an_ordinary_pattern_stays_with_its_quick_matcher_on_500_names(pattern, 
         timed_names.append(name)
         return by_re.search(name) is not None
 
-    monkeypatch.setattr(_bounded_search, "_is_found_in_time", search_as_if_timed)
-    monkeypatch.setattr(_bounded_search.StepCounter, "count", lambda counter, more: steps.append(more))
+    monkeypatch.setattr(bounded_search, "_is_found_in_time", search_as_if_timed)
+    monkeypatch.setattr(bounded_search.StepCounter, "count", lambda counter, more: steps.append(more))
     find = finder.__wrapped__(pattern)  # a cached finder would not count here
     assert sum(map(find, QUEUE_NAMES)) == found
     assert timed_names == (QUEUE_NAMES if matcher == "re with a timer" else [])

@@ -31,8 +31,8 @@ from serving.open_files import open_private
 from serving.signals import SUPERVISED_VARIABLE
 from serving.system import CAN_RESERVE_PORTS
 from serving.taken_ports import is_answered
-from tooling.processes._private_options import hide_options
 from tooling.processes.lifeline import Lifeline
+from tooling.processes.private_options import hide_options
 
 PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from tooling.processes._demo_faults import FAULTS, Faults, order
 from tooling.processes.child import our_program
+from tooling.processes.demo_faults import FAULTS, Faults, order
 from tooling.processes.lb import accepts
 
 

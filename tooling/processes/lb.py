@@ -13,9 +13,9 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from tooling.processes._whole_files import has_text, read_whole, write_whole
 from tooling.processes.child import Child, ChildError, free_port, our_program
 from tooling.processes.peer import PeerMissing, how_to_get
+from tooling.processes.whole_files import has_text, read_whole, write_whole
 
 NGINX_CONF = """daemon off; master_process off; pid nginx.pid; error_log stderr;
 events {{ worker_connections 1024; }}

@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import unquote, urlsplit
 
-from tooling.processes._whole_files import has_text, write_whole
 from tooling.processes.child import Child, free_ports, kept_for_a_server
 from tooling.processes.kv import http
 from tooling.processes.links import Dial, Links
 from tooling.processes.rabbit import COOKIE, rabbit_answers, rabbit_command
+from tooling.processes.whole_files import has_text, write_whole
 
 NODES = 3
 DEADLINE_S = 60.0

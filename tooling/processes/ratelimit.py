@@ -3,9 +3,9 @@
 from importlib import resources
 from pathlib import Path
 
-from tooling.processes._whole_files import has_text, write_whole
 from tooling.processes.child import our_program
 from tooling.processes.lb import http_status
+from tooling.processes.whole_files import has_text, write_whole
 
 PATIENT = "\n[server]\nstore_timeout_ms = 500  # all servers share this machine, so Redis may answer late\n"
 

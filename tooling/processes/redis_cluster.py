@@ -15,10 +15,10 @@ from contextlib import suppress
 from itertools import combinations
 from pathlib import Path
 
-from tooling.processes._whole_files import replace_all
 from tooling.processes.links import Dial
 from tooling.processes.redis import redis_answers, redis_command
 from tooling.processes.redis_queries import ask, disagreement, node_at, owner_of
+from tooling.processes.whole_files import replace_all
 
 HOST = "127.0.0.1"
 SLOTS = 16384

@@ -10,9 +10,9 @@ import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tooling.processes._whole_files import has_text, read_whole, write_whole
 from tooling.processes.child import our_program
 from tooling.processes.redis import mini_redis_command, redis_answers, redis_server_binary
+from tooling.processes.whole_files import has_text, read_whole, write_whole
 
 MASTER_NAME = "mymaster"
 SERVERS = (1, 2, 3)

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from tooling.status._shortening import keep_largest
 from tooling.status.json_api import ask
+from tooling.status.shortening import keep_largest
 
 ADDRESSES_MAX = 100
 

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from tooling.status._shortening import keep_largest
 from tooling.status.json_api import ask
+from tooling.status.shortening import keep_largest
 
 
 def read(addresses: Sequence[str], timeout_s: float = 1.0, limit: int = 50) -> dict[str, Any]:

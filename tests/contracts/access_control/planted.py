@@ -5,7 +5,7 @@ import sys
 from contextlib import ExitStack, contextmanager
 
 from chaos.planted import Change
-from lab._copies import copy_acl_file
+from lab.copies import copy_acl_file
 from lab.supervisor import Supervisor
 from tooling.processes.child import LAUNCHER
 

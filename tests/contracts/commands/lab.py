@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from contextlib import contextmanager, suppress
 
-from cli._reporting import MAY_TAKE_EFFECT
+from cli.reporting import MAY_TAKE_EFFECT
 from lab import control
 from tests.waiting import until
 from tooling.processes.child import environment, our_program

@@ -4,7 +4,7 @@ import redis
 
 from chaos.planted import Change
 from durable.real_disk import RealDisk
-from serving._log_handlers import LogFile, StandardOutput, _LossyHandler
+from serving.log_handlers import LogFile, StandardOutput, _LossyHandler
 from serving.logs import start_logging
 from tests.contracts.cases import Exempt
 

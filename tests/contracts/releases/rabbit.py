@@ -10,11 +10,11 @@ import pytest
 
 from chaos.planted import Change
 from durable.real_disk import RealDisk
-from minirabbit.cluster._state_machine import LEADER, TIME
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.server import ClusterServer
+from minirabbit.cluster.state_machine import LEADER, TIME
 from raft.messages import EntryKind
 from raft.storage import Store
 from tests.contracts.releases.cases import Guard, History, Misread

@@ -355,7 +355,7 @@ POWER = {
 }
 IN_NO_PROCEDURE = {
     "miniredis/commands/keys.py: del_": "It calls the command UNLINK, which touches no file.",
-    "miniredis/persistence/_superseded.py: remove_mark": "It needs two folders; test_superseded.py cuts the power there.",
+    "miniredis/persistence/superseded.py: remove_mark": "It needs two folders; test_superseded.py cuts the power there.",
     "miniredis/persistence/fork_snapshotter.py: _remove": "It deletes the temporary file of a real child process.",
     "miniredis/process/machine.py: _replace": "It renames a synced settings file, or deletes the temporary one.",
     "miniredis/sentinel/main.py: _overwrite": "A power failure can damage this file, and the sentinel warns of that.",

@@ -8,7 +8,7 @@ from chaos.planted import Change
 from lb.balancing import ALGORITHMS, least_response_time
 from lb.balancing.algorithm import Algorithm
 from lb.balancing.peak_ewma import PeakEwma
-from lb.config._members import members_of
+from lb.config.members import members_of
 from lb.dispatch import Dispatch
 from lb.http2.backend_stream import BackendStream
 from lb.l7.backend_connection import BackendConnection

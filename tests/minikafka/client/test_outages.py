@@ -6,14 +6,14 @@ from random import Random
 import click
 import pytest
 
-from cli._reporting import OutcomeUnknown
-from cli.kafka._faults import by_reason, sending
+from cli.kafka.faults import by_reason, sending
+from cli.reporting import OutcomeUnknown
 from minikafka.client import admin, reassignment
-from minikafka.client._outcomes import InDoubt
 from minikafka.client.cluster import Cluster, Timeouts
 from minikafka.client.consumer import Consumer, ConsumerSettings
 from minikafka.client.group_consumer import GroupConsumer
 from minikafka.client.offsets import EARLIEST, FAILOVER_S, LATEST, available_offsets
+from minikafka.client.outcomes import InDoubt
 from minikafka.client.producer import Producer, ProducerSettings
 from minikafka.client.reset_offsets import Target, new_offsets
 from minikafka.wire.errors import ErrorCode, KafkaError

@@ -4,9 +4,9 @@ import asyncio
 from types import SimpleNamespace
 
 from minikafka.cluster.producer_ids import ProducerIds
-from minikafka.network._timeouts import GrowingTimeout
 from minikafka.network.broker_links import BrokerLinks
 from minikafka.network.controller_channel import ControllerUnavailable
+from minikafka.network.timeouts import GrowingTimeout
 from minikafka.wire.messages.controller import AllocateProducerIdsResponse
 
 

@@ -7,12 +7,12 @@ from collections import deque
 from random import Random
 
 from minirabbit.cluster import snapshots
-from minirabbit.cluster._state_machine import TIME
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.changes import encode_change
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.state_machine import TIME
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire import methods as m
 from tests.minirabbit import memory_client

@@ -8,9 +8,9 @@ from unittest.mock import Mock, call
 import pytest
 
 from minirabbit.cluster import consensus
-from minirabbit.cluster._state_machine import TIME
 from minirabbit.cluster.consensus import HOLD_SECONDS, PROPOSAL, RAFT, REPLAY_US_MAX, Consensus
 from minirabbit.cluster.folder import MemberFile
+from minirabbit.cluster.state_machine import TIME
 from raft.driver import OutcomeUnknown
 from raft.frames import encode
 from raft.membership import Membership

@@ -6,7 +6,6 @@ tests/contracts/test_releases.py runs the last release beside today's code.
 import pytest
 
 from chaos.frame import wait_until
-from minirabbit.cluster._state_machine import LEADER
 from minirabbit.cluster.changes import encode_change, first_changes, name_of
 from minirabbit.cluster.commands import pack
 from minirabbit.cluster.consensus import RAFT
@@ -14,6 +13,7 @@ from minirabbit.cluster.log_format import LOG_FORMAT, SIZES_FORMAT
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
 from minirabbit.cluster.replica import ROTATE, join_settings
+from minirabbit.cluster.state_machine import LEADER
 from minirabbit.definitions.document import DefinitionFiles
 from raft.frames import NEWER, UnknownEntry, encode
 from raft.messages import AppendEntries, Entry

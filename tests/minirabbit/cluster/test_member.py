@@ -5,13 +5,13 @@ import logging
 import pytest
 
 from cli.rabbit.objects import table_of_nodes
-from minirabbit.cluster._state_machine import LEADER
 from minirabbit.cluster.commands import NodeDown, pack
 from minirabbit.cluster.member import BACKLOG, UNLINKED_MS
 from minirabbit.cluster.outbox import FULL_BYTES
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
 from minirabbit.cluster.replica import DOWN
+from minirabbit.cluster.state_machine import LEADER
 from minirabbit.errors import ConnectionForced
 from minirabbit.management.views import cluster_view
 from minirabbit.message import Message

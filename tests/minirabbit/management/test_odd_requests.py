@@ -208,8 +208,8 @@ async def test_an_invalid_pattern_gets_400_wherever_it_is_sent(pattern):
 
 
 async def test_a_search_that_takes_too_many_steps_gets_400(monkeypatch):
-    monkeypatch.setattr("serving._bounded_search.STEPS_MAX", 100)
-    monkeypatch.setattr("serving._bounded_search.LAST_TRY_S", 0.01)
+    monkeypatch.setattr("serving.bounded_search.STEPS_MAX", 100)
+    monkeypatch.setattr("serving.bounded_search.LAST_TRY_S", 0.01)
     async with site() as (_, ask, _):
         status, answer = await ask("GET", f"/exchanges?page=1&use_regex=true&name={quote('(((.+)+)+)+!')}")
     assert (status, answer["reason"]) == (400, "name is a regular expression that takes too many steps")
@@ -227,7 +227,7 @@ def requests_with_a_policy(pattern):
 
 
 async def test_a_pattern_that_is_slow_to_compile_gets_400(monkeypatch):
-    monkeypatch.setattr("minirabbit.management._slow_patterns.COMPILING_S", 0.01)
+    monkeypatch.setattr("minirabbit.management.slow_patterns.COMPILING_S", 0.01)
     pattern = "[a-\uffff]" * 300
     rights = {"configure": "", "write": "", "read": pattern}
     requests = [
@@ -245,7 +245,7 @@ async def test_a_pattern_that_is_slow_to_compile_gets_400(monkeypatch):
 
 
 async def test_a_policy_that_is_slow_on_the_existing_names_gets_400(monkeypatch):
-    monkeypatch.setattr("minirabbit.management._slow_patterns.MATCHING_US", -1_000_000)
+    monkeypatch.setattr("minirabbit.management.slow_patterns.MATCHING_US", -1_000_000)
     async with site() as (_, ask, _):
         for request in requests_with_a_policy(r"(.+)+\1!"):
             status, answer = await ask(*request)

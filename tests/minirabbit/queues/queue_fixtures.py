@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from minirabbit.message import Message, address_of
-from minirabbit.queues._large_headers import LargeHeaders
 from minirabbit.queues.consumers import Consumer
 from minirabbit.queues.entry import Entry
+from minirabbit.queues.large_headers import LargeHeaders
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.queue_types import new_queue
 from minirabbit.queues.timers import Timers

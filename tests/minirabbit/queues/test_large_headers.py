@@ -4,8 +4,8 @@ from random import Random
 
 import pytest
 
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header
 from simulation.disk import SimulatedDisk

@@ -18,9 +18,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from minirabbit.message import Message, address_of
 from minirabbit.queues import ready_messages
-from minirabbit.queues._large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.consumers import Consumer, end_subscriptions
 from minirabbit.queues.entry import Entry
+from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.timers import Timers
 from minirabbit.store.contract import Recovered
 from minirabbit.wire.properties import make_header, properties_of

@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from minirabbit.queues import limits, ready_messages
-from minirabbit.queues._sparing import UNSENT_MAX
+from minirabbit.queues.sparing import UNSENT_MAX
 from minirabbit.wire import methods as m
 from tests.minirabbit import memory_client
 from tests.minirabbit.cluster.memory_cluster import KINDS, Cluster

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from miniredis.commands import _reply_limits, sorting
+from miniredis.commands import reply_limits, sorting
 from tests.miniredis.engine_fixtures import Redis
 
 VALUE = "x" * 100
@@ -12,7 +12,7 @@ VALUE = "x" * 100
 
 @pytest.fixture
 def redis(monkeypatch):
-    monkeypatch.setattr(_reply_limits, "PICKED_BYTES_MAX", 1000)
+    monkeypatch.setattr(reply_limits, "PICKED_BYTES_MAX", 1000)
     redis = Redis(redis_version="8.8")
     for number in range(20):
         redis("SET", number, VALUE)

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tooling.processes._whole_files import read_whole, write_whole
+from tooling.processes.whole_files import read_whole, write_whole
 
 
 def test_a_rewritten_file_keeps_its_mode_and_its_hard_links(tmp_path):
@@ -39,7 +39,7 @@ def test_a_text_is_synced_before_it_gets_its_name_and_after_each_change(tmp_path
     def note(descriptor):
         synced.append((os.fstat(descriptor).st_size, file.exists()))
 
-    monkeypatch.setattr("tooling.processes._whole_files.force_out", note)
+    monkeypatch.setattr("tooling.processes.whole_files.force_out", note)
     for text in ("3\n", "3\n", "11\n"):
         write_whole(file, text)
     assert synced == [(2, False), (3, True)]
@@ -47,7 +47,7 @@ def test_a_text_is_synced_before_it_gets_its_name_and_after_each_change(tmp_path
 
 def test_a_file_system_without_fsync_gets_the_text_but_a_full_one_gets_no_file(tmp_path, monkeypatch):
     errors = [OSError(errno.EINVAL, "no fsync"), OSError(errno.ENOSPC, "full")]
-    monkeypatch.setattr("tooling.processes._whole_files.force_out", Mock(side_effect=errors))
+    monkeypatch.setattr("tooling.processes.whole_files.force_out", Mock(side_effect=errors))
     write_whole(tmp_path / "lb.toml", "text")
     with pytest.raises(OSError, match=r"rules\.toml"):
         write_whole(tmp_path / "rules.toml", "text")

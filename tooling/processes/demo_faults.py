@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from tooling.processes._whole_files import replace_all
+from tooling.processes.whole_files import replace_all
 
 FAULTS = "faults.json"
 

@@ -14,8 +14,9 @@ from typing import TypeVar
 
 import click
 
-from cli._interrupts import Interrupts
-from cli._reporting import (
+from cli.addresses import no_answer
+from cli.interrupts import Interrupts
+from cli.reporting import (
     EXPLAIN_S,
     INTERRUPTED,
     Change,
@@ -24,7 +25,6 @@ from cli._reporting import (
     say_waiting,
     unknown_outcome,
 )
-from cli.addresses import no_answer
 from minirabbit.client import Address, Connection, ConnectionLost, connect
 from minirabbit.client.channel import Channel, PublishFailed, QueueGone
 from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, InternalError, NotFound

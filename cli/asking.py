@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
-from cli._reporting import Change, say_after_interrupt, say_failure
 from cli.addresses import failure_of, no_answer
+from cli.reporting import Change, say_after_interrupt, say_failure
 from tooling.terminal import live, printable
 
 ABORTED = 1

@@ -4,7 +4,7 @@ Every user of a machine can read the arguments of a process, but only its owner 
 travel in a variable, and this module puts them back into `sys.argv` before it runs the program:
 
     python -m cli.main redis start --requirepass x                   the command
-    python -m tooling.processes._private_options cli.main redis start    what `ps` shows
+    python -m tooling.processes.private_options cli.main redis start    what `ps` shows
 
 All options travel that way, and not only the secret ones.  So they keep their order, and still win over a server's file.
 """

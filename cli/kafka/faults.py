@@ -1,4 +1,4 @@
-"""How the tools of `mini kafka` keep the five rules of cli/README.md, with the words of cli/_reporting.py."""
+"""How the tools of `mini kafka` keep the five rules of cli/README.md, with the words of cli/reporting.py."""
 
 import asyncio
 import signal
@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 
-from cli._reporting import OutcomeUnknown, say_after_interrupt, say_missing, unknown_outcome
 from cli.kafka.client import text_of
-from minikafka.client._outcomes import AFTER_THE_WRITE, NoAnswer
+from cli.reporting import OutcomeUnknown, say_after_interrupt, say_missing, unknown_outcome
 from minikafka.client.cluster import Cluster
 from minikafka.client.offsets import TopicPartition
+from minikafka.client.outcomes import AFTER_THE_WRITE, NoAnswer
 from minikafka.topic_names import some_of
 from minikafka.wire.errors import KafkaError
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TypeVar
 
-from cli._reporting import OutputFailed
+from cli.reporting import OutputFailed
 
 Argument = TypeVar("Argument")
 Result = TypeVar("Result")

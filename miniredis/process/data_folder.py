@@ -1,7 +1,7 @@
 """The folder `dir`, which CONFIG SET may change, and which may be renamed while the server runs.
 
 `DataFolder` serves tests and simulation, where a folder is known by its path.  A real process has a `WorkingFolder`
-(_working_folder.py).
+(working_folder.py).
 """
 
 from collections.abc import Callable, Hashable, Iterator

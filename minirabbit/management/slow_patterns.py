@@ -12,8 +12,8 @@ from itertools import chain
 from minirabbit.definitions.document import Item
 from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.management.call import Call, bad_request
-from serving._bounded_search import is_quick
-from serving._cpu_limit import OutOfTime, can_interrupt, within
+from serving.bounded_search import is_quick
+from serving.cpu_limit import OutOfTime, can_interrupt, within
 from serving.patterns import compiled, finder
 
 COMPILING_S = 1.0

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable
 
 import click
 
-from cli._reporting import EXPLAIN_S
-from cli.rabbit._session import POLL_S, Session, is_refusal
+from cli.rabbit.session import POLL_S, Session, is_refusal
+from cli.reporting import EXPLAIN_S
 from minirabbit.client.channel import PublishFailed
 
 WINDOW = 1000

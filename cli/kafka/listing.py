@@ -2,11 +2,11 @@
 
 from contextlib import suppress
 
-from cli._reporting import say_missing
 from cli.kafka.client import text_of
+from cli.reporting import say_missing
 from minikafka.client import admin
-from minikafka.client._outcomes import NO_ANSWER
 from minikafka.client.cluster import Cluster
+from minikafka.client.outcomes import NO_ANSWER
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.groups import ListGroupsResponse
 from minikafka.wire.messages.metadata import DescribeClusterRequest

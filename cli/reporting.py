@@ -2,7 +2,7 @@
 
     rule                                    here
     1  done, refused or unknown             `changing`, `OutcomeUnknown`, `say_after_interrupt`
-    2  printed before it is acknowledged    `write_output`; _output.py waits for the reader of a pipe
+    2  printed before it is acknowledged    `write_output`; output.py waits for the reader of a pipe
     3  a partial result names what it lacks `say_missing`
     4  unknown is not a fact                `or_unknown`
     5  no silent wait                       `waiting_for`, `say_waiting`, `say_failure`

@@ -17,9 +17,9 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
-from cli._output import Output
-from cli._reporting import EXPLAIN_S, OutputFailed, say_missing, unknown_outcome
-from cli.rabbit._session import FAILURES, POLL_S, Session
+from cli.output import Output
+from cli.rabbit.session import FAILURES, POLL_S, Session
+from cli.reporting import EXPLAIN_S, OutputFailed, say_missing, unknown_outcome
 from minirabbit.client.channel import Consumer, Message
 from minirabbit.wire.methods import BasicCancel, BasicQos, BasicQosOk
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from durable.real_disk import PRIVATE_FILE, PRIVATE_FOLDER, RealDisk
 from durable.replace_file import replace_file
-from tooling.processes._whole_files import write_whole
 from tooling.processes.child import ChildError
+from tooling.processes.whole_files import write_whole
 
 ACL_FILE = "users.acl"
 ACL_DIGEST_FILE = "users.acl.copied"

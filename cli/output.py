@@ -18,8 +18,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TextIO
 
-from cli._interrupts import Interrupts
-from cli._reporting import EXPLAIN_S, OutputFailed, say_waiting, write_output
+from cli.interrupts import Interrupts
+from cli.reporting import EXPLAIN_S, OutputFailed, say_waiting, write_output
 from serving.system import PIPE_PAGE, is_pipe_read, pipe_of_one_page, widen_pipe
 
 _QUICK_S = 0.002

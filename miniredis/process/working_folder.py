@@ -8,7 +8,7 @@ from collections.abc import Hashable, Iterator
 from contextlib import contextmanager, suppress
 
 from durable.real_disk import identity
-from miniredis.process._data_folder import DataFolder
+from miniredis.process.data_folder import DataFolder
 from miniredis.process.file_claims import claim, is_claimed_by_another, moving_claims
 from miniredis.process.machine import change_folder
 

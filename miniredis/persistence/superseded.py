@@ -28,7 +28,7 @@ from miniredis.wire.requests import split_words
 
 if TYPE_CHECKING:
     from miniredis.persistence.aof_folder import LogFolder
-    from miniredis.process._data_folder import DataFolder
+    from miniredis.process.data_folder import DataFolder
 
 logger = logging.getLogger("miniredis")
 
