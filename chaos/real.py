@@ -4,8 +4,8 @@ A chaos test covers what the simulator cannot: the kernel, uvloop, real fsync, f
 cannot cut the power.  Nor can it repeat a run exactly: a seed fixes the workload and the faults, but not the timing of the
 machine.
 
-Each real.py in a folder below this one has its tests: SHORT, which is named like its server, and a table CHAOS_TESTS of longer
-ones.  `chaos_tests_by_server` finds these files.
+Each real.py in a folder below this one has its tests: SHORT, which is named like its server, and a table CHAOS_TESTS of
+longer ones.  `chaos_tests_by_server` finds these files.
 """
 
 import asyncio
