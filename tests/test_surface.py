@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from mini_infra.our_packages import NAMES
-from tests.test_readmes import PAGES
+from tests.test_readmes import LINK, PAGES
 
 ROOT = Path(__file__).parent.parent
 TABLE = (ROOT / "docs/surface.md").read_text().partition("\n## Python names\n")[2]
@@ -44,6 +44,16 @@ def test_all_that_the_manual_imports_is_listed():
 @pytest.mark.parametrize("statement", RELEASED, ids=lambda statement: statement.split()[1])
 def test_the_imports_of_the_last_releases_manual_work(statement):
     exec(statement, {})
+
+
+@pytest.mark.parametrize("page", ["docs/surface.md", "CHANGELOG.md", "CONTRIBUTING.md"])
+def test_the_guarantee_has_the_same_words_on_each_page_and_names_the_last_release(page):
+    last_release = re.findall(r"(?m)^## (\S+)", (ROOT / "CHANGELOG.md").read_text())[1]
+    guarantee = (
+        f"A program that follows the manual of the last release, {last_release}, keeps working, "
+        "apart from the steps in Upgrading. The data of any release opens. Everything else may change."
+    )
+    assert guarantee in " ".join(LINK.sub(r"\g<text>", (ROOT / page).read_text()).split())
 
 
 if __name__ == "__main__":
