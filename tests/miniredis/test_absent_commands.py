@@ -31,7 +31,7 @@ def test_a_command_of_a_module_or_of_redis_8_is_unknown_and_its_error_says_where
 
 def test_no_command_that_exists_is_listed_as_absent():
     present = sorted(name.decode() for name in absent_commands.NAMES if named(name))
-    assert not present, f"Remove {present} from miniredis/absent_commands.py, and from docs/miniredis.md."
+    assert not present, f"Remove {present} from miniredis/absent_commands.py, and from docs/miniredis-differences.md."
 
 
 def test_a_file_may_take_away_a_command_that_is_missing_anyway():

@@ -7,7 +7,7 @@ have sent the same on each channel, and must count the same ready messages.  at_
 classic queues.
 
 The queues of RabbitMQ work side by side.  So each channel consumes from only one queue, or chance would decide its delivery
-tags.  The scripts also avoid the differences that docs/minirabbit.md declares; a comment says where.
+tags.  The scripts also avoid the differences that docs/minirabbit-differences.md declares; a comment says where.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 """HGETEX, HSETEX, SET with a comparison, DELEX and DIGEST: alone, in scripts and transactions, and for limited users.
 
 Our log has older commands than that of Redis 8, so it is not compared.  test_redis_8.py replays it instead.
-The requests avoid the differences that docs/miniredis.md lists.
+The requests avoid the differences that docs/miniredis-differences.md lists.
 """
 
 from collections.abc import Iterator

@@ -3,8 +3,8 @@
 After a request that gives fields two milliseconds to live, the comparer waits.  So every command meets fields that have
 expired and are not removed yet.  The hashes `p0` to `p2` stay packed, and the order of their fields is compared too.
 
-Two faults of Redis 7.4.7 are avoided, which docs/miniredis.md lists: HMGET never removes the last field of a hash, and
-an HPERSIST of several fields meets no expired one.
+Two faults of Redis 7.4.7 are avoided, which docs/miniredis-differences.md lists: HMGET never removes the last field of a
+hash, and an HPERSIST of several fields meets no expired one.
 """
 
 import re

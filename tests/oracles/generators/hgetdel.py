@@ -1,7 +1,7 @@
 """HGETDEL, which came with Redis 8: alone, in scripts and transactions, for limited users, and for a tracking client.
 
 After a request that gives fields two milliseconds to live, the comparer waits.  So HGETDEL also meets expired fields.
-One difference is avoided, which docs/miniredis.md lists: a client with NOLOOP meets no expired field.
+One difference is avoided, which docs/miniredis-differences.md lists: a client with NOLOOP meets no expired field.
 """
 
 from collections.abc import Iterator
