@@ -57,7 +57,7 @@ BUGS = [
 
     # Outdated responses
     Bug("write-not-invalidating", "A successful PUT leaves the stored response in place.",
-        Change(Bypass.answer_head, "head.status < 400", "head.status < 204"),
+        Change(Bypass.response_head, "head.status < 400", "head.status < 204"),
         verdict="the outdated version", needs=under("long", "reload", "writes"), seed=1),
     Bug("overtaken-fetch-stored", "A response that was on its way during a write is stored after it.",
         Change(Store.invalidate, "self.fetches.pop(url, None)", "pass"),
@@ -97,7 +97,7 @@ BUGS = [
 
     # Bodies and memory
     Bug("broken-body-stored", "A body that has broken off is stored as far as it has come.",
-        Change(Fetch.answer_abort, "self._finish()", "if self.entry:\n    return self.answer_end(())\nself._finish()"),
+        Change(Fetch.response_abort, "self._finish()", "if self.entry:\n    return self.response_end(())\nself._finish()"),
         verdict="as if it were whole", needs=under("strict", "break_off", "writes", framings=("chunks",)), seed=1),
     Bug("unframed-body-stored", "A body that ends with its connection is stored.",
         Change(Fetch._receive, "head.length is not None or head.chunked", "True"),
@@ -106,7 +106,7 @@ BUGS = [
         Change(CachedRequest.request_abort, "self._delivery.close()", "self._delivery.is_open = False"),
         verdict="an idle cache has lost", needs=under("long", "slow", "leaves", "writes"), seed=1),
     Bug("chunks-not-counted", "A body without a length is gathered without being counted.",
-        Change(Fetch.answer_data, "content.length is None and", "False and"),
+        Change(Fetch.response_data, "content.length is None and", "False and"),
         verdict="bytes holds", needs=under("long", "purge", size=12_000, framings=("chunks",)), seed=1),
 
     # Progress

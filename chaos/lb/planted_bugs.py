@@ -42,7 +42,7 @@ def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
 BUGS = [
     # Retries
     Bug("retry-after-first-byte", "A request is retried although the client has got a part of the response.",
-        Change(Forward.answer_head, "self.repeatable = False", "pass"),
+        Change(Forward.response_head, "self.repeatable = False", "pass"),
         verdict="a client got (a corrupt body|malformed bytes)", needs=under("break_off"), seed=1),
     Bug("post-retried", "A POST is retried although a backend may have executed it.",
         Change(is_repeatable, "method in IDEMPOTENT and ", ""),
@@ -71,7 +71,7 @@ BUGS = [
         Change(BackendConnection.give_up, "self._forward = None", "return self._response_read(self._forward, self.now())"),
         verdict="answer to another request", needs=under("slow", "plain", "leaves", large=0), seed=1),
     Bug("no-backpressure", "The balancer reads on from a backend although the client is slow.",
-        Change(BackendConnection.pause_answer, "self.hold(NOT_YET, deaf=True)", "pass"),
+        Change(BackendConnection.pause_response, "self.hold(NOT_YET, deaf=True)", "pass"),
         verdict="one connection buffers", needs=under("slow", "slow_reader"), seed=1),
 
     # Connections to clients

@@ -57,7 +57,7 @@ class Bypass:
         self._asker = asker
         self._cache = cache
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""
         request = self._exchange.asked
         caller = self._exchange.caller
@@ -71,22 +71,22 @@ class Bypass:
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
             head = with_fields(head, self._cache.status(outcome))
-        self._asker.answer_head(head, body)
+        self._asker.response_head(head, body)
 
-    def answer_interim(self, head: ResponseHead) -> None:
-        self._asker.answer_interim(head)
+    def response_interim(self, head: ResponseHead) -> None:
+        self._asker.response_interim(head)
 
-    def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
-        self._asker.answer_upgrade(head, upstream, timeouts)
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+        self._asker.response_upgrade(head, upstream, timeouts)
 
-    def answer_data(self, data: bytes) -> None:
-        self._asker.answer_data(data)
+    def response_data(self, data: bytes) -> None:
+        self._asker.response_data(data)
 
-    def answer_end(self, trailers: Fields) -> None:
-        self._asker.answer_end(trailers)
+    def response_end(self, trailers: Fields) -> None:
+        self._asker.response_end(trailers)
 
-    def answer_abort(self, failure: Failure) -> None:
-        self._asker.answer_abort(failure)
+    def response_abort(self, failure: Failure) -> None:
+        self._asker.response_abort(failure)
 
     def pause_request(self) -> None:
         self._asker.pause_request()

@@ -47,10 +47,10 @@ class Delivery:
             if self._position < available:
                 start = self._position
                 self._position = min(start + PIECE_BYTES, available)
-                exchange.answer_data(bytes(content.data[start : self._position]))
+                exchange.response_data(bytes(content.data[start : self._position]))
             elif content.is_whole or self._position == self._stop:
                 self.close()
-                exchange.answer_end(self.trailers)
+                exchange.response_end(self.trailers)
             elif self.caught_up is not None:
                 caught_up = self.caught_up  # `close` clears it
                 self.close()
@@ -82,7 +82,7 @@ class Delivery:
         """Break the response off, since the rest of its body will not come."""
         if self.is_open:
             self.close()
-            self._exchange.answer_abort(failure)
+            self._exchange.response_abort(failure)
 
     def close(self) -> None:
         """Let go of the body.  A second call does nothing."""

@@ -35,13 +35,13 @@ class FastExchange(Exchange):
         self._fields = fields
         self.block = b""
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Send a usual head on as its block of lines, unless edits or a sticky cookie may change its fields."""
         edits = self.frontend.settings.response_headers or self.handling.response_headers
         forward = self._forward
         is_sticky = forward is not None and forward.pool.sessions is not None
         if head.block is None or edits or is_sticky:
-            Exchange.answer_head(self, head, body)
+            Exchange.response_head(self, head, body)
             return
 
         self._status = head.status

@@ -49,6 +49,6 @@ def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
         is_same_second = noted_age <= age < noted_age + 1
         if is_same_second and names.findall(lines) == sample:
             cache.counts["hits"] += 1
-            exchange.answer_head(head, bytes(entry.content.data))
+            exchange.response_head(head, bytes(entry.content.data))
             return True
     return False

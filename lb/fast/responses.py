@@ -34,4 +34,4 @@ class FastBackendConnection(BackendConnection):
         if (head.status >= 300 or not head.keep_alive) and self._forbids_reuse(forward, head):
             self.reusable = False
         self._response_read(forward, now)
-        forward.answer_head(head, data[head.size :], now)
+        forward.response_head(head, data[head.size :], now)

@@ -95,7 +95,7 @@ class Shortcut(Forward):
         lines = (head.block or b"", forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n")
         connection.request_head(self, head, _NO_PARSED_FIELDS, self._body, now, b"".join(lines))
 
-    def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass a whole, usual response to the client.  Any other one, or one that may be retried, needs the Exchange."""
         status = head.status
         backend = self.backend
@@ -106,7 +106,7 @@ class Shortcut(Forward):
             or status in self.settings.retry.status
         ):
             self.exchange()
-            Forward.answer_head(self, head, body, now)
+            Forward.response_head(self, head, body, now)
             return
 
         # End the attempt, as a Forward does.
@@ -135,7 +135,7 @@ class Shortcut(Forward):
     def client_is_reading(self) -> bool:
         return self.exchange().client_is_reading()
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         return True  # the request has arrived whole
 
     def unavailable(self, reason: str) -> None:
@@ -146,9 +146,9 @@ class Shortcut(Forward):
         self.exchange()
         Forward.resume_request(self)
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         self.exchange()
-        Forward.answer_interim(self, head)
+        Forward.response_interim(self, head)
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         self.exchange()

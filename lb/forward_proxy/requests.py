@@ -74,9 +74,9 @@ class ProxyExchange(Exchange):
         head = self.head
         destination = destination_of(self.head.authority)
         if destination is None:
-            self.answer_abort(Failure(400, "the host or the port is malformed"))
+            self.response_abort(Failure(400, "the host or the port is malformed"))
         elif not is_listed(self.frontend.proxy.destinations, destination):
-            self.answer_abort(Failure(403, "this host and port are not among the destinations"))
+            self.response_abort(Failure(403, "this host and port are not among the destinations"))
         elif head.method == b"CONNECT":
             self._upstream = Tunnel(self, self.frontend, destination)
         else:
@@ -92,10 +92,10 @@ class ProxyExchange(Exchange):
     def request_end(self, trailers: Fields) -> None:
         super().request_end(_without_client_fields(trailers))
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         if b"proxy-authenticate" in head.values:  # a browser would ask its user for the password of this proxy
             head = replace(head, fields=without(head.fields, {b"proxy-authenticate"}))
-        super().answer_head(head, body)
+        super().response_head(head, body)
 
 
 class ProxyConnection(ClientConnection):

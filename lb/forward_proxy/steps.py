@@ -46,7 +46,7 @@ class ProxyForward(Forward):
         except NoConnection as error:
             self._pending = None
             self.release()
-            self.asker.answer_abort(error.failure)
+            self.asker.response_abort(error.failure)
         else:
             self._pending = None
             connection.follow_name(frontend.addresses_of)
@@ -72,9 +72,9 @@ class Tunnel:
                 destination, lambda: Leg(frontend.shared.upstreams, frontend.now), exchange.client
             )
         except NoConnection as error:
-            exchange.answer_abort(error.failure)
+            exchange.response_abort(error.failure)
         else:
-            exchange.answer_upgrade(ESTABLISHED, leg, frontend.timeouts)
+            exchange.response_upgrade(ESTABLISHED, leg, frontend.timeouts)
 
     def request_abort(self) -> None:
         self._opening.cancel()
@@ -85,7 +85,7 @@ class Tunnel:
     def request_end(self, trailers: Fields) -> None:
         raise AssertionError("a CONNECT request has no body")
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Do nothing, since the two legs of a tunnel hold each other back."""
 
-    resume_answer = pause_answer
+    resume_response = pause_response

@@ -2,7 +2,7 @@
 
 With stream.py, flow control reaches from end to end, and the balancer holds a few windows of each body at most:
 
-    the client does not read ──▶ pause_answer ──▶ the response waits here ──▶ the backend's window is not refilled
+    the client does not read ──▶ pause_response ──▶ the response waits here ──▶ the backend's window is not refilled
     the backend refills no window ──▶ the request waits here ──▶ pause_request ──▶ the client's window is not refilled
 
 Source: RFC 9113 §5.2 (flow control), §8.1 (a message as frames).  Next: forward.py.
@@ -168,7 +168,7 @@ class BackendStream:
         self._interims += 1
         if head.status == 101 or self._interims > INTERIM_RESPONSES_MAX:
             raise BadMessage(502, "an interim response is out of place")
-        self._forward.answer_interim(head)
+        self._forward.response_interim(head)
 
     def _head_received(self, head: ResponseHead, is_last: bool) -> None:
         """Pass the final head on.  If it can have no body, it is the whole response, and waits for the end of the stream."""
@@ -181,7 +181,7 @@ class BackendStream:
         self._has_body = may_have_body and not is_last
         self._progressed()
         if self._has_body:
-            self._forward.answer_head(head, None, self._session.now())
+            self._forward.response_head(head, None, self._session.now())
         elif is_last:
             self._end_received(())
 
@@ -204,7 +204,7 @@ class BackendStream:
         self._refill_window()
         self._progressed()
         if data:
-            self._forward.answer_data(data)
+            self._forward.response_data(data)
 
     def _refill_window(self) -> None:
         if self._owed and not self._session.closing:
@@ -223,15 +223,15 @@ class BackendStream:
             return
         self._close(reset=self._sending)
         if self._has_body:
-            self._forward.answer_end(trailers)
+            self._forward.response_end(trailers)
         else:
-            self._forward.answer_head(self._head, b"", self._session.now())
+            self._forward.response_head(self._head, b"", self._session.now())
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Stop refilling the backend's window."""
         self._paused = True
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         """Go on with the response in the next turn.  As with a socket, the caller gets no data before this returns."""
         if self._paused:
             self._paused = False

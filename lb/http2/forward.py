@@ -48,7 +48,9 @@ class Http2Forward(Forward):
         """Choose a backend, unless the request needs a connection of its own."""
         head = self._exchange.head
         if head.upgrade or logs_in_on_connection(head.values):
-            self.asker.answer_abort(Failure(501, "an upgrade or a login of the connection needs a pool without http2"))
+            self.asker.response_abort(
+                Failure(501, "an upgrade or a login of the connection needs a pool without http2")
+            )
         else:
             super().seek(now)
 
@@ -90,10 +92,10 @@ class Http2Forward(Forward):
         length = {b"content-length": b"0"}
         return replace(head, fields=(*head.fields, *length.items()), values=head.values | length, length=0)
 
-    def answer_data(self, data: bytes) -> None:
+    def response_data(self, data: bytes) -> None:
         """Pass a piece of the response on.  No further attempt can follow, so no more of the request is kept."""
         self._body_is_kept = False
-        self.asker.answer_data(data)
+        self.asker.response_data(data)
 
     def attempt_reset(self, code: int) -> None:
         """Fail an attempt whose stream the backend has reset.  Its other streams may be well, so it is not blamed."""

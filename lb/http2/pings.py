@@ -21,19 +21,19 @@ class Pings:
 
     def __init__(self) -> None:
         self.send_at = inf
-        self.answer_deadline = inf
+        self.ack_deadline = inf
         self._count = 0
         self._allowed_at = -inf
 
     def schedule(self, now: float) -> None:
         """Plan a PING for the earliest time that the backend tolerates, unless one is waiting for its answer."""
-        if self.answer_deadline == inf:
+        if self.ack_deadline == inf:
             self.send_at = max(now, self._allowed_at)
 
     def sent(self, now: float) -> None:
         """Note that the planned PING has been sent."""
         self.send_at = inf
-        self.answer_deadline = now + TIMEOUT_SECONDS
+        self.ack_deadline = now + TIMEOUT_SECONDS
         self._count += 1
         if self._count >= QUICK_PINGS_MAX:
             self._allowed_at = now + INTERVAL_SECONDS

@@ -195,7 +195,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         """Return False, since many protocols over UDP have no replies."""
         return False
 

@@ -212,11 +212,11 @@ class BackendConnection(Leg):
             self._progressed(self._forward, self.now())
             self._forward.resume_request()
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Stop reading, so that TCP holds the backend back."""
         self.hold(NOT_YET, deaf=True)
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         """Go on reading."""
         if self._forward is not None:
             self._progressed(self._forward, self.now())
@@ -293,7 +293,7 @@ class BackendConnection(Leg):
             self._progressed(forward, now)
         else:
             self._response_read(forward, now)
-        forward.answer_head(head, body, now)
+        forward.response_head(head, body, now)
 
     def _forbids_reuse(self, forward: Forward, head: ResponseHead) -> bool:
         """Return whether no request may follow the response with this `head`, not even one of the same client."""
@@ -318,12 +318,12 @@ class BackendConnection(Leg):
         """Hand on a response with a status 1xx.  After 101 Switching Protocols, the connection becomes a tunnel."""
         self._reader.begin_body(0 if self._head.method == b"HEAD" else head.length, head.chunked)
         if head.status != 101:
-            forward.answer_interim(head)
+            forward.response_interim(head)
         elif self._head.upgrade and head.upgrade:
             self._forward = None
             self.early = self._reader.buffer  # these bytes belong to the new protocol
             self._reader.buffer = b""
-            forward.answer_upgrade(head, self, now)
+            forward.response_upgrade(head, self, now)
         else:
             self._fail(502, "the answer is malformed: nobody has asked to switch protocols", Fault.UNKNOWN)
 
@@ -333,7 +333,7 @@ class BackendConnection(Leg):
         piece = self._reader.next_piece()
         trailers = self._reader.trailers
         if piece:
-            forward.asker.answer_data(piece)
+            forward.asker.response_data(piece)
         if self._forward is not forward:  # that call has ended the request
             return
         if trailers is None:
@@ -342,7 +342,7 @@ class BackendConnection(Leg):
                 self.give_way()
         else:
             self._response_read(forward, now)
-            forward.answer_end(trailers)
+            forward.response_end(trailers)
 
     def _response_read(self, forward: Forward, now: float) -> None:
         """Keep the connection for another request if nothing of this one is left on it, and otherwise close it."""
@@ -391,7 +391,7 @@ class BackendConnection(Leg):
         if forward is not None and self._reader.reads_until_close:
             self.reusable = False
             self._response_read(forward, self.now())
-            forward.answer_end(())
+            forward.response_end(())
         else:
             self._ended("the backend has closed the connection")
 

@@ -3,7 +3,7 @@
     log ─▶ allow, deny ─▶ limits ─▶ route ─▶ idempotency ─▶ split ─▶ cache ─▶ sticky or choose ─▶ retry ─▶ backend
            └── here ────────────────────┘    idempotency.py   here     cache/   pool.py            forward.py
 
-A request goes through `start`, `admitted` and `_send_upstream`, and its response comes back through `answer_head`.
+A request goes through `start`, `admitted` and `_send_upstream`, and its response comes back through `response_head`.
 
 A *route* picks a pool of backends by the request's host, path or fields, and a *split* sends a share of the users to
 another pool.  The last step, a Forward, sends the request to a backend of that pool.
@@ -107,7 +107,7 @@ class Exchange:
         if not frontend.restricts:  # the listener has no `allow`, no `deny` and no rate limit
             self.admitted()
         elif not frontend.settings.admits(self.client.decode()):
-            self.answer_abort(NOT_ALLOWED)
+            self.response_abort(NOT_ALLOWED)
         elif frontend.config.rules is None:  # it has no rate limit
             self.admitted()
         else:
@@ -118,13 +118,13 @@ class Exchange:
         head = self.head
         failure = self._find_route() if self.frontend.settings.routes else None
         if failure is not None:
-            self.answer_abort(failure)
+            self.response_abort(failure)
             return
 
         if self._body_bytes_left is not None:
             body_bytes = head.length or len(self.body or b"")
             if body_bytes > self._body_bytes_left:
-                self.answer_abort(self._body_too_large())
+                self.response_abort(self._body_too_large())
                 return
 
         goes_to_backend = self.handling.pool is not None  # or else the settings have a redirect or a fixed response
@@ -306,7 +306,7 @@ class Exchange:
     def refuse(self, failure: Failure) -> None:
         """End the exchange for a fault of the client."""
         self._stop_steps()
-        self.answer_abort(failure)
+        self.response_abort(failure)
 
     def _stop_steps(self) -> None:
         if self.waiting is not None:
@@ -314,14 +314,14 @@ class Exchange:
         if self._upstream is not None:
             self._upstream.request_abort()
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Stop reading the response, since the client does not keep up (backpressure)."""
         if self._upstream is not None:
-            self._upstream.pause_answer()
+            self._upstream.pause_response()
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         if self._upstream is not None:
-            self._upstream.resume_answer()
+            self._upstream.resume_response()
 
     # The response
 
@@ -334,17 +334,17 @@ class Exchange:
         self._finish(trouble)
         self._downstream.send_head(head, self._response_fields(head), body)
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         """Send a response such as 100 Continue, which the final one follows."""
         self._downstream.send_interim(replace(head, fields=self._without_edited(head.fields)))
 
-    def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
         """Send 101 Switching Protocols.  From then on, bytes are only copied between the client and `upstream`."""
         self._status = head.status
         self._tunnel_leg = upstream
         self._downstream.send_upgrade(head, self._response_fields(head), upstream, timeouts)
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Send the response's head to the client.  If the whole body is there too, the exchange ends."""
         self._status = head.status
         fields = self._response_fields(head)
@@ -353,17 +353,17 @@ class Exchange:
             self._finish("")
         self._downstream.send_head(head, fields, body)
 
-    def answer_data(self, data: bytes) -> None:
+    def response_data(self, data: bytes) -> None:
         self._sent_bytes += len(data)
         self._downstream.send_data(data)
 
-    def answer_end(self, trailers: Fields) -> None:
+    def response_end(self, trailers: Fields) -> None:
         self._finish("")
         if trailers:
             trailers = self._without_edited(trailers)
         self._downstream.send_end(trailers)
 
-    def answer_abort(self, failure: Failure) -> None:
+    def response_abort(self, failure: Failure) -> None:
         """Send an error response, or break the response off if it has begun."""
         response_has_begun = self._status != 0
         if response_has_begun:

@@ -60,7 +60,7 @@ class Carrier(Protocol):
     owner        the only client that may use the connection, or None
     is_crowded   whether too much of the request waits to be sent (backpressure)
     request_*    send the parts of the request; `block` holds header fields that are encoded already
-    *_answer     pause and resume reading the response
+    *_response   pause and resume reading the response
     give_up      abandons the request
     """
 
@@ -73,8 +73,8 @@ class Carrier(Protocol):
     ) -> None: ...
     def request_data(self, data: bytes) -> None: ...
     def request_end(self, trailers: Fields) -> None: ...
-    def pause_answer(self) -> None: ...
-    def resume_answer(self) -> None: ...
+    def pause_response(self) -> None: ...
+    def resume_response(self) -> None: ...
     def give_up(self) -> None: ...
 
 
@@ -174,7 +174,7 @@ class Forward(Dispatch[Carrier]):
 
     def unavailable(self, reason: str) -> None:
         status = 504 if self.frontend.now() >= self.deadline else 503
-        self.asker.answer_abort(Failure(status, reason))
+        self.asker.response_abort(Failure(status, reason))
 
     # Calls from the client's side
 
@@ -197,13 +197,13 @@ class Forward(Dispatch[Carrier]):
             self._connection = None
         self.release()
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         if self._connection is not None:
-            self._connection.pause_answer()
+            self._connection.pause_response()
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         if self._connection is not None:
-            self._connection.resume_answer()
+            self._connection.resume_response()
 
     # Calls from the backend's connection
 
@@ -215,11 +215,11 @@ class Forward(Dispatch[Carrier]):
         """Let the client go on with its body, since the backend has caught up."""
         self.asker.resume_request()
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         """Pass a response such as 100 Continue on."""
-        self.asker.answer_interim(head)
+        self.asker.response_interim(head)
 
-    def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass the head of the final response on, unless its status is one to retry."""
         self.answered(now, head.status)
         if body is not None:  # the whole response has come
@@ -232,19 +232,19 @@ class Forward(Dispatch[Carrier]):
         else:
             self.repeatable = False  # what the client has got cannot be taken back
             self._kept_body = b""
-            self.asker.answer_head(head, body)
+            self.asker.response_head(head, body)
 
-    def answer_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
+    def response_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
         """Hand the connection over for a tunnel, which counts as an active request until it ends."""
         self.answered(now, head.status)
         self._connection = None
-        self.asker.answer_upgrade(head, connection, self.settings.timeouts)
+        self.asker.response_upgrade(head, connection, self.settings.timeouts)
         self.tunnel_began(connection)
 
-    def answer_end(self, trailers: Fields) -> None:
+    def response_end(self, trailers: Fields) -> None:
         """Pass the end of a streamed response on."""
         self._attempt_succeeded()
-        self.asker.answer_end(trailers)
+        self.asker.response_end(trailers)
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         """Decide what follows the loss of the connection: a new connection, another backend, or the failure."""
@@ -268,9 +268,9 @@ class Forward(Dispatch[Carrier]):
         if another_backend_may_help and self._spend_retry(now):
             self.seek(now)
         else:
-            self.asker.answer_abort(failure)
+            self.asker.response_abort(failure)
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""
         return self._exchange.body is not None or self._trailers is not None
 

@@ -72,14 +72,14 @@ class IdempotentRequest:
         if isinstance(key, Answer):
             self._respond(key)
         elif not self._has_owner:  # all such clients would count as one user, and get each other's responses
-            exchange.answer_abort(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
+            exchange.response_abort(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
         elif (exchange.head.length or 0) > self._bytes_max:
             self._respond(self._handler.too_large())
         elif exchange.body is not None:
             self._gathered += exchange.body
             self.request_end(())
         else:
-            exchange.answer_interim(CONTINUE)  # this is sent only to a client that waits for it
+            exchange.response_interim(CONTINUE)  # this is sent only to a client that waits for it
             exchange.resume_request()
 
     def request_data(self, data: bytes) -> None:
@@ -103,13 +103,13 @@ class IdempotentRequest:
         if self._passing and self._forward is not None:
             self._forward.request_abort()
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         if self._passing and self._forward is not None:
-            self._forward.pause_answer()
+            self._forward.pause_response()
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         if self._passing and self._forward is not None:
-            self._forward.resume_answer()
+            self._forward.resume_response()
 
     # The key
 
@@ -143,7 +143,7 @@ class IdempotentRequest:
                 if failure.status == 504:  # that would tell the client that the outcome is unknown
                     failure = Failure(503, failure.reason)
             if not self._client_left:
-                exchange.answer_abort(failure)
+                exchange.response_abort(failure)
             return
 
         # The response is stored before the client sees it.  Of a response that is too long, only the status is.
@@ -169,44 +169,44 @@ class IdempotentRequest:
         exchange = self._exchange
         self._passing = self._end is None
         forward.asker = exchange
-        forward.resume_answer()
-        exchange.answer_head(head, None)
+        forward.resume_response()
+        exchange.response_head(head, None)
         if self._gathered:
-            exchange.answer_data(bytes(self._gathered))
+            exchange.response_data(bytes(self._gathered))
             self._gathered.clear()
         if isinstance(self._end, Failure):
-            exchange.answer_abort(self._end)
+            exchange.response_abort(self._end)
         elif self._end is not None:
-            exchange.answer_end(self._end)
+            exchange.response_end(self._end)
 
     # The response
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         self._head = head
         if body is not None:
             self._gathered += body
-            self.answer_end(())
+            self.response_end(())
         elif head.values.get(b"content-type", b"").startswith(b"text/event-stream"):
             self._enough.set()
 
-    def answer_data(self, data: bytes) -> None:
+    def response_data(self, data: bytes) -> None:
         self._gathered += data
         if len(self._gathered) > self._bytes_max and self._forward is not None:
-            self._forward.pause_answer()
+            self._forward.pause_response()
             self._enough.set()
 
-    def answer_end(self, trailers: Fields) -> None:
+    def response_end(self, trailers: Fields) -> None:
         self._end = trailers
         self._enough.set()
 
-    def answer_abort(self, failure: Failure) -> None:
+    def response_abort(self, failure: Failure) -> None:
         self._end = failure
         self._enough.set()
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         """Drop an interim response, since a repetition could not be given it."""
 
-    def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
         raise AssertionError("a request with a key is forwarded without its Upgrade field")
 
     def pause_request(self) -> None:

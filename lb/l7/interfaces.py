@@ -1,10 +1,10 @@
 """The calls by which a request and its response pass through the balancer.  No task is started for a request.
 
-                      request_data, request_end, request_abort; pause_answer, resume_answer
+                      request_data, request_end, request_abort; pause_response, resume_response
                     ─────────────────────────────────────────────────────────────────────────▶
     ClientConnection      Exchange      IdempotentRequest, if there is a key      Forward      BackendConnection
                     ◀─────────────────────────────────────────────────────────────────────────
-                      answer_head, answer_data, answer_end, answer_abort; pause_request, resume_request
+                      response_head, response_data, response_end, response_abort; pause_request, resume_request
 
 The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
 `Upstream`, and the other one as a `Downstream`, which it calls its `asker`.  In the names of these calls, an `answer` is a
@@ -41,32 +41,32 @@ class Upstream(Protocol):
     def request_abort(self) -> None:
         """Give the exchange up, since the client is gone.  No further call is made in either direction."""
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Stop reading the response, since the client does not keep up.  It may be called repeatedly."""
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         """Go on reading the response."""
 
 
 class Downstream(Protocol):
     """The downstream neighbour of a step.  It takes the response."""
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         """Take a response such as 100 Continue.  The final one is still to come."""
 
-    def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
         """Take 101 Switching Protocols and the backend's connection.  The end of the tunnel is a `request_abort`."""
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Take the head of the final response."""
 
-    def answer_data(self, data: bytes) -> None:
+    def response_data(self, data: bytes) -> None:
         """Take the next piece of the response's body, which is not empty."""
 
-    def answer_end(self, trailers: Fields) -> None:
+    def response_end(self, trailers: Fields) -> None:
         """Take the end of a streamed response."""
 
-    def answer_abort(self, failure: Failure) -> None:
+    def response_abort(self, failure: Failure) -> None:
         """Learn that there will be no response, or no end of it."""
 
     def pause_request(self) -> None:

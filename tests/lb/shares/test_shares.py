@@ -33,7 +33,7 @@ BUGS = {
         least_response_time._correct, "not backend.times.was_asked_lately(now)", "True"
     ),
     "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not is_burst", "True"),
-    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_answer_due()", "False"),
+    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_response_due()", "False"),
     "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered > 0", "False"),
     "weights http two_choices": Change(Algorithm.draw_two, "not self._weights_differ", "True"),
     "slow_start http least_connections": Change(Pool._apply_slow_start, "(key or has_room)", "True"),
