@@ -50,11 +50,11 @@ def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[b
 
 
 class Bypass:
-    """The step that passes a response on to `asker`, uncached.  `cache` is that of the request's route, if it has one."""
+    """The step that passes a response on to `downstream`, uncached.  `cache` is that of the request's route, if it has one."""
 
-    def __init__(self, exchange: Exchange, asker: Downstream, cache: Cache | None) -> None:
+    def __init__(self, exchange: Exchange, downstream: Downstream, cache: Cache | None) -> None:
         self._exchange = exchange
-        self._asker = asker
+        self._downstream = downstream
         self._cache = cache
 
     def response_head(self, head: ResponseHead, body: Body | None) -> None:
@@ -71,25 +71,25 @@ class Bypass:
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
             head = with_fields(head, self._cache.status(outcome))
-        self._asker.response_head(head, body)
+        self._downstream.response_head(head, body)
 
     def response_interim(self, head: ResponseHead) -> None:
-        self._asker.response_interim(head)
+        self._downstream.response_interim(head)
 
     def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
-        self._asker.response_upgrade(head, upstream, timeouts)
+        self._downstream.response_upgrade(head, upstream, timeouts)
 
     def response_data(self, data: bytes) -> None:
-        self._asker.response_data(data)
+        self._downstream.response_data(data)
 
     def response_end(self, trailers: Fields) -> None:
-        self._asker.response_end(trailers)
+        self._downstream.response_end(trailers)
 
     def response_abort(self, failure: Failure) -> None:
-        self._asker.response_abort(failure)
+        self._downstream.response_abort(failure)
 
     def pause_request(self) -> None:
-        self._asker.pause_request()
+        self._downstream.pause_request()
 
     def resume_request(self) -> None:
-        self._asker.resume_request()
+        self._downstream.resume_request()

@@ -39,7 +39,7 @@ class Shortcut(Forward):
     __slots__ = ("_arrived", "_body", "_client_side", "_has_exchange", "_head", "_request_id")
 
     def __init__(
-        self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes
+        self, downstream: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes
     ) -> None:
         # Set what Forward's constructor would.  It cannot be called without an Exchange.
         Dispatch.__init__(self, frontend, frontend.settings.pool or "")
@@ -52,7 +52,7 @@ class Shortcut(Forward):
         self._trailers = None
 
         # Keep what an Exchange would be made of.
-        self._client_side = face
+        self._client_side = downstream
         self._head = head
         self._body = body
         self._arrived = now
@@ -67,7 +67,7 @@ class Shortcut(Forward):
                 self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
             )
             self._exchange.adopt(self, self._arrived)
-            self.asker = self._exchange  # a Forward hands the response to its asker
+            self.downstream = self._exchange  # a Forward hands the response to its downstream
         return self._exchange
 
     # The usual course

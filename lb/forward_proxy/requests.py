@@ -85,8 +85,8 @@ class ProxyExchange(Exchange):
             self.added += ((b"Via", b"1.1 mini-lb"),)
             super().admitted()
 
-    def forward(self, asker: Downstream) -> Forward:
-        self._forward = ProxyForward(self, asker, self._destination, self._began)
+    def forward(self, downstream: Downstream) -> Forward:
+        self._forward = ProxyForward(self, downstream, self._destination, self._began)
         return self._forward
 
     def request_end(self, trailers: Fields) -> None:

@@ -25,8 +25,8 @@ class ProxyForward(Forward):
     __slots__ = ("_destination",)
     frontend: ProxyFrontend
 
-    def __init__(self, exchange: Exchange, asker: Downstream, destination: Address, began: float) -> None:
-        super().__init__(exchange, asker, POOL, began)
+    def __init__(self, exchange: Exchange, downstream: Downstream, destination: Address, began: float) -> None:
+        super().__init__(exchange, downstream, POOL, began)
         self._destination = destination
 
     def seek(self, now: float) -> None:
@@ -46,7 +46,7 @@ class ProxyForward(Forward):
         except NoConnection as error:
             self._pending = None
             self.release()
-            self.asker.response_abort(error.failure)
+            self.downstream.response_abort(error.failure)
         else:
             self._pending = None
             connection.follow_name(frontend.addresses_of)

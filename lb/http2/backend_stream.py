@@ -89,7 +89,7 @@ class BackendStream:
         self._output += data
         self._session.offer(self)
         if self.is_crowded:
-            self._forward.asker.pause_request()
+            self._forward.downstream.pause_request()
 
     def request_end(self, trailers: Fields) -> None:
         """Queue the end of the body."""

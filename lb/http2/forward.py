@@ -40,15 +40,15 @@ class Http2Forward(Forward):
     @property
     def client(self) -> Hashable:
         """The client whose connection this request takes.  A shared fetch of the cache is a client of its own."""
-        if type(self.asker) is Fetch and self.asker.is_shared:
-            return self.asker
+        if type(self.downstream) is Fetch and self.downstream.is_shared:
+            return self.downstream
         return self.caller
 
     def seek(self, now: float) -> None:
         """Choose a backend, unless the request needs a connection of its own."""
         head = self._exchange.head
         if head.upgrade or logs_in_on_connection(head.values):
-            self.asker.response_abort(
+            self.downstream.response_abort(
                 Failure(501, "an upgrade or a login of the connection needs a pool without http2")
             )
         else:
@@ -95,7 +95,7 @@ class Http2Forward(Forward):
     def response_data(self, data: bytes) -> None:
         """Pass a piece of the response on.  No further attempt can follow, so no more of the request is kept."""
         self._body_is_kept = False
-        self.asker.response_data(data)
+        self.downstream.response_data(data)
 
     def attempt_reset(self, code: int) -> None:
         """Fail an attempt whose stream the backend has reset.  Its other streams may be well, so it is not blamed."""
@@ -111,7 +111,7 @@ class Http2Forward(Forward):
 
         now = self.frontend.now()
         self._connection = None
-        self.asker.pause_request()
+        self.downstream.pause_request()
         if all(backend in self.tried for backend in self.pool.tier((), now)):
             self.use(self.backend, now)  # a GOAWAY may only mean that the connection was too old
         else:

@@ -195,7 +195,7 @@ class BackendConnection(Leg):
         self.post(encode_chunk(data) if self._head.length is None else data)
         self._progressed(self._forward, self.now())
         if self.is_crowded:
-            self._forward.asker.pause_request()
+            self._forward.downstream.pause_request()
 
     def request_end(self, trailers: Fields) -> None:
         """End a streamed body."""
@@ -333,7 +333,7 @@ class BackendConnection(Leg):
         piece = self._reader.next_piece()
         trailers = self._reader.trailers
         if piece:
-            forward.asker.response_data(piece)
+            forward.downstream.response_data(piece)
         if self._forward is not forward:  # that call has ended the request
             return
         if trailers is None:

@@ -45,7 +45,7 @@ HOP_DIGITS_MAX = 9
 
 
 class Exchange:
-    """The first step of a request.  The constructor's `face` is the client's connection, which gets the response.
+    """The first step of a request.  The constructor's `downstream` is the client's connection, which gets the response.
 
     frontend   the listener: its `settings`, its pools, and in `shared` the log and the counters of the whole balancer
     handling   the settings for this request: those of its route, or the listener's if no route matches
@@ -64,14 +64,14 @@ class Exchange:
 
     def __init__(
         self,
-        face: ClientSide,
+        downstream: ClientSide,
         frontend: Frontend,
         caller: Caller,
         head: RequestHead,
         body: Body | None,
         request_id: bytes = b"",
     ) -> None:
-        self._downstream = face
+        self._downstream = downstream
         self.frontend = frontend
         self.caller = caller
         self.asked = head
@@ -148,16 +148,16 @@ class Exchange:
         elif self.frontend.caches is not None:
             ask_cache(self, self.frontend.caches)
         else:
-            forward = self.forward(asker=self)  # no step is in between, so the response comes straight back here
+            forward = self.forward(downstream=self)  # no step is in between, so the response comes straight back here
             self._upstream = forward
             now = self._began if self.waiting is None else self.frontend.now()  # only a rate limit can have taken time
             forward.seek(now)  # chooses a backend, and sends the request
 
-    def forward(self, asker: Downstream) -> Forward:
-        """Return a new Forward, which sends the request to its pool, and hands the response to the step `asker`."""
+    def forward(self, downstream: Downstream) -> Forward:
+        """Return a new Forward, which sends the request to its pool, and hands the response to the step `downstream`."""
         pool = self.chosen_pool()
         forward_type = self.frontend.forward_types.get(pool, Forward)  # a pool that speaks HTTP/2 has a subclass
-        self._forward = forward_type(self, asker, pool, self._began)
+        self._forward = forward_type(self, downstream, pool, self._began)
         return self._forward
 
     # The details of `admitted`, which may be skipped: routes, limits on body and hops, and edits of fields

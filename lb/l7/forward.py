@@ -81,18 +81,18 @@ class Carrier(Protocol):
 class Forward(Dispatch[Carrier]):
     """The attempts of one request.
 
-    asker        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
+    downstream        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
     caller       the peer of the client's connection
     repeatable   whether the request may be sent again after a backend has got it
     sent         whether any backend may have seen it
     """
 
-    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "asker", "caller", "repeatable", "sent")
+    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "caller", "downstream", "repeatable", "sent")
 
-    def __init__(self, exchange: Exchange, asker: Downstream, pool: str, began: float) -> None:
+    def __init__(self, exchange: Exchange, downstream: Downstream, pool: str, began: float) -> None:
         Dispatch.__init__(self, exchange.frontend, pool)
         self._exchange = exchange
-        self.asker = asker
+        self.downstream = downstream
         self.caller = exchange.caller
         self.deadline = began + self.settings.timeouts.total  # for all attempts together
         self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
@@ -170,11 +170,11 @@ class Forward(Dispatch[Carrier]):
         if self._trailers is not None:
             connection.request_end(self._trailers)
         elif not connection.is_crowded:
-            self.asker.resume_request()
+            self.downstream.resume_request()
 
     def unavailable(self, reason: str) -> None:
         status = 504 if self.frontend.now() >= self.deadline else 503
-        self.asker.response_abort(Failure(status, reason))
+        self.downstream.response_abort(Failure(status, reason))
 
     # Calls from the client's side
 
@@ -213,11 +213,11 @@ class Forward(Dispatch[Carrier]):
 
     def resume_request(self) -> None:
         """Let the client go on with its body, since the backend has caught up."""
-        self.asker.resume_request()
+        self.downstream.resume_request()
 
     def response_interim(self, head: ResponseHead) -> None:
         """Pass a response such as 100 Continue on."""
-        self.asker.response_interim(head)
+        self.downstream.response_interim(head)
 
     def response_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass the head of the final response on, unless its status is one to retry."""
@@ -227,24 +227,24 @@ class Forward(Dispatch[Carrier]):
         is_status_to_retry = head.status in self.settings.retry.status
         if is_status_to_retry and self._spend_retry(now):
             self.request_abort()
-            self.asker.pause_request()  # the rest of the request's body must wait for the next connection
+            self.downstream.pause_request()  # the rest of the request's body must wait for the next connection
             self.seek(now)
         else:
             self.repeatable = False  # what the client has got cannot be taken back
             self._kept_body = b""
-            self.asker.response_head(head, body)
+            self.downstream.response_head(head, body)
 
     def response_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
         """Hand the connection over for a tunnel, which counts as an active request until it ends."""
         self.answered(now, head.status)
         self._connection = None
-        self.asker.response_upgrade(head, connection, self.settings.timeouts)
+        self.downstream.response_upgrade(head, connection, self.settings.timeouts)
         self.tunnel_began(connection)
 
     def response_end(self, trailers: Fields) -> None:
         """Pass the end of a streamed response on."""
         self._attempt_succeeded()
-        self.asker.response_end(trailers)
+        self.downstream.response_end(trailers)
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         """Decide what follows the loss of the connection: a new connection, another backend, or the failure."""
@@ -252,7 +252,7 @@ class Forward(Dispatch[Carrier]):
         now = self.frontend.now()
         assert backend is not None
         self._connection = None
-        self.asker.pause_request()
+        self.downstream.pause_request()
 
         if fault is Fault.STALE_CONNECTION and self.repeatable:  # perhaps only a race, so the backend is tried again
             self.dial(backend)
@@ -268,7 +268,7 @@ class Forward(Dispatch[Carrier]):
         if another_backend_may_help and self._spend_retry(now):
             self.seek(now)
         else:
-            self.asker.response_abort(failure)
+            self.downstream.response_abort(failure)
 
     def is_response_due(self) -> bool:
         """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""

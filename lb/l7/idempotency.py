@@ -127,8 +127,10 @@ class IdempotentRequest:
     async def _execute(self, execution: Execution) -> None:
         """Forward the request whose key has been acquired, and store its outcome."""
         exchange = self._exchange
-        asker = Bypass(exchange, self, None) if exchange.frontend.caches else self  # a write invalidates cached pages
-        forward = exchange.forward(asker)
+        downstream = (
+            Bypass(exchange, self, None) if exchange.frontend.caches else self
+        )  # a write invalidates cached pages
+        forward = exchange.forward(downstream)
         self._forward = forward
         forward.seek(exchange.frontend.now())
         await self._enough.wait()
@@ -168,7 +170,7 @@ class IdempotentRequest:
         """Give the client what has been held back, and let the rest of the response follow directly."""
         exchange = self._exchange
         self._passing = self._end is None
-        forward.asker = exchange
+        forward.downstream = exchange
         forward.resume_response()
         exchange.response_head(head, None)
         if self._gathered:

@@ -7,7 +7,7 @@
                       response_head, response_data, response_end, response_abort; pause_request, resume_request
 
 The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
-`Upstream`, and the other one as a `Downstream`, which it calls its `asker`.  In the names of these calls, an `answer` is a
+`Upstream`, and the other one as a `Downstream`, which it calls its `downstream`.  In the names of these calls, an `answer` is a
 response.  Only the two connections know HTTP/1.  The folder http2/ makes the same calls for each stream.
 A cache (cache/step.py) is one more step before Forward.
 
