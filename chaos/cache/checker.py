@@ -36,23 +36,23 @@ class History:
 
 def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
     """Yield a sentence for each broken promise."""
-    troubles = [*history.outages, *((moment, moment) for moment in site.failed_at)]
-    troubles = [(start, _noticed_by(end, history)) for start, end in troubles]
+    disruptions = [*history.outages, *((moment, moment) for moment in site.failed_at)]
+    disruptions = [(start, _noticed_by(end, history)) for start, end in disruptions]
     all_stops = [(start, _noticed_by(end, history)) for start, end in history.stops]
     reached_at = {note.visit: note.made_at for note in site.notes}
     for visit in history.visits:
         stops = [(start, end) for start, end in all_stops if start <= reached_at.get(visit.number, inf)]
-        is_troubled = any(start <= visit.ended and visit.began <= end for start, end in troubles + stops)
+        is_disrupted = any(start <= visit.ended and visit.began <= end for start, end in disruptions + stops)
         found = []
         if "x-note" in visit.fields:
             note = site.notes[int(visit.fields["x-note"])]
             found += [
                 *_of_content(visit, note),
-                *_of_age(visit, note, tiers, is_troubled, history.drift),
+                *_of_age(visit, note, tiers, is_disrupted, history.drift),
                 *_of_order(visit, note, history),
             ]
         has_failed = visit.body is None or visit.status >= 400
-        if has_failed and not is_troubled and visit.habit not in ("leaves", "writes"):
+        if has_failed and not is_disrupted and visit.habit not in ("leaves", "writes"):
             found.append(f"no progress during a quiet time, but the status {visit.status}")
         for text in found:
             yield f"visit {visit.number} ({visit.habit}, {visit.page.path}) at {visit.began:.3f} s: {text}"
@@ -81,13 +81,13 @@ def _of_content(visit: Visit, note: Note) -> Iterator[str]:
             yield f"a damaged body of {len(visit.body)} bytes, as if it were whole"
 
 
-def _of_age(visit: Visit, note: Note, tiers: int, is_troubled: bool, drift: float) -> Iterator[str]:
+def _of_age(visit: Visit, note: Note, tiers: int, is_disrupted: bool, drift: float) -> Iterator[str]:
     kind = note.page.kind
     age = (visit.began - note.made_at) * (1 - drift)
     if age <= 0:
         return
     staleness = kind.while_revalidating
-    if is_troubled:
+    if is_disrupted:
         staleness = max(staleness, kind.if_error)
     if visit.habit == "frugal":
         staleness = max(staleness, 4)

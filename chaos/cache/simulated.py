@@ -78,8 +78,8 @@ class SimulatedHarness(Harness):
 
     async def reload(self, host: str) -> None:
         self._host, first = host, self._plan.caches[0]
-        if trouble := await self.world.spawn(first, self.servers[first].reloaded()):
-            raise Violated(f"a good configuration was refused: {trouble}")
+        if error := await self.world.spawn(first, self.servers[first].reloaded()):
+            raise Violated(f"a good configuration was refused: {error}")
 
 
 def store_of(server: Server) -> Store:

@@ -22,7 +22,7 @@ def under(fault: str, **fields: Any) -> Scenario[object]:
 # fmt: off
 BUGS = [
     Bug("outage-empties-pool", "A registry that is down is taken for an empty one.",
-        Change(Discovery._poll, "self.troubles[name] = str(error)", "self._leases[name] = Leases()"),
+        Change(Discovery._poll, "self.registry_errors[name] = str(error)", "self._leases[name] = Leases()"),
         verdict="no progress during", needs=under("freeze registry"), seed=1),
     Bug("no-grace", "Leases that have ended during an outage count as soon as the registry is back.",
         Change(Leases.update, "GRACE_LEASES * lease.seconds", "0"),

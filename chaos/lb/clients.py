@@ -64,7 +64,7 @@ class Call:
 
 
 class Clients:
-    """Makes calls through the balancer's two listeners.  `trouble` is what the requests tell the backends to do."""
+    """Makes calls through the balancer's two listeners.  `backend_fault` is what the requests tell the backends to do."""
 
     def __init__(self, http: tuple[str, int], tcp: tuple[str, int], random: Random, large: float) -> None:
         self._http = http
@@ -75,7 +75,7 @@ class Clients:
         self._idle: list[tuple[Streams, float]] = []  # each with the time until which it may be reused
         self._forgotten = 0  # the calls of `forget_connections` so far
         self.calls: list[Call] = []
-        self.trouble = "none"
+        self.backend_fault = "none"
         self.stopping = False
         self.expects_restart = False  # the balancer may then refuse connections, and forget idempotency keys
         self.http2 = False  # whether every second call of some habits is a stream of HTTP/2
@@ -199,7 +199,7 @@ class Clients:
             call.ended = self._loop.time()
 
     def _fields(self, call: Call) -> dict[str, object]:
-        fields = {"host": "shop", "x-sent": call.sent, "x-wanted": call.wanted, "x-trouble": self.trouble}
+        fields = {"host": "shop", "x-sent": call.sent, "x-wanted": call.wanted, "x-trouble": self.backend_fault}
         fields["x-user"] = call.number % 23
         if call.habit == "keyed":
             fields["idempotency-key"] = f'"key-{call.number}"'

@@ -103,14 +103,14 @@ class ShortRun(RealRun):
     async def _kill(self, fault: Fault, watched: str) -> None:
         """Let a backend respond slowly, so that it dies with a request that must be retried, and one that must not."""
         timeline.fault(f"{lab_name(watched)} responds slowly, until it has a GET and a POST in flight")
-        self._clients.trouble = f"{watched} slow"
+        self._clients.backend_fault = f"{watched} slow"
         first = len(self.report.calls)
         await wait_until(
             f"{lab_name(watched)} to get requests",
             lambda: {"GET", "POST"} <= self._in_flight(watched, first),
             TIMEOUT_S,
         )
-        self._clients.trouble = "none"
+        self._clients.backend_fault = "none"
         await super()._kill(fault, watched)
 
     def _in_flight(self, backend: str, first: int) -> set[str]:

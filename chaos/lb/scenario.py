@@ -242,12 +242,12 @@ class Run:
 
         # Begin the fault, and end it.
         if kind in MISBEHAVIOURS:
-            self._clients.trouble = f"{victim} {kind}"
+            self._clients.backend_fault = f"{victim} {kind}"
             recording.fault(kind.replace("_", " "), lab_name(victim))
             timeline.fault(f"{lab_name(victim)}, a primary backend, begins to {BEGINS_TO[kind]}")
             await self._reload_within(2.0)
             await self._demand_progress(fault)
-            self._clients.trouble = "none"
+            self._clients.backend_fault = "none"
             timeline.repair(f"{lab_name(victim)} behaves again")
         elif kind in VISITS:
             await Visitors(harness.http, harness.tcp, harness.status, plan.lag_s, plan.defaults).visit(kind)

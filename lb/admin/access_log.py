@@ -59,10 +59,10 @@ class AccessLog:
         sent: int,
         began: float,
         tried: tuple[Backend, ...],
-        trouble: str,
+        error: str,
     ) -> None:
         """Queue the entry of a connection or a UDP session that ends now.  It has no request id."""
-        self.add((client.encode(), asked, status, sent, began, self._now(), tried, b"", trouble))
+        self.add((client.encode(), asked, status, sent, began, self._now(), tried, b"", error))
 
     def mark_next_as_call(self, grpc_status: int) -> None:
         """Give the next entry the status of a gRPC call.  It is kept apart, so that other requests do not pay for it."""

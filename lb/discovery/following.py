@@ -38,7 +38,7 @@ class Discovery:
         self._leases: dict[str, Leases] = {}  # by the names of the pools; they outlive a reload
         self._clock = RunningTime(shared.now, PAUSE_SECONDS_MAX)
         self._tasks: list[asyncio.Task[None]] = []
-        self.troubles: dict[str, str] = {}  # why the registry of a pool counts as down
+        self.registry_errors: dict[str, str] = {}  # why the registry of a pool counts as down
 
     async def registered(self, name: str, url: RegistryUrl) -> Backends:
         """Return the backends that have registered for a pool.  The registry is asked only if the pool is new."""
@@ -67,7 +67,7 @@ class Discovery:
 
         for name in self._leases.keys() - with_registry:
             del self._leases[name]
-            self.troubles.pop(name, None)
+            self.registry_errors.pop(name, None)
 
     async def _follow_file(self, pool: Pool, path: str) -> None:
         """Report each good version of a pool's file, until this task is cancelled."""
@@ -104,13 +104,13 @@ class Discovery:
             await registry.delete(leases.obsolete(entries, asked_at))
         except RegistryDown as error:
             leases.registry_failed()
-            if name not in self.troubles:
+            if name not in self.registry_errors:
                 text = "The registry of %s is down, so no backend is removed: %s"
                 logger.warning(text, name, error, extra={"event": "registry"})
-            self.troubles[name] = str(error)
+            self.registry_errors[name] = str(error)
             return
 
-        if self.troubles.pop(name, None) is not None:
+        if self.registry_errors.pop(name, None) is not None:
             logger.info("The registry of %s is back", name, extra={"event": "registry"})
         if registry.has_reconnected():  # it may have restarted between two polls
             leases.registry_failed()

@@ -127,8 +127,8 @@ class TcpDispatch(Dispatch[Leg]):
         """Reset the client's connection, since layer 4 has no way to send an error message."""
         self._client.abort(reason)
 
-    def finish(self, trouble: str) -> None:
-        """Stop counting as active at the backend, and log the connection.  `trouble` is the error that ended it, or ""."""
+    def finish(self, error: str) -> None:
+        """Stop counting as active at the backend, and log the connection.  `error` is the error that ended it, or ""."""
         self.release()
 
         # The access log has the columns of HTTP.  So a connection gets a request line and a status too.
@@ -147,7 +147,7 @@ class TcpDispatch(Dispatch[Leg]):
             sent=bytes_to_client,
             began=self._accepted_at,
             tried=self.tried,
-            trouble=trouble,
+            error=error,
         )
 
 

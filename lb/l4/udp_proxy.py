@@ -208,7 +208,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         else:
             self.end("")
 
-    def end(self, trouble: str) -> None:
+    def end(self, error: str) -> None:
         """Forget the session and log it.  The client's next datagram begins a new one."""
         del self._listener.sessions[self._source]
         self.release()
@@ -219,11 +219,11 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         self.frontend.shared.log.record(
             client=self._client_host,
             asked=b"UDP %d" % self.frontend.settings.listen.port,
-            status=503 if trouble else 200,
+            status=503 if error else 200,
             sent=self._replied_bytes,
             began=self._started_at,
             tried=self.tried,
-            trouble=trouble,
+            error=error,
         )
 
 

@@ -325,13 +325,13 @@ class Exchange:
 
     # The response
 
-    def answer(self, head: ResponseHead, body: bytes, trouble: str = "") -> None:
-        """Send a complete response that does not come directly from a backend.  `trouble` is the error for the log."""
+    def answer(self, head: ResponseHead, body: bytes, error: str = "") -> None:
+        """Send a complete response that does not come directly from a backend.  `error` is the error for the log."""
         if self.head.method == b"HEAD":
             body = b""
         self._status = head.status
         self._sent_bytes = len(body)
-        self._finish(trouble)
+        self._finish(error)
         self._downstream.send_head(head, self._response_fields(head), body)
 
     def response_interim(self, head: ResponseHead) -> None:

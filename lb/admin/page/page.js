@@ -63,7 +63,7 @@ function nameOf(state) {
   return state.endsWith("open") ? `circuit ${state}` : state;
 }
 
-function troubleOf(backend) {
+function errorOf(backend) {
   if (backend.condition === "up") return "";
   if (backend.condition === backend.state) return backend.last_failure;
   // The state says that the backend is drained or disabled, which would hide that it has failed too.
@@ -76,7 +76,7 @@ function showBackend(row, backend) {
   const values = {
     ...backend,
     state: nameOf(backend.state),
-    note: [role, troubleOf(backend)].filter(Boolean).join("; "),
+    note: [role, errorOf(backend)].filter(Boolean).join("; "),
     rate: rateOf(row, backend.requests),
     failures: backend.failures + backend.errors,
     recent: ms(backend.latency_ms), p50: ms(backend.p50_ms, "≤ "), p99: ms(backend.p99_ms, "≤ "),
@@ -121,10 +121,10 @@ async function refresh() {
   if (status) show(status);
   else refusal = "";  // the page now says that the balancer does not answer, and only for as long as that is true
   main.classList.toggle("stale", !status);
-  const trouble = document.getElementById("trouble");
-  trouble.textContent = !status ? "The balancer does not answer." :
+  const banner = document.getElementById("banner");
+  banner.textContent = !status ? "The balancer does not answer." :
     refusal || (status.reload_error && `The last reload was refused, so the old configuration stays.\n${status.reload_error}`);
-  trouble.hidden = !trouble.textContent;
+  banner.hidden = !banner.textContent;
 }
 
 document.getElementById("purge").onclick = () => post("api/cache/purge?url=*");
