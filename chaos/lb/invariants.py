@@ -28,25 +28,25 @@ class Watcher:
         for pool in server.pools.values():
             vars(pool)["choose"] = partial(self._choose, pool)
 
-    def _choose(self, pool: Pool, seeker: PoolRequest, now: float) -> Backend | NoBackend:
-        choice = Pool.choose(pool, seeker, now)
-        if isinstance(choice, Backend) and (mistake := self._judge(pool, seeker, choice, now)):
+    def _choose(self, pool: Pool, request: PoolRequest, now: float) -> Backend | NoBackend:
+        choice = Pool.choose(pool, request, now)
+        if isinstance(choice, Backend) and (mistake := self._judge(pool, request, choice, now)):
             self.violations.append(f"at {now:.3f} s {pool.algorithm_name} chose {choice.name}, which {mistake}")
         return choice
 
-    def _judge(self, pool: Pool, seeker: PoolRequest, choice: Backend, now: float) -> str | None:
+    def _judge(self, pool: Pool, request: PoolRequest, choice: Backend, now: float) -> str | None:
         primaries = [backend for backend in pool.backends.values() if not backend.standby]
         usable = [
-            each for each in primaries if each.mode == "enabled" and each.healthy(now) and each not in seeker.tried
+            each for each in primaries if each.mode == "enabled" and each.healthy(now) and each not in request.tried
         ]
         candidates = [each for each in usable if not 0 < pool.capacity <= each.active]
         situation = (pool.algorithm, candidates)
         name = pool.algorithm_name
         last = None
-        if not seeker.tried:  # a retry takes nobody's turn
+        if not request.tried:  # a retry takes nobody's turn
             last = self._last.get(pool)
             self._last[pool] = (situation, choice)
-        if pool.sessions is not None and seeker.value_of(pool.sessions.source):  # a session comes before the algorithm
+        if pool.sessions is not None and request.value_of(pool.sessions.source):  # a session comes before the algorithm
             self._last.pop(pool, None)
             return None
         if usable and choice not in candidates:
@@ -60,7 +60,7 @@ class Watcher:
         if name == "round_robin" and len(candidates) > 1 and last == (situation, choice):
             return "has just had its turn"
         if name in ("ip_hash", "maglev") or (name == "ring_hash" and not any(each.active for each in primaries)):
-            user = seeker.value_of(pool.settings.hash_by) or b""
+            user = request.value_of(pool.settings.hash_by) or b""
             key = pool, name, tuple(primaries), user
             home = self._homes.setdefault(key, choice) if candidates == primaries else self._homes.get(key)
             if home is not None and home in candidates and home is not choice:

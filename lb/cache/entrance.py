@@ -30,7 +30,7 @@ def ask_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
 
     forward = exchange.forward(Bypass(exchange, exchange, cache))
     exchange.go_on_with(forward)
-    forward.seek(exchange.frontend.now())
+    forward.choose_backend(exchange.frontend.now())
 
 
 def _has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:

@@ -50,7 +50,7 @@ class FastClientConnection(ClientConnection):
             now = self.now()
             shortcut = Shortcut(self, frontend, self._caller, head, now, body)
             self._exchange = shortcut
-            shortcut.seek(now)
+            shortcut.choose_backend(now)
         else:
             exchange = FastExchange(self, frontend, self._caller, head, body)
             self._exchange = exchange

@@ -29,7 +29,7 @@ class ProxyForward(Forward):
         super().__init__(exchange, downstream, POOL, began)
         self._destination = destination
 
-    def seek(self, now: float) -> None:
+    def choose_backend(self, now: float) -> None:
         """Begin the one attempt.  There is no backend to choose."""
         self._begin_attempt(self.frontend.backend_for(self._destination), now)
 

@@ -44,7 +44,7 @@ class Http2Forward(Forward):
             return self.downstream
         return self.caller
 
-    def seek(self, now: float) -> None:
+    def choose_backend(self, now: float) -> None:
         """Choose a backend, unless the request needs a connection of its own."""
         head = self._exchange.head
         if head.upgrade or logs_in_on_connection(head.values):
@@ -52,7 +52,7 @@ class Http2Forward(Forward):
                 Failure(501, "an upgrade or a login of the connection needs a pool without http2")
             )
         else:
-            super().seek(now)
+            super().choose_backend(now)
 
     def use(self, backend: Backend, now: float) -> None:
         """Send the request on a connection that its client is using, or on an idle one, or else wait for a new one."""
@@ -117,7 +117,7 @@ class Http2Forward(Forward):
         else:
             self._left_after_refusal += (self.backend,)
             self.release()
-            self.seek(now)
+            self.choose_backend(now)
 
     def has_attempts_left(self, now: float) -> bool:
         """Return whether another attempt is allowed and possible.  Refused attempts do not count."""

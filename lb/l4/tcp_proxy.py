@@ -54,7 +54,7 @@ class TcpClient(ClientLeg):
         self.expire_at(inf)  # the deadline for the handshakes ends here, and the dispatch has timeouts of its own
         route_timeouts = route.timeouts if route else None
         self.dispatch = TcpDispatch(self, route_or_listener.pool, route_timeouts)
-        self.dispatch.seek(self.now())
+        self.dispatch.choose_backend(self.now())
 
     def lost(self, why: Exception | str | None) -> None:
         """Finish the dispatch, since the client's socket has closed.  `why` is None if the client has closed it."""
@@ -69,7 +69,7 @@ class TcpClient(ClientLeg):
 class TcpDispatch(Dispatch[Leg]):
     """Finds the backend of one client, and counts as active there for as long as the client is connected.
 
-    The base class has `seek`, which lets the pool choose a backend, and then calls `open` and `connected`.  If `open` fails,
+    The base class has `choose_backend`, which lets the pool choose a backend, and then calls `open` and `connected`.  If `open` fails,
     it tries another backend.  If none is left, it calls `unavailable`.  Its `settings` are those of the pool.
     """
 

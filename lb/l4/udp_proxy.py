@@ -81,7 +81,7 @@ class UdpListener(asyncio.DatagramProtocol):
         else:
             session = Session(self, source, data)
             self.sessions[source] = session
-            session.seek(frontend.now())
+            session.choose_backend(frontend.now())
 
     def _make_room(self, now: float) -> bool:
         """End the session that has been silent longest if it can be spared, and return whether it has ended."""

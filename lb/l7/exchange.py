@@ -151,7 +151,7 @@ class Exchange:
             forward = self.forward(downstream=self)  # no step is in between, so the response comes straight back here
             self._upstream = forward
             now = self._began if self.waiting is None else self.frontend.now()  # only a rate limit can have taken time
-            forward.seek(now)  # chooses a backend, and sends the request
+            forward.choose_backend(now)  # chooses a backend, and sends the request
 
     def forward(self, downstream: Downstream) -> Forward:
         """Return a new Forward, which sends the request to its pool, and hands the response to the step `downstream`."""

@@ -3,7 +3,7 @@
 `attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.  In names, an `answer` is a
 response.  The base class (dispatch.py) has these methods, and the `settings` of the pool:
 
-    seek       lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
+    choose_backend       lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
     dial       calls `open` in the background, and then `connected`
     answered   notes the backend's response time
     suspect    counts a failure against the backend, which may eject it from the pool
@@ -228,7 +228,7 @@ class Forward(Dispatch[Carrier]):
         if is_status_to_retry and self._spend_retry(now):
             self.request_abort()
             self.downstream.pause_request()  # the rest of the request's body must wait for the next connection
-            self.seek(now)
+            self.choose_backend(now)
         else:
             self.repeatable = False  # what the client has got cannot be taken back
             self._kept_body = b""
@@ -266,7 +266,7 @@ class Forward(Dispatch[Carrier]):
         self.release()
         another_backend_may_help = fault is not Fault.NOT_THE_BACKEND
         if another_backend_may_help and self._spend_retry(now):
-            self.seek(now)
+            self.choose_backend(now)
         else:
             self.downstream.response_abort(failure)
 

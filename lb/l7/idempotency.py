@@ -132,7 +132,7 @@ class IdempotentRequest:
         )  # a write invalidates cached pages
         forward = exchange.forward(downstream)
         self._forward = forward
-        forward.seek(exchange.frontend.now())
+        forward.choose_backend(exchange.frontend.now())
         await self._enough.wait()
 
         # Without a response, the key is free again only if no backend can have seen the request.

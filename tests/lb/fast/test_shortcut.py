@@ -73,7 +73,11 @@ async def play(rig, pool, seen, fast_paths):
 @pytest.mark.parametrize("pool", POOLS)
 def test_the_shortcut_changes_nothing(pool, monkeypatch):
     plain, short, taken = [], [], []
-    monkeypatch.setattr(Shortcut, "seek", lambda self, now, seek=Shortcut.seek: (taken.append(self), seek(self, now)))
+    monkeypatch.setattr(
+        Shortcut,
+        "choose_backend",
+        lambda self, now, choose_backend=Shortcut.choose_backend: (taken.append(self), choose_backend(self, now)),
+    )
     play(pool=pool, seen=plain, fast_paths=False)
     assert not taken
     play(pool=pool, seen=short, fast_paths=True)

@@ -23,7 +23,7 @@ BUGS = {
     # a cell, and a bug that it catches
     "quiet_streams http round_robin": Change(BackendConnection.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
     "quiet_streams grpc round_robin": Change(BackendStream.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
-    "one_retried http_serial round_robin": Change(Pool.choose, "if seeker.tried:", "if False:"),
+    "one_retried http_serial round_robin": Change(Pool.choose, "if request.tried:", "if False:"),
     "two_retried http round_robin": Change(Algorithm.choose_for_retry, "self.random.randrange(len(candidates))", "1"),
     "one_error_beside_streams http least_response_time": Change(
         least_response_time._correct, "* best_mean", "* backend.times.mean"
