@@ -54,7 +54,7 @@ class AccessLog:
         self,
         *,
         client: str,
-        asked: bytes,
+        request_line: bytes,
         status: int,
         sent: int,
         began: float,
@@ -62,7 +62,7 @@ class AccessLog:
         error: str,
     ) -> None:
         """Queue the entry of a connection or a UDP session that ends now.  It has no request id."""
-        self.add((client.encode(), asked, status, sent, began, self._now(), tried, b"", error))
+        self.add((client.encode(), request_line, status, sent, began, self._now(), tried, b"", error))
 
     def mark_next_as_call(self, grpc_status: int) -> None:
         """Give the next entry the status of a gRPC call.  It is kept apart, so that other requests do not pay for it."""

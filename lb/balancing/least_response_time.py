@@ -30,7 +30,7 @@ def _correct(scores: list[float], candidates: Sequence[Backend], now: float) -> 
     """Change the `scores` in the two cases in which the formula fails.  This may be skipped at a first reading."""
     best_mean = min(backend.times.mean for backend in candidates)
     for index, backend in enumerate(candidates):
-        if backend.times.is_stale(now) and not backend.times.was_asked_lately(now):
+        if backend.times.is_stale(now) and not backend.times.was_used_lately(now):
             # A backend with a stream or a long poll is never idle, so after one bad sample it would never be measured again.
             # One request is enough to measure it.  After a pause all means are stale, and a burst must still respect them.
             scores[index] = backend.active * best_mean

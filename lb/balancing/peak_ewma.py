@@ -33,7 +33,7 @@ class PeakEwma(Algorithm):
             peak = backend.times.peak(now)
             if may_be_frozen(backend):
                 peak = max(peak, backend.times.unfaded_peak)
-                is_burst = all(may_be_frozen(each) and each.times.was_asked_lately(now) for each in drawn)
+                is_burst = all(may_be_frozen(each) and each.times.was_used_lately(now) for each in drawn)
                 if not is_burst:
                     highest_peak = max(each.times.peak(now) for each in drawn)
                     peak = min(peak, highest_peak)

@@ -62,7 +62,7 @@ class Entry:
     head: ResponseHead
     content: Content
     freshness: Freshness
-    asked_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
+    requested_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
     born: float  # when its age was 0, by the steady clock
     born_wall: float  # the same moment by the wall clock
     counted: int = 0  # bytes of the store's size that belong to it, without its body
@@ -118,7 +118,7 @@ class Store:
         """
         siblings = [each for each in self.entries.get(entry.url, ()) if each.scope == entry.scope]
         replaced = [each for each in siblings if each.varies_by != entry.varies_by or each.variant == entry.variant]
-        if any(each.asked_at > entry.asked_at for each in replaced):
+        if any(each.requested_at > entry.requested_at for each in replaced):
             return
         for each in replaced:
             self.remove(each)

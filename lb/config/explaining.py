@@ -106,9 +106,9 @@ def _restrictions(handling: Handling, listener: ListenerSettings) -> Iterator[st
 def _changes(route: Route) -> Iterator[str]:
     """Yield the sentences about a route's own prefixes and timeouts."""
     if route.strip_prefix or route.add_prefix:
-        asked = route.strip_prefix or ""
+        prefix = route.strip_prefix or ""
         sent = route.add_prefix or ""
-        yield f"For {asked}/x a backend gets {sent}/x.  Its links and redirects are not changed back."
+        yield f"For {prefix}/x a backend gets {sent}/x.  Its links and redirects are not changed back."
     if route.timeouts and route.timeouts.given():
         yield _timeouts(route.timeouts.given())
         if route.timeouts.first_byte not in (None, inf):

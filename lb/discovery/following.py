@@ -97,11 +97,11 @@ class Discovery:
     async def _poll(self, name: str, registry: Registry) -> None:
         """Read the registry once, and tell the leases of the pool what it holds, or that it is down."""
         leases = self._leases[name]
-        asked_at = self._clock.read()
+        requested_at = self._clock.read()
         try:
             entries = await registry.read()
             # A registry that can be read but not written looks as if all backends had died.  So the balancer writes too.
-            await registry.delete(leases.obsolete(entries, asked_at))
+            await registry.delete(leases.obsolete(entries, requested_at))
         except RegistryDown as error:
             leases.registry_failed()
             if name not in self.registry_errors:
@@ -114,4 +114,4 @@ class Discovery:
             logger.info("The registry of %s is back", name, extra={"event": "registry"})
         if registry.has_reconnected():  # it may have restarted between two polls
             leases.registry_failed()
-        leases.update(entries, asked_at, self._clock.read())
+        leases.update(entries, requested_at, self._clock.read())

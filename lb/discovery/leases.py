@@ -61,8 +61,8 @@ class Leases:
         """Note that heartbeats may not be reaching the registry."""
         self._is_down = True
 
-    def update(self, entries: Mapping[str, Entry], asked_at: float, now: float) -> None:
-        """Take the `entries` that the registry held at some moment between `asked_at` and `now`."""
+    def update(self, entries: Mapping[str, Entry], requested_at: float, now: float) -> None:
+        """Take the `entries` that the registry held at some moment between `requested_at` and `now`."""
         if self._is_down:
             self._is_down = False
             self._back_at = now
@@ -72,7 +72,7 @@ class Leases:
         # The balancer may have been frozen since it asked, so `now` could make every lease look expired.
         for address, lease in list(self._leases.items()):
             grace_ends_at = self._back_at + GRACE_LEASES * lease.seconds
-            if asked_at >= max(lease.ends_at, grace_ends_at):
+            if requested_at >= max(lease.ends_at, grace_ends_at):
                 lease.listed = False
             is_deleted = not lease.listed and address not in entries
             if is_deleted and now > lease.ends_at + FORGET_SECONDS:

@@ -142,7 +142,7 @@ class TcpDispatch(Dispatch[Leg]):
             bytes_to_client = self._backend_leg.relayed
         self.frontend.shared.log.record(
             client=client_host,
-            asked=request_line,
+            request_line=request_line,
             status=status,
             sent=bytes_to_client,
             began=self._accepted_at,

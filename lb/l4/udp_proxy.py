@@ -218,7 +218,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self._upstream.close()
         self.frontend.shared.log.record(
             client=self._client_host,
-            asked=b"UDP %d" % self.frontend.settings.listen.port,
+            request_line=b"UDP %d" % self.frontend.settings.listen.port,
             status=503 if error else 200,
             sent=self._replied_bytes,
             began=self._started_at,

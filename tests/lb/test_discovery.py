@@ -24,10 +24,10 @@ from ratelimit.stores.redis_link import RedisLink
 from simulation.world import World
 
 
-def see(leases, now, asked_at=None, **entries):
+def see(leases, now, requested_at=None, **entries):
     """Show `leases` a registry with a (counter, lease) for each host, and return the hosts in the pool."""
     listed = {host: Entry(registered_backend(f"{host}:1"), *entry) for host, entry in entries.items()}
-    leases.update(listed, now if asked_at is None else asked_at, now)
+    leases.update(listed, now if requested_at is None else requested_at, now)
     return "".join(backend.address.host for backend in leases.backends())
 
 
@@ -56,7 +56,7 @@ def test_a_deregistration_counts_at_once_even_after_an_outage():
     leases = Leases()
     see(leases, 0, a=(1, 10), b=(1, 10))
     leases.registry_failed()
-    assert see(leases, 2, asked_at=1.9, a=(1, 10), b=(2, 0)) == "a"
+    assert see(leases, 2, requested_at=1.9, a=(1, 10), b=(2, 0)) == "a"
 
 
 def test_a_registry_that_loses_a_deregistration_does_not_bring_the_backend_back():
@@ -68,7 +68,7 @@ def test_a_registry_that_loses_a_deregistration_does_not_bring_the_backend_back(
 def test_an_answer_from_before_a_freeze_removes_nobody():
     leases = Leases()
     see(leases, 0, a=(1, 10))
-    assert see(leases, 100, asked_at=1, a=(1, 10)) == "a"
+    assert see(leases, 100, requested_at=1, a=(1, 10)) == "a"
 
 
 def test_a_dead_entry_is_deleted_and_then_forgotten():

@@ -67,7 +67,7 @@ def play(urls: Sequence[bytes], size: int, lifetime: int) -> list[float | None]:
         ages.append(None)
         content = Content(body, PAGE_BYTES, is_whole=True)
         if store.grow(content, PAGE_BYTES):
-            store.add(Entry(url, None, (), {}, head, content, freshness, asked_at=now, born=now, born_wall=now))
+            store.add(Entry(url, None, (), {}, head, content, freshness, requested_at=now, born=now, born_wall=now))
         store.let_go(content)
     return ages
 

@@ -49,7 +49,7 @@ def test_a_backend_with_a_long_poll_is_measured_again_after_one_slow_response(al
     once_slow, other = members = backends(1, 1)
     once_slow.times.add(0.6, now=0)
     other.times.add(0.01, now=58)
-    other.times.asked_at = 58
+    other.times.requested_at = 58
     once_slow.active = once_slow.unanswered = 1
     other.active = other.unanswered = 2
     assert algorithm(members, Random(1)).choose(members, b"", now=60) is once_slow

@@ -30,7 +30,7 @@ BUGS = {
     ),
     "failing http least_response_time": Change(least_response_time._correct, "(backend.active + 1)", "backend.active"),
     "slow_in_bursts http least_response_time": Change(
-        least_response_time._correct, "not backend.times.was_asked_lately(now)", "True"
+        least_response_time._correct, "not backend.times.was_used_lately(now)", "True"
     ),
     "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not is_burst", "True"),
     "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_response_due()", "False"),
