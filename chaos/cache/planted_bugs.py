@@ -83,7 +83,7 @@ BUGS = [
         Change(credentials_in, "not is_credential(name)", "True"),
         verdict="the private page of", needs=under("careless", "purge", guesses=True), seed=1),
     Bug("guess-unasked", "A page behind an unknown credential gets a guessed lifetime, although no setting asks for that.",
-        Change(freshness.freshness_of, " if guesses else 0.0", ""),
+        Change(freshness.freshness_of, " if may_guess else 0.0", ""),
         verdict="the private page of", needs=under("keyed", "reload"), seed=1),
     Bug("304-shortens-vary", "A 304 that leaves Cookie out of Vary makes one user's page everybody's.",
         Change(validation.updated, 'b"vary" in new.values', "False"),

@@ -4,8 +4,8 @@
      ├────────── fresh ─────────┼── stale-while-revalidate ──┤               served while it is fetched again
                                 ├── stale-if-error ───────────────────┤      served if the fetch fails
 
-A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  `directives_of` reads those of a
-response, and the functions below it get them as the argument `said`.  To *validate* a stored response is to ask the backend
+A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  `response_directives_of` reads those of a
+response, and the functions below it get them as the argument `directives`.  To *validate* a stored response is to ask the backend
 whether it is still right.
 
 Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
@@ -45,7 +45,7 @@ NO_ARGUMENT = b""
 
 
 @dataclass(frozen=True, slots=True)
-class Demands:
+class RequestDirectives:
     """What the directives of a request ask for (§5.2.1).  Times are in seconds."""
 
     max_age: float = inf  # the response must be younger than this
@@ -56,14 +56,14 @@ class Demands:
     only_if_cached: bool = False  # no backend may be asked
 
 
-NO_DEMANDS = Demands()
+NO_DIRECTIVES = RequestDirectives()
 
 
-def demands_of(request: dict[bytes, bytes]) -> Demands:
+def request_directives_of(request: dict[bytes, bytes]) -> RequestDirectives:
     """Return the demands of a request.  Pragma is read only if there is no Cache-Control (§5.4)."""
     if b"cache-control" not in request:
         pragmas = syntax.directives(request.get(b"pragma", b""))
-        return Demands(max_age=0) if b"no-cache" in pragmas else NO_DEMANDS
+        return RequestDirectives(max_age=0) if b"no-cache" in pragmas else NO_DIRECTIVES
     directives = syntax.directives(request[b"cache-control"])
 
     max_age = inf
@@ -73,7 +73,7 @@ def demands_of(request: dict[bytes, bytes]) -> Demands:
         max_age = seconds(directives[b"max-age"])
 
     accepts_any_staleness = directives.get(b"max-stale") == NO_ARGUMENT
-    return Demands(
+    return RequestDirectives(
         max_age=max_age,
         min_fresh=seconds(directives.get(b"min-fresh", b"")),
         max_stale=inf if accepts_any_staleness else seconds(directives.get(b"max-stale", b"")),
@@ -94,21 +94,21 @@ class Freshness:
     while_revalidating: int  # the window of stale-while-revalidate, which begins when the lifetime ends
     if_error: int  # the window of stale-if-error, which begins then too
 
-    def satisfies(self, age: float, demands: Demands) -> bool:
+    def satisfies(self, age: float, request: RequestDirectives) -> bool:
         """Return whether the response may answer a request without being validated."""
-        if age >= demands.max_age:  # the client asks for a younger response, as a browser does when it reloads
+        if age >= request.max_age:  # the client asks for a younger response, as a browser does when it reloads
             return False
-        return age + demands.min_fresh < self.lifetime + self._allowed_staleness(demands.max_stale)
+        return age + request.min_fresh < self.lifetime + self._allowed_staleness(request.max_stale)
 
-    def serves_while_revalidating(self, age: float, demands: Demands) -> bool:
+    def serves_while_revalidating(self, age: float, request: RequestDirectives) -> bool:
         """Return whether the stale response may answer a request at once, if it is validated in the background."""
-        has_limits = demands.max_age < inf or demands.min_fresh or demands.max_stale
+        has_limits = request.max_age < inf or request.min_fresh or request.max_stale
         return not has_limits and age < self.lifetime + self.while_revalidating
 
-    def serves_on_error(self, age: float, demands: Demands) -> bool:
+    def serves_on_error(self, age: float, request: RequestDirectives) -> bool:
         """Return whether the response may answer a request whose fetch has failed."""
-        backend_window = self.if_error if age < demands.max_age else 0
-        client_window = self._allowed_staleness(demands.stale_if_error)
+        backend_window = self.if_error if age < request.max_age else 0
+        client_window = self._allowed_staleness(request.stale_if_error)
         window = max(backend_window, client_window)
         return window > 0 and age < self.lifetime + window
 
@@ -122,7 +122,7 @@ class Freshness:
         return staleness
 
 
-def directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
+def response_directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
     """Return the directives that a response gives to this cache.
 
     Real directives are in lower case.  "Expires" holds that field, and "CDN" says that they come from CDN-Cache-Control.
@@ -140,24 +140,24 @@ def directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
     return directives
 
 
-def freshness_of(head: ResponseHead, said: Directives, date: int, guesses: bool = True) -> Freshness:
+def freshness_of(head: ResponseHead, directives: Directives, date: int, may_guess: bool = True) -> Freshness:
     """Return the lifetime and the stale windows of a response.
 
     date      the time in its field Date
     guesses   whether a response that names no lifetime gets a guessed one
     """
-    lifetime = _explicit_lifetime(said, date)
+    lifetime = _explicit_lifetime(directives, date)
     is_heuristic = lifetime is None
     if lifetime is None:
-        lifetime = _guessed_lifetime(head, date) if guesses else 0.0
+        lifetime = _guessed_lifetime(head, date) if may_guess else 0.0
 
-    is_for_all = not FOR_SHARED_CACHES.isdisjoint(said)
-    must_revalidate = said.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(said)
+    is_for_all = not FOR_SHARED_CACHES.isdisjoint(directives)
+    must_revalidate = directives.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(directives)
     if must_revalidate:
         return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating=0, if_error=0)
 
-    while_revalidating = seconds(said.get(b"stale-while-revalidate", b""))
-    if_error = seconds(said.get(b"stale-if-error", b""))
+    while_revalidating = seconds(directives.get(b"stale-while-revalidate", b""))
+    if_error = seconds(directives.get(b"stale-if-error", b""))
     return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating, if_error)
 
 
@@ -184,7 +184,7 @@ def _guessed_lifetime(head: ResponseHead, date: int) -> float:
     return min(unchanged_for * HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX)
 
 
-def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bool:
+def is_offered(head: ResponseHead, directives: Directives, freshness: Freshness) -> bool:
     """Return whether the backend asks for a response to be cached.  `freshness` must hold no guess.
 
     A cache that guesses no lifetimes demands this in addition to `may_store`.
@@ -194,37 +194,39 @@ def is_offered(head: ResponseHead, said: Directives, freshness: Freshness) -> bo
     """
     asks_for_validation = not freshness.is_heuristic and b"etag" in head.values
     has_window = freshness.while_revalidating or freshness.if_error
-    return bool(freshness.lifetime or has_window or b"public" in said or asks_for_validation)
+    return bool(freshness.lifetime or has_window or b"public" in directives or asks_for_validation)
 
 
-def may_store(head: ResponseHead, said: Directives, freshness: Freshness, authorized: bool, personal: bool) -> bool:
+def may_store(
+    head: ResponseHead, directives: Directives, freshness: Freshness, authorized: bool, personal: bool
+) -> bool:
     """Return whether a shared cache may store a response to GET, and could ever use it (§3, §3.5).
 
     authorized   the request had Authorization
     personal     the request visibly named its user
     """
     values = head.values
-    is_private = said.get(b"private") == NO_ARGUMENT
-    is_public = b"public" in said
+    is_private = directives.get(b"private") == NO_ARGUMENT
+    is_public = b"public" in directives
 
     # The response itself may forbid it.  A cookie may be somebody's session.
     if head.status in NEVER_STORED or is_private or b"set-cookie" in values:
         return False
-    if b"must-understand" in said:  # this lifts no-store, but only for a status that the cache knows (§5.2.2.3)
+    if b"must-understand" in directives:  # this lifts no-store, but only for a status that the cache knows (§5.2.2.3)
         if head.status not in KNOWN_STATUSES:
             return False
-    elif b"no-store" in said:
+    elif b"no-store" in directives:
         return False
 
     # The response to one user is shared only if the backend says so.
-    if authorized and ALLOW_AUTHORIZATION.isdisjoint(said):
+    if authorized and ALLOW_AUTHORIZATION.isdisjoint(directives):
         return False
     is_declared_shareable = not freshness.is_heuristic and (freshness.lifetime or is_public)
     if personal and not is_declared_shareable:
         return False
 
     # A directive or the status must allow caching.
-    names_lifetime = b"s-maxage" in said or b"max-age" in said or b"Expires" in said
+    names_lifetime = b"s-maxage" in directives or b"max-age" in directives or b"Expires" in directives
     if not (names_lifetime or is_public or head.status in HEURISTIC_STATUSES):
         return False
 

@@ -6,7 +6,7 @@ The requests go directly to the balancer's own store and its rules of freshness.
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from lb.cache.freshness import NO_DEMANDS, directives_of, freshness_of
+from lb.cache.freshness import NO_DIRECTIVES, freshness_of, response_directives_of
 from lb.cache.store import Content, Entry, Store
 from lb.cache.validation import head_with
 
@@ -54,12 +54,12 @@ def play(urls: Sequence[bytes], size: int, lifetime: int) -> list[float | None]:
     store = Store(size, max_object=PAGE_BYTES)
     body = bytes(PAGE_BYTES)
     head = head_with(200, b"OK", ((b"Cache-Control", b"max-age=%d" % lifetime),), PAGE_BYTES)
-    freshness = freshness_of(head, directives_of(head.values, is_cdn=False), date=0)
+    freshness = freshness_of(head, response_directives_of(head.values, is_cdn=False), date=0)
     ages: list[float | None] = []
     for number, url in enumerate(urls):
         now = number / RATE
         entry = store.find(url, scope=None, lines=b"")
-        if entry is not None and entry.freshness.satisfies(age := entry.age(now, now), NO_DEMANDS):
+        if entry is not None and entry.freshness.satisfies(age := entry.age(now, now), NO_DIRECTIVES):
             ages.append(age)
             continue
 
