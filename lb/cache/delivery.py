@@ -89,6 +89,6 @@ class Delivery:
         if self.is_open:
             self.is_open = False
             self.caught_up = None
-            self._store.let_go(self._content)
+            self._store.release(self._content)
             if self._timer is not None:
                 self._timer.cancel()

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from ..l7.exchange import Exchange
 
 
-def ask_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
+def use_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
     """Hand the request to its route's cache, or else to a backend.
 
     A request that is not cached still passes through `Bypass`, because a write must invalidate cached responses.

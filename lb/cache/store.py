@@ -63,15 +63,15 @@ class Entry:
     content: Content
     freshness: Freshness
     requested_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
-    born: float  # when its age was 0, by the steady clock
-    born_wall: float  # the same moment by the wall clock
+    born_at: float  # when its age was 0, by the steady clock
+    born_at_wall: float  # the same moment by the wall clock
     counted: int = 0  # bytes of the store's size that belong to it, without its body
     hit: Hit | None = None
 
     def age(self, now: float, wall: float) -> float:
         """Return the age in seconds.  The wall clock can be set back, and the steady one may miss the pause of a VM."""
-        steady = now - self.born
-        by_wall = wall - self.born_wall
+        steady = now - self.born_at
+        by_wall = wall - self.born_at_wall
         return steady if steady > by_wall else by_wall
 
     def matches(self, scope: Hashable, lines: bytes) -> bool:
@@ -144,7 +144,7 @@ class Store:
                 del self.entries[entry.url]
             self.used -= entry.counted
             self._entry_bytes -= entry.counted + entry.content.counted
-            self.let_go(entry.content)
+            self.release(entry.content)
 
     def invalidate(self, url: bytes) -> int:
         """Forget all responses for `url`, and return their number.  Those that are on their way are out of date too."""
@@ -178,7 +178,7 @@ class Store:
         content.counted = length
         return True
 
-    def let_go(self, content: Content) -> None:
+    def release(self, content: Content) -> None:
         """Note that one user of a body is done with it."""
         content.users -= 1
         if not content.users:

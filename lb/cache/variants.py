@@ -22,7 +22,7 @@ from .syntax import members
 Names = tuple[bytes, ...]
 """The names of some fields, each as a regular expression."""
 
-STEERING: Names = (b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
+CONTROL_FIELDS: Names = (b"cache-control", b"pragma", b"range", b"if-[a-z-]+")
 """The fields with which a request steers a cache."""
 ORIGIN: Names = (b"forwarded", b"x[-_]forwarded[-_](?!for:)[^:]*")
 """The fields in which a trusted proxy reports the scheme and the host.  A backend builds its links from them."""
@@ -44,7 +44,7 @@ def url_of(authority: bytes, target: bytes, secure: bool) -> bytes:
 
 def reported_origin(lines: bytes) -> bytes:
     """Return the scheme and the host that trusted proxies report in a request with these field lines."""
-    found = picked(lines, ORIGIN)
+    found = pick_fields(lines, ORIGIN)
     found[b"forwarded"] = NODES.sub(b"", found.get(b"forwarded", b""))
     return encode_fields(tuple(found.items()))
 
@@ -55,7 +55,7 @@ def named(*names: bytes) -> re.Pattern[bytes]:
     return re.compile(rb"\n((?i:%b)): ([^\r]*)" % b"|".join(names))
 
 
-def picked(lines: bytes, names: Names) -> dict[bytes, bytes]:
+def pick_fields(lines: bytes, names: Names) -> dict[bytes, bytes]:
     """Return the values of the fields with one of the `names`, by their names in lower case, with repeated ones joined."""
     found: dict[bytes, bytes] = {}
     if not names:
@@ -91,7 +91,7 @@ def varying_names(vary: bytes) -> Names:
 
 def variant_of(lines: bytes, names: Names) -> dict[bytes, bytes]:
     """Return the fields of a request that have one of the `names`, in a form in which equal meanings compare equal."""
-    found = picked(lines, names)
+    found = pick_fields(lines, names)
     for name, value in found.items():
         if name in CASELESS:
             plain = value.lower().replace(b" ", b"")

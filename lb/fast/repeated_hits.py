@@ -13,7 +13,7 @@ from serving.clock import uptime_s
 
 from ..cache.caches import Cache, key_of
 from ..cache.store import Entry, Hit
-from ..cache.variants import STEERING, named
+from ..cache.variants import CONTROL_FIELDS, named
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
@@ -24,7 +24,7 @@ SAMPLE_BYTES_MAX = 200
 
 def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None:
     """Note that a GET with these `lines`, and without conditions or directives, has got `head` and a small body."""
-    names = named(*STEERING, *entry.varies_by)
+    names = named(*CONTROL_FIELDS, *entry.varies_by)
     sample = names.findall(lines)
     sample_bytes = sum(len(name) + len(value) for name, value in sample)
     stays_fresh = int(age) + 1 <= entry.freshness.lifetime  # to the end of this second of its age

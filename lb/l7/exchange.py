@@ -22,7 +22,7 @@ import asyncio
 from dataclasses import replace
 from urllib.parse import quote
 
-from ..cache.entrance import ask_cache
+from ..cache.entrance import use_cache
 from ..config.listeners import Handling, Route
 from ..config.pools import Timeouts
 from ..config.values import KeySource
@@ -146,7 +146,7 @@ class Exchange:
             self._upstream = step
             step.start()
         elif self.frontend.caches is not None:
-            ask_cache(self, self.frontend.caches)
+            use_cache(self, self.frontend.caches)
         else:
             forward = self.forward(downstream=self)  # no step is in between, so the response comes straight back here
             self._upstream = forward

@@ -67,8 +67,10 @@ def play(urls: Sequence[bytes], size: int, lifetime: int) -> list[float | None]:
         ages.append(None)
         content = Content(body, PAGE_BYTES, is_whole=True)
         if store.grow(content, PAGE_BYTES):
-            store.add(Entry(url, None, (), {}, head, content, freshness, requested_at=now, born=now, born_wall=now))
-        store.let_go(content)
+            store.add(
+                Entry(url, None, (), {}, head, content, freshness, requested_at=now, born_at=now, born_at_wall=now)
+            )
+        store.release(content)
     return ages
 
 
