@@ -52,10 +52,10 @@ def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
                 *_of_order(visit, note, history),
             ]
         has_failed = visit.body is None or visit.status >= 400
-        if has_failed and not is_disrupted and visit.habit not in ("leaves", "writes"):
+        if has_failed and not is_disrupted and visit.behaviour not in ("leaves", "writes"):
             found.append(f"no progress during a quiet time, but the status {visit.status}")
         for text in found:
-            yield f"visit {visit.number} ({visit.habit}, {visit.page.path}) at {visit.began:.3f} s: {text}"
+            yield f"visit {visit.number} ({visit.behaviour}, {visit.page.path}) at {visit.began:.3f} s: {text}"
 
 
 def _noticed_by(failed_at: float, history: History) -> float:
@@ -74,7 +74,7 @@ def _of_content(visit: Visit, note: Note) -> Iterator[str]:
         yield f"{visit.sent['x-name']} got the private page of {note.owner}"
     if visit.status == 304 and visit.sent.get("if-none-match") != f'"{note.tag}"':
         yield "a 304 for a body that the visitor does not have"
-    if visit.body is not None and visit.status in (200, 206) and visit.habit != "peeks":
+    if visit.body is not None and visit.status in (200, 206) and visit.behaviour != "peeks":
         # If the site ends a body by closing, nobody can tell its first recipient that it has broken off.
         may_be_cut = note.page.framing == "close" and note.visit == visit.number
         if visit.body != note.body[7 if visit.status == 206 else 0 :] and not may_be_cut:
@@ -89,10 +89,10 @@ def _of_age(visit: Visit, note: Note, tiers: int, is_disrupted: bool, drift: flo
     staleness = kind.while_revalidating
     if is_disrupted:
         staleness = max(staleness, kind.if_error)
-    if visit.habit == "frugal":
+    if visit.behaviour == "frugal":
         staleness = max(staleness, 4)
     allowed = kind.lifetime + (0 if kind.must_revalidate else staleness)
-    allowed = min(allowed, {"reloads": 0, "picky": 2}.get(visit.habit, allowed))
+    allowed = min(allowed, {"reloads": 0, "picky": 2}.get(visit.behaviour, allowed))
     if age >= allowed + (tiers - 1 if allowed else 0):
         yield f"a stale response, {age:.3f} s old where {allowed} s are allowed"
     elif int(visit.fields.get("age", 0)) <= age - tiers:

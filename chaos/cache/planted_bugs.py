@@ -20,12 +20,12 @@ from simulation.world import Scenario, World
 
 
 def under(
-    kind: str, event: str, *habits: str, tiers: int = 1, size: int | None = None, **more: Any
+    kind: str, event: str, *behaviours: str, tiers: int = 1, size: int | None = None, **more: Any
 ) -> Scenario[object]:
-    """Return the scenario with one kind of page, one event, and visitors who are plain or have one of the `habits`."""
+    """Return the scenario with one kind of page, one event, and visitors who are plain or have one of the `behaviours`."""
 
     async def judge(world: World) -> None:
-        await cache_run(world, Plan(tiers, size, (kind,), ("plain", *habits), (event,), **more))
+        await cache_run(world, Plan(tiers, size, (kind,), ("plain", *behaviours), (event,), **more))
 
     return judge
 

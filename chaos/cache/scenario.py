@@ -2,7 +2,7 @@
 
     visitors ──▶ cache1 ──▶ cache2 ──▶ ... ──▶ site
 
-site.py has the kinds of pages, clients.py the habits of the visitors, and checker.py the promises.
+site.py has the kinds of pages, clients.py the behaviours of the visitors, and checker.py the promises.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ class Plan:
     tiers: int
     size: int | None
     kinds: tuple[str, ...]
-    habits: tuple[str, ...]
+    behaviours: tuple[str, ...]
     events: tuple[str, ...]  # faults and operations, in their order
     framings: tuple[str, ...] = ("length", "chunks")
     rate: float = 8
@@ -118,25 +118,27 @@ class Run:
             count = random.choice((1, 1, 2, 5))
             for _ in range(count):
                 await asyncio.sleep(random.choice((0, 0.01, 0.1)))
-                self._visiting.append(asyncio.create_task(self._visit(page, random.choice(self._plan.habits))))
+                self._visiting.append(asyncio.create_task(self._visit(page, random.choice(self._plan.behaviours))))
             await asyncio.sleep(random.expovariate(self._plan.rate / count))
 
-    async def _visit(self, page: Page, habit: str = "plain", login: dict[str, str] | None = None) -> clients.Visit:
+    async def _visit(self, page: Page, behaviour: str = "plain", login: dict[str, str] | None = None) -> clients.Visit:
         """Play one visit, and return it.  The fields of `login` replace the credentials that are drawn."""
         history = self._history
         random = fork(self._random)
-        sent = clients.fields_of(random, len(history.visits), habit)
-        if habit == "validates" and page.path in self._tags:
+        sent = clients.fields_of(random, len(history.visits), behaviour)
+        if behaviour == "validates" and page.path in self._tags:
             sent["if-none-match"] = self._tags[page.path]
         if login is not None:
             sent = {name: value for name, value in sent.items() if name not in ("cookie", "authorization")} | login
-        history.visits.append(visit := clients.Visit(len(history.visits), page, habit, sent, self._now(), self._now()))
+        history.visits.append(
+            visit := clients.Visit(len(history.visits), page, behaviour, sent, self._now(), self._now())
+        )
         with suppress(*LOST):
             await clients.play(visit, await self._harness.connect(), random)
         visit.ended = self._now()
         if "etag" in visit.fields:
             self._tags[page.path] = visit.fields["etag"]
-        if habit == "writes" and visit.status == 204:
+        if behaviour == "writes" and visit.status == 204:
             written = self._site.notes[int(visit.fields["x-note"])]
             history.confirmed.append((visit.ended, written.host, page.path, written.version))
         return visit
@@ -157,10 +159,12 @@ class Run:
         await self._crowd(page, "leaves", fetches_max=1)
         await self._crowd(other, "leaves", fetches_max=2)
 
-    async def _crowd(self, page: Page, first_habit: str, fetches_max: int) -> None:
+    async def _crowd(self, page: Page, first_behaviour: str, fetches_max: int) -> None:
         notes = len(self._site.notes)
-        self._note(f"{CROWD + 1} visitors ask for {page.path} at once, and the habit of the first is {first_habit!r}")
-        first = asyncio.create_task(self._visit(page, first_habit, login={}))
+        self._note(
+            f"{CROWD + 1} visitors ask for {page.path} at once, and the behaviour of the first is {first_behaviour!r}"
+        )
+        first = asyncio.create_task(self._visit(page, first_behaviour, login={}))
         await asyncio.sleep(0.005)
         crowd = await asyncio.gather(*(self._visit(page, login={}) for _ in range(CROWD)))
         await first
@@ -177,15 +181,15 @@ class Run:
         self._note(
             f"three visitors {'with' if login else 'without'} a cookie begin a long poll, and the first one leaves"
         )
-        for habit in "leaves", "plain", "plain":
-            polls.append(asyncio.create_task(self._visit(page, habit, login)))
+        for behaviour in "leaves", "plain", "plain":
+            polls.append(asyncio.create_task(self._visit(page, behaviour, login)))
             await asyncio.sleep(0.02)
         for visit in await asyncio.gather(*polls):
             if visit.number in self._site.messages_to and visit.body is None:
                 raise Violated(f"a message was lost: the long poll of visit {visit.number} has outlived its visitor")
             if login and visit.ended - visit.began > POLL_S + 1:
                 raise Violated(f"the long poll of visit {visit.number} has waited for that of another visitor")
-            if visit.habit == "plain" and (visit.body is None or visit.ended - visit.began > 2 * POLL_S + 1):
+            if visit.behaviour == "plain" and (visit.body is None or visit.ended - visit.began > 2 * POLL_S + 1):
                 raise Violated(f"no progress during a quiet time: the long poll of visit {visit.number} was held up")
 
     # Faults and operations

@@ -1,6 +1,6 @@
 """`mini simulate cache`: the scenario of scenario.py on simulated hosts.
 
-The seed draws the number of caches in a row, their size, the kinds of pages, the habits of the visitors, the faults,
+The seed draws the number of caches in a row, their size, the kinds of pages, the behaviours of the visitors, the faults,
 how the clocks go wrong, and which caches are stopped in order.
 """
 
@@ -8,7 +8,7 @@ import asyncio
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from chaos.cache.clients import HABITS
+from chaos.cache.clients import BEHAVIOURS
 from chaos.cache.scenario import FAULTS, OPERATIONS, SITE, STOPS, Plan, Run, pages_of
 from chaos.cache.site import KINDS, PORT, Site
 from chaos.clocks import WrongClocks, draw_clocks
@@ -99,7 +99,7 @@ def check_memory(store: Store, is_idle: bool) -> None:
 
 
 def draw_shape(world: World) -> Plan:
-    """Return the plan of one seed.  It has few kinds of pages and habits, so that they meet often."""
+    """Return the plan of one seed.  It has few kinds of pages and behaviours, so that they meet often."""
     random = world.random("plan")
     tiers = world.draw("nodes", (1, 1, 2, 2, 3))
     is_tuned = world.draw("settings", ("defaults", "tuned")) == "tuned"
@@ -111,7 +111,7 @@ def draw_shape(world: World) -> Plan:
         tiers=tiers,
         size=world.draw("size", (12_000, 200_000, 400_000)) if is_tuned else None,
         kinds=tuple(random.sample(kinds, 3)),
-        habits=("plain", "plain", *random.sample(list(HABITS), 4)),
+        behaviours=("plain", "plain", *random.sample(list(BEHAVIOURS), 4)),
         events=tuple(random.sample([*random.sample(FAULTS, 2), random.choice(OPERATIONS)], 3)),
         # The first cache gives a body chunks if it has no length, so the second could not know that it may be cut.
         framings=("length", "chunks", "close") if tiers == 1 else ("length", "chunks"),

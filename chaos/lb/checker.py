@@ -113,14 +113,14 @@ def is_failure_forbidden(call: Call, faults: Sequence[Fault]) -> bool:
 
 def failed(call: Call) -> bool:
     """Return whether a client that waited for its response did not get a whole and good one."""
-    still_running = call.habit == "keyed" and call.status == 409
-    return call.habit != "leaves" and not still_running and not (call.whole and call.status == 200)
+    still_running = call.behaviour == "keyed" and call.status == 409
+    return call.behaviour != "leaves" and not still_running and not (call.whole and call.status == 200)
 
 
 def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
-    if call.habit == "keyed":  # the scenario's `release` lets a response with 500 free the key
+    if call.behaviour == "keyed":  # the scenario's `release` lets a response with 500 free the key
         return any(fault.kind == "errors" for fault in meanwhile)
-    return call.method != "POST" and not call.habit.startswith("tcp")
+    return call.method != "POST" and not call.behaviour.startswith("tcp")
 
 
 def _turned_away(call: Call, faults: Sequence[Fault]) -> bool:
@@ -135,6 +135,6 @@ def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
         return bool(meanwhile)
     if call.method == "PUT" and call.status == 504:  # it is not repeated, since its backend may still execute it
         return bool(meanwhile)
-    if call.habit == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
+    if call.behaviour == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
         return bool(meanwhile)
     return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)

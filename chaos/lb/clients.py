@@ -11,7 +11,7 @@ from chaos import recording
 from chaos.lb.http2 import Http2Client
 from chaos.lb.wire import BROKEN, content_of, message, read_body, read_head
 
-HABITS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
+BEHAVIOURS = ("plain", "pipelined", "http10", "half_close", "leaves", "slow_reader", "keyed", "tcp", "tcp_slow_reader")
 TIMEOUT_S = 150.0
 """By default, the balancer itself waits a minute for a silent backend."""
 KEEP_ALIVE_S = 30.0
@@ -20,17 +20,17 @@ ALSO_IN_HTTP2 = ("plain", "leaves", "keyed")
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-def layer_of(habit: str) -> str:
-    """Return "L4" for a habit of the TCP listener's clients, and "L7" for one of the HTTP listener's."""
-    return "L4" if habit.startswith("tcp") else "L7"
+def layer_of(behaviour: str) -> str:
+    """Return "L4" for a behaviour of the TCP listener's clients, and "L7" for one of the HTTP listener's."""
+    return "L4" if behaviour.startswith("tcp") else "L7"
 
 
 @dataclass
 class Call:
-    """One request, and what its client has seen.  `habit` is one of HABITS, and says how the client behaves."""
+    """One request, and what its client has seen.  `behaviour` is one of BEHAVIOURS, and says how the client behaves."""
 
     number: int
-    habit: str
+    behaviour: str
     method: str
     sent: int  # bytes of its body
     wanted: int  # bytes of the response's body
@@ -44,18 +44,18 @@ class Call:
     def __str__(self) -> str:
         got = f"{self.status} from {self.backend or 'the balancer'}" if self.status else "no response"
         end = ", which broke off" if self.status and not self.whole else ""
-        asked = f"{self.method} /{self.number} ({self.habit}, with a body of {self.sent} bytes)"
+        asked = f"{self.method} /{self.number} ({self.behaviour}, with a body of {self.sent} bytes)"
         return f"{asked} began at {self.began:.3f} s, and by {self.ended:.3f} s its client got {got}{end}"
 
     @property
     def layer(self) -> str:
         """The layer at which the balancer handles the request: L4 or L7."""
-        return layer_of(self.habit)
+        return layer_of(self.behaviour)
 
     @property
     def chunked(self) -> bool:
         """Whether the request's body is sent without a Content-Length."""
-        return self.habit != "http10" and self.sent > 0 and self.number % 3 == 0
+        return self.behaviour != "http10" and self.sent > 0 and self.number % 3 == 0
 
     @property
     def repeatable(self) -> bool:
@@ -78,17 +78,17 @@ class Clients:
         self.backend_fault = "none"
         self.stopping = False
         self.expects_restart = False  # the balancer may then refuse connections, and forget idempotency keys
-        self.http2 = False  # whether every second call of some habits is a stream of HTTP/2
+        self.http2 = False  # whether every second call of some behaviours is a stream of HTTP/2
         self._shared: list[tuple[Http2Client, float]] = []  # as in `_idle`; only the last one gets new streams
 
-    async def run(self, rate: float, habits: tuple[str, ...]) -> None:
+    async def run(self, rate: float, behaviours: tuple[str, ...]) -> None:
         """Begin `rate` visits a second until `stopping` is set, and wait for their end."""
         due = self._loop.time()
         async with asyncio.TaskGroup() as visits:
             while not self.stopping:
                 due += self._random.expovariate(rate)
                 await asyncio.sleep(due - self._loop.time())
-                visits.create_task(self._visit(self._random.choice(habits)))
+                visits.create_task(self._visit(self._random.choice(behaviours)))
         for (_, writer), _ in self._idle:
             writer.close()
         for client, _ in self._shared:
@@ -163,7 +163,7 @@ class Clients:
                     recording.answered(call.whole and call.status < 500)
             if behaviour == "pipelined":
                 for call in unanswered:
-                    call.habit = "leaves"  # the connection has ended at an earlier call, which is the one to judge
+                    call.behaviour = "leaves"  # the connection has ended at an earlier call, which is the one to judge
             if reusable and forgotten == self._forgotten:
                 self._idle.append(((reader, writer), self._loop.time() + KEEP_ALIVE_S))
             else:
@@ -201,14 +201,14 @@ class Clients:
     def _fields(self, call: Call) -> dict[str, object]:
         fields = {"host": "shop", "x-sent": call.sent, "x-wanted": call.wanted, "x-trouble": self.backend_fault}
         fields["x-user"] = call.number % 23
-        if call.habit == "keyed":
+        if call.behaviour == "keyed":
             fields["idempotency-key"] = f'"key-{call.number}"'
-        if call.habit.startswith("tcp"):
+        if call.behaviour.startswith("tcp"):
             fields["x-await-end"] = "yes"
         return fields
 
     def _request(self, call: Call) -> bytes:
-        old = call.habit == "http10"
+        old = call.behaviour == "http10"
         first_line = f"{call.method} /{call.number} HTTP/1.{0 if old else 1}"
         return b"".join(message(first_line, self._fields(call), content_of(call.number, call.sent), call.chunked))
 

@@ -28,12 +28,12 @@ from simulation.world import Scenario, World
 USUAL: dict[str, Any] = {"rounds": 1, "rate": 30}
 
 
-def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
-    """Return the scenario with one fault, with clients of these habits, and with these `fields` in its plan."""
+def under(fault: str, *behaviours: str, **fields: Any) -> Scenario[object]:
+    """Return the scenario with one fault, with clients of these behaviours, and with these `fields` in its plan."""
 
     async def judge(world: World) -> None:
         plan = drawn_plan(world.random("plan"))
-        await lb_run(world, replace(plan, faults=(fault,), habits=habits or ("plain",), **USUAL | fields))
+        await lb_run(world, replace(plan, faults=(fault,), behaviours=behaviours or ("plain",), **USUAL | fields))
 
     return judge
 

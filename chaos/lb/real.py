@@ -11,7 +11,7 @@ from typing import Any
 from chaos import timeline
 from chaos.frame import ChaosTest, Note, quiet, wait_until
 from chaos.lb.checker import Fault, lab_name, violations
-from chaos.lb.clients import HABITS
+from chaos.lb.clients import BEHAVIOURS
 from chaos.lb.scenario import TIMEOUT_S, Plan, Report, Run, lb_toml
 from chaos.real import RealNodes, by_name
 from tooling.processes.child import our_program
@@ -171,6 +171,6 @@ CHAOS_TESTS = by_name(
         "lb-bad-backend",
         "backends flap, dribble, hang up and break responses off: no client takes a broken response for a whole one",
         play,
-        Plan(("flap", "slow_bytes", "hang_up", "break_off", "errors", "kill_all"), 12, rate=150, habits=HABITS),
+        Plan(("flap", "slow_bytes", "hang_up", "break_off", "errors", "kill_all"), 12, rate=150, behaviours=BEHAVIOURS),
     ),
 )

@@ -57,7 +57,7 @@ class Plan:
     faults: tuple[str, ...]
     rounds: int = 3
     rate: float = 500  # requests a second
-    habits: tuple[str, ...] = ("plain",)
+    behaviours: tuple[str, ...] = ("plain",)
     large: float = 0.01  # the share of large bodies
     algorithms: tuple[str, ...] = ("round_robin",)  # a reload in each round draws one of them
     extras: tuple[str, ...] = ()  # further lines for the HTTP pool
@@ -204,7 +204,7 @@ class Run:
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(harness.http, harness.tcp, Random(random.random()), plan.large)
         self._clients.http2 = plan.http2
-        self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
+        self._pool = 0 if "L7" in map(layer_of, plan.behaviours) else 1  # the first pool that has clients
         self._timeout_s = TIMEOUT_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)
 
@@ -212,7 +212,7 @@ class Run:
         """Play all rounds, and return the report with the violations in it."""
         report = self.report
         plan = self._plan
-        load = asyncio.create_task(self._clients.run(plan.rate, plan.habits))
+        load = asyncio.create_task(self._clients.run(plan.rate, plan.behaviours))
         try:
             try:
                 await self._rounds()
@@ -355,7 +355,7 @@ class Run:
 
     async def _demand_progress(self, fault: Fault) -> None:
         """Wait until a request that was begun during `fault` has got its response, at each layer that allows it."""
-        layers = {layer_of(habit) for habit in self._plan.habits if habit != "leaves"}
+        layers = {layer_of(behaviour) for behaviour in self._plan.behaviours if behaviour != "leaves"}
         owed = {layer for layer in layers if self._plan.allows_progress(fault, layer)}
         deadline = self._now() + max(PROGRESS_S, PROGRESS_CALLS / self._plan.rate)
         while True:

@@ -1,6 +1,6 @@
 """`mini simulate lb`: the scenario of scenario.py on simulated hosts.
 
-The seed draws the backends, the settings, the faults and the habits of the clients.  Besides the scenario's own checks,
+The seed draws the backends, the settings, the faults and the behaviours of the clients.  Besides the scenario's own checks,
 invariants.py looks into the balancer at each of its choices.
 """
 
@@ -16,7 +16,7 @@ from chaos.frame import Violated
 from chaos.lb import backend as lb_backend
 from chaos.lb import scenario
 from chaos.lb.checker import Fault
-from chaos.lb.clients import HABITS, layer_of
+from chaos.lb.clients import BEHAVIOURS, layer_of
 from chaos.lb.grpc_calls import LB_TOML, GrpcRun
 from chaos.lb.invariants import Watcher
 from chaos.lb.visitors import Visitors
@@ -49,7 +49,7 @@ EXTRAS = (
 DRAWN_ALGORITHMS = (*ALGORITHMS, *2 * ("least_connections", "ip_hash"))
 """The best-known algorithms are drawn more often.  Round robin is also used by each seed with the default settings."""
 LAYERS = {"L4": ("tcp",), "L7": ("plain",), "L4 and L7": ("plain", "tcp")}
-"""The habits that the clients have in any case."""
+"""The behaviours that the clients have in any case."""
 OPERATIONS = (*scenario.OPERATIONS, "add", "reload", "restart")
 
 
@@ -177,7 +177,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
         faults=tuple(random.sample(scenario.FAULTS, 3)),
         rounds=random.randint(2, 3),
         rate=random.choice((3, 15, 40)),
-        habits=("plain", *random.sample(HABITS, 3)),
+        behaviours=("plain", *random.sample(BEHAVIOURS, 3)),
         large=random.choice((0.0, 0.03, 0.2)),
     )
 
@@ -191,13 +191,16 @@ def draw_shape(world: World) -> scenario.Plan:
         standby=world.draw("standby", (False, True)),
         clocks=draw_clocks(world),
         stops=draw_stops(world),
-        habits=(*LAYERS[layers], *(habit for habit in plan.habits[1:] if layer_of(habit) in layers)),
+        behaviours=(
+            *LAYERS[layers],
+            *(behaviour for behaviour in plan.behaviours[1:] if layer_of(behaviour) in layers),
+        ),
     )
     if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
         # The default timeouts are long, so the rate is low.  Idempotency keys are off by default.
-        habits = tuple(each for each in plan.habits if each != "keyed")
+        behaviours = tuple(each for each in plan.behaviours if each != "keyed")
         attempts = keys_of(Retry)["attempts"].default
-        return replace(plan, defaults=True, attempts=attempts, rate=min(plan.rate, 6), habits=habits)
+        return replace(plan, defaults=True, attempts=attempts, rate=min(plan.rate, 6), behaviours=behaviours)
     return replace(
         plan,
         algorithms=tuple(world.draw(what, DRAWN_ALGORITHMS) for what in ("algorithm", "second algorithm")),
