@@ -99,7 +99,7 @@ class Run:
                 self._note(f"{'fault' if event in FAULTS else 'operator'}: {event}")
                 await (self._fault(event) if event in FAULTS else self._operate(event))
         if self._plan.stops != "none":
-            await self._stop_in_order()
+            await self._shut_down_gracefully()
         await asyncio.sleep(4)
         await cancel([load])
         await asyncio.gather(*self._visiting)
@@ -220,7 +220,7 @@ class Run:
             await asyncio.sleep(seconds)
             self._site.fault = ""
 
-    async def _stop_in_order(self) -> None:
+    async def _shut_down_gracefully(self) -> None:
         """Stop and start one cache, each in turn, or all at once."""
         caches = self._plan.caches
         groups = {"one": [[self._random.choice(caches)]], "each": [[each] for each in caches], "all": [caches]}

@@ -107,12 +107,12 @@ class Site:
     async def serve(self, wall_ms: Callable[[], int]) -> None:
         """Answer requests until the process ends."""
 
-        async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with closing(writer), suppress(*BROKEN):
                 while await self._answer(*await read_head(reader), writer, wall_ms()):
                     pass
 
-        await (await asyncio.start_server(converse, None, PORT)).serve_forever()
+        await (await asyncio.start_server(handle_connection, None, PORT)).serve_forever()
 
     async def _answer(self, line: list[str], asked: dict[str, str], writer: asyncio.StreamWriter, wall_ms: int) -> bool:
         """Answer one request, and return whether the connection stays open."""

@@ -23,12 +23,12 @@ Report = Callable[[str], None]
 async def serve(name: str, host: str | None, port: int, report: Report) -> None:
     """Answer requests forever."""
 
-    async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(*BROKEN):
             while await _respond(name, reader, writer, report):
                 await writer.drain()
 
-    await (await asyncio.start_server(converse, host, port, backlog=4096)).serve_forever()
+    await (await asyncio.start_server(handle_connection, host, port, backlog=4096)).serve_forever()
 
 
 async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, report: Report) -> bool:

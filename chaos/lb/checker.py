@@ -56,27 +56,27 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
             seen_by[call.number].append(backend)
         if what == "damaged":
             title = f"{lab_name(backend)} got a request with a corrupt body."
-            yield _told(f"backend {backend} got a corrupt body", call, Severity.WRONG, title)
+            yield _anomaly(f"backend {backend} got a corrupt body", call, Severity.WRONG, title)
         outages = (fault for fault in faults if fault.outage)
         if backend == STANDBY and not any(
             each.began - 1 <= call.ended and call.began <= each.healed_at for each in outages
         ):
             title = "The standby got a request while a primary was healthy."
-            yield _told("the standby got a request while a primary was healthy", call, Severity.WRONG, title)
+            yield _anomaly("the standby got a request while a primary was healthy", call, Severity.WRONG, title)
     for call in calls:
-        meanwhile = _during(call, faults)
-        if len(backends := seen_by[call.number]) > 1 and not _may_be_seen_twice(call, meanwhile):
+        concurrent_faults = _during(call, faults)
+        if len(backends := seen_by[call.number]) > 1 and not _may_be_seen_twice(call, concurrent_faults):
             text = f"a request was sent twice that must not be, to {' and to '.join(backends)}"
             title = f"One {call.method} reached {listed(map(lab_name, backends))}, so it may be executed twice."
-            yield _told(text, call, Severity.DUPLICATED, title, backends)
+            yield _anomaly(text, call, Severity.DUPLICATED, title, backends)
         if call.wrong:
-            yield _told(f"a client {call.wrong}", call, Severity.WRONG, f"A client {call.wrong}.")
+            yield _anomaly(f"a client {call.wrong}", call, Severity.WRONG, f"A client {call.wrong}.")
         elif is_failure_forbidden(call, faults) and (backends or not _turned_away(call, faults)):
             title = "A request failed, although a healthy backend could have answered it."
-            yield _told("a request failed that should not have", call, Severity.ERROR, title, backends)
+            yield _anomaly("a request failed that should not have", call, Severity.ERROR, title, backends)
 
 
-def _told(text: str, call: Call, severity: Severity, title: str, seen_by: Sequence[str] = ()) -> str:
+def _anomaly(text: str, call: Call, severity: Severity, title: str, seen_by: Sequence[str] = ()) -> str:
     """Return a violation, with the story of its request.  `seen_by` are the backends that have received the request."""
     request = f"a client sends {call.method} /{call.number}"
     if call.repeatable:
@@ -117,9 +117,9 @@ def failed(call: Call) -> bool:
     return call.behaviour != "leaves" and not still_running and not (call.whole and call.status == 200)
 
 
-def _may_be_seen_twice(call: Call, meanwhile: Sequence[Fault]) -> bool:
+def _may_be_seen_twice(call: Call, concurrent_faults: Sequence[Fault]) -> bool:
     if call.behaviour == "keyed":  # the scenario's `release` lets a response with 500 free the key
-        return any(fault.kind == "errors" for fault in meanwhile)
+        return any(fault.kind == "errors" for fault in concurrent_faults)
     return call.method != "POST" and not call.behaviour.startswith("tcp")
 
 
@@ -129,12 +129,12 @@ def _turned_away(call: Call, faults: Sequence[Fault]) -> bool:
     return not call.status and any(each.began <= call.ended and call.began <= each.healed_at for each in restarts)
 
 
-def _excused(call: Call, meanwhile: Sequence[Fault]) -> bool:
+def _excused(call: Call, concurrent_faults: Sequence[Fault]) -> bool:
     """Return whether the faults during a call allow it to fail."""
-    if not call.repeatable or not all(fault.masked for fault in meanwhile):
-        return bool(meanwhile)
+    if not call.repeatable or not all(fault.masked for fault in concurrent_faults):
+        return bool(concurrent_faults)
     if call.method == "PUT" and call.status == 504:  # it is not repeated, since its backend may still execute it
-        return bool(meanwhile)
+        return bool(concurrent_faults)
     if call.behaviour == "http10" and not call.status:  # the reset that breaks its response off may overtake the head
-        return bool(meanwhile)
-    return call.status == 200 and any(call.backend in fault.victims for fault in meanwhile)
+        return bool(concurrent_faults)
+    return call.status == 200 and any(call.backend in fault.victims for fault in concurrent_faults)

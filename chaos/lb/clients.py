@@ -118,19 +118,19 @@ class Clients:
             behaviour = "plain"
         calls = [self._call(behaviour) for _ in range(3 if behaviour == "pipelined" else 1)]
         in_http2 = self.http2 and behaviour in ALSO_IN_HTTP2 and calls[0].number % 2
-        converse = self._converse_in_http2 if in_http2 else self._converse
+        send_calls = self._send_calls_in_http2 if in_http2 else self._send_calls
         if behaviour == "keyed":  # an impatient client sends the request, leaves, and sends it again
-            await converse(calls, "leaves")
+            await send_calls(calls, "leaves")
             await asyncio.sleep(self._random.choice((0.0, 0.5)))
         try:
-            await converse(calls, behaviour)
+            await send_calls(calls, behaviour)
         except ConnectionError:
             if not self.expects_restart:
                 raise
             for call in calls:
                 call.ended = self._loop.time()
 
-    async def _converse(self, calls: list[Call], behaviour: str) -> None:
+    async def _send_calls(self, calls: list[Call], behaviour: str) -> None:
         """Send `calls` on one connection, and note what comes back."""
         tcp = behaviour.startswith("tcp")
         if self._idle and not tcp and self._loop.time() < self._idle[-1][1]:
@@ -169,7 +169,7 @@ class Clients:
             else:
                 writer.transport.abort()
 
-    async def _converse_in_http2(self, calls: list[Call], behaviour: str) -> None:
+    async def _send_calls_in_http2(self, calls: list[Call], behaviour: str) -> None:
         """Send one call as a stream of the shared connection, and note what comes back."""
         (call,), until = calls, self._loop.time() + KEEP_ALIVE_S
         if self._shared and self._shared[-1][0].has_room and self._loop.time() < self._shared[-1][1]:
