@@ -67,7 +67,7 @@ class Shortcut(Forward):
                 self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
             )
             self._exchange.adopt(self, self._arrived)
-            self.downstream = self._exchange  # a Forward hands the response to its downstream
+            self.downstream = self._exchange
         return self._exchange
 
     # The usual course

@@ -12,7 +12,7 @@ The order is fixed.  Everything is logged, so the log is outermost.  A limit mus
 A stored response must not depend on which pool a repetition would reach, so idempotency comes before the split.
 
 The client's side is *downstream*, and the backend's side is *upstream*.  The client's connection calls the methods
-`request_*`, and the upstream step calls `answer_*`: in names, an `answer` is a response.  A *head* is a message without its
+`request_*`, and the upstream step calls `response_*`: in names, an `answer` is a response.  A *head* is a message without its
 body.  It comes with its `body` if all of that has arrived.  If `body` is None, the data and the end follow in further calls.
 """
 
@@ -135,7 +135,7 @@ class Exchange:
             self._send_upstream()
         else:
             response_head, response_body = own_responses.in_place_of_a_backend(self)
-            self.answer(response_head, response_body)
+            self.respond(response_head, response_body)
 
     def _send_upstream(self) -> None:
         """Hand the request to its next step, which usually is a Forward."""
@@ -325,7 +325,7 @@ class Exchange:
 
     # The response
 
-    def answer(self, head: ResponseHead, body: bytes, error: str = "") -> None:
+    def respond(self, head: ResponseHead, body: bytes, error: str = "") -> None:
         """Send a complete response that does not come directly from a backend.  `error` is the error for the log."""
         if self.head.method == b"HEAD":
             body = b""
@@ -375,7 +375,7 @@ class Exchange:
         if self._forward and failure.status == 503:
             fallback = self._forward.settings.fallback_answer
         head, body = own_responses.error(self.frontend, failure, fallback)
-        self.answer(head, body, failure.reason)
+        self.respond(head, body, failure.reason)
 
     def pause_request(self) -> None:
         """Stop reading the request's body, since no backend can take it now (backpressure)."""

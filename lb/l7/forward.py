@@ -1,13 +1,13 @@
 """The retry step: one request is sent to one backend after another, until a response begins or nothing more may be tried.
 
-`attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.  In names, an `answer` is a
-response.  The base class (dispatch.py) has these methods, and the `settings` of the pool:
+`attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.
+The base class (dispatch.py) has these methods, and the `settings` of the pool:
 
-    choose_backend       lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
-    dial       calls `open` in the background, and then `connected`
-    answered   notes the backend's response time
-    suspect    counts a failure against the backend, which may eject it from the pool
-    release    ends the attempt, so that it no longer counts as active at its backend
+    choose_backend   lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
+    dial             calls `open` in the background, and then `connected`
+    answered         notes the backend's response time
+    suspect          counts a failure against the backend, which may eject it from the pool
+    release          ends the attempt, so that it no longer counts as active at its backend
 
 One case needs care beyond these rules.  A backend may close an unused connection just when the balancer sends a request
 on it.  That is a race and not a failure, so the request is sent again on a new connection, and nobody is blamed.  But the

@@ -164,7 +164,7 @@ class IdempotentRequest:
         if not self._client_left:
             frontend = self._exchange.frontend
             head, body = own_responses.whole(frontend, response.status, response.headers, response.body or b"")
-            self._exchange.answer(head, body)
+            self._exchange.respond(head, body)
 
     def _pass_on(self, head: ResponseHead, forward: Forward) -> None:
         """Give the client what has been held back, and let the rest of the response follow directly."""

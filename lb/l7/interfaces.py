@@ -7,9 +7,8 @@
                       response_head, response_data, response_end, response_abort; pause_request, resume_request
 
 The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
-`Upstream`, and the other one as a `Downstream`, which it calls its `downstream`.  In the names of these calls, an `answer` is a
-response.  Only the two connections know HTTP/1.  The folder http2/ makes the same calls for each stream.
-A cache (cache/step.py) is one more step before Forward.
+`Upstream`, and the other one as a `Downstream`.  Only the two connections know HTTP/1.  The folder http2/ makes the
+same calls for each stream.  A cache (cache/step.py) is one more step before Forward.
 
 A head comes with its `body` if all of that is at hand, as it mostly is, and the message is then complete.  If `body` is None,
 the message is streamed: data follows any number of times, and then either the end or an abort.

@@ -69,4 +69,4 @@ def _apply(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
     if page is not None:
         denied = denied._replace(fields=[(b"Content-Type", page.content_type), *denied.limits], body=page.body)
     head, body = own_responses.whole(frontend, denied.status, denied.fields, denied.body)
-    exchange.answer(head, body, f"limited by {', '.join(verdict.violated)}")
+    exchange.respond(head, body, f"limited by {', '.join(verdict.violated)}")

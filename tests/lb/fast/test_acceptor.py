@@ -136,7 +136,7 @@ def test_a_client_is_turned_away_while_no_file_can_be_opened():
 
 @on_sockets
 async def talk(rig, seen, fast_paths):
-    """Note in `seen` all that clients of several habits get from a balancer, and what its backend gets."""
+    """Note in `seen` all that clients of several kinds get from a balancer, and what its backend gets."""
     origin = await rig.origin()
     await rig.start(fast_paths=fast_paths)
     last = request(fields="Connection: close\r\n")
