@@ -15,8 +15,9 @@ from ratelimit.config.toml_reading import Place, meant
 from ..balancing import ALGORITHMS
 from ..forward_proxy.destinations import kind_of
 from .declaring import keys_of
+from .health import Check
 from .listeners import ForwardProxy, Handling, ListenerSettings, Route
-from .pools import BACKENDS_MAX, Check, PoolSettings
+from .pools import BACKENDS_MAX, PoolSettings
 from .values import KeySource, UnixAddress
 
 Mistakes = Iterator[tuple[Place, str]]

@@ -11,12 +11,12 @@ from ratelimit.config.toml_reading import choice, number, text, truth
 
 from ..balancing import ALGORITHMS
 from .declaring import HTTP, REQUIRED, STREAMS, TCP, key
+from .health import COUNT, Check, EjectionSettings
 from .values import (
     LABELS,
     Address,
     KeySource,
     RegistryUrl,
-    authority,
     backend_address,
     duration,
     duration_or_off,
@@ -32,14 +32,11 @@ from .values import (
 
 ALGORITHM_NAMES = tuple(ALGORITHMS)
 BACKENDS_MAX = 1000
-COUNT = number(1, 1000)
 LIMIT = number(0, 1_000_000)
 REQUEST_PART = key_source("source", "path", "header:NAME", "cookie:NAME", "query:NAME")
 SESSION_MARK = key_source("cookie", "cookie:NAME", "header:NAME", "source")
-TARGET = matching(r"/[!-~]*", 'a path such as "/health"')
 SECRET = matching(r".{16,}", "16 characters or more")
 PROTOCOL = matching(r"[\w./+-]{1,255}", 'the name of one protocol, such as "h2"')
-SERVICE = matching(r"[!-~]{0,127}", 'a name such as "shop.Orders", of at most 127 characters')
 SERVER_NAME = matching(rf"{LABELS}\.?", 'a name such as "api.example.org", without a port')
 
 
@@ -51,38 +48,6 @@ class BackendSettings:
     weight: int = key(number(0, 256), 1, "The backend's relative share; 0 drains it.")
     standby: bool = key(truth, False, "A standby gets traffic only if no primary can.")
     inherits_weight: bool = field(default=False, compare=False, repr=False)  # it was discovered without a weight
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Check:
-    """Active health checks: health/checks.py."""
-
-    path: str | None = key(TARGET, None, "What to GET.  Without it a check only opens a TCP connection.")
-    grpc: bool = key(truth, False, "Calls grpc.health.v1 in place of a GET, and expects SERVING.", STREAMS)
-    service: str = key(SERVICE, "", "The service that this call asks about, if not the whole server.", STREAMS)
-    host: bytes | None = key(authority, None, "The Host field, if it is not the backend's address.")
-    port: int | None = key(number(1, 65535), None, "The port to ask, if it is not the backend's own.")
-    status: frozenset[int] = key(statuses, ["2xx", "3xx"], "The statuses that pass.")
-    body: bytes = key(utf8, "", "A text that must occur in the first 64 KB of the answer.")
-    interval: float = key(duration, "2s", "The time from the start of one check to the start of the next.")
-    timeout: float = key(duration, "1s", "The time for one whole check.")
-    rise: int = key(COUNT, 2, "This many passes in a row bring a backend up.")
-    fall: int = key(COUNT, 3, "This many failures in a row bring it down.")
-    jitter: float = key(real(0, 0.9), 0.1, "An interval is shorter by up to this share, at random.")
-
-    @property
-    def sends_request(self) -> bool:
-        """Whether a probe needs a response, and not only a connection."""
-        return self.path is not None or self.grpc
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EjectionSettings:
-    """Passive health checks: health/ejection.py."""
-
-    failures: int = key(number(0, 1000), 1, "This many failed connections in a row eject a backend; 0 never does.")
-    time: float = key(duration, "10s", "The length of the first ejection.  Each repetition adds as much.")
-    max_time: float = key(duration, "1m", "Repetitions do not lengthen an ejection beyond this.")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

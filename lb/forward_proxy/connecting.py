@@ -16,7 +16,8 @@ from ratelimit.timeout import PauseAwareTimeout
 
 from ..backend import Backend, reason_of
 from ..config.configuration import ListenerConfig
-from ..config.pools import EjectionSettings, PoolSettings, Retry, Timeouts
+from ..config.health import EjectionSettings
+from ..config.pools import PoolSettings, Retry, Timeouts
 from ..config.values import Address
 from ..frontend import Frontend, Shared
 from ..l7.interfaces import Failure

@@ -16,10 +16,8 @@ until its first pass, and gets requests only if no other backend can take them. 
 from __future__ import annotations
 
 from random import Random
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from ..config.pools import Check
+from ..config.health import Check
 
 RESULTS_KEPT = 10
 """A backend remembers so many results, or more if `fall` or `rise` needs them."""

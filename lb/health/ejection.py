@@ -15,10 +15,8 @@ is decided because of it: it keeps its sticky sessions, and it causes no failove
 from __future__ import annotations
 
 from math import inf
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from ..config.pools import EjectionSettings
+from ..config.health import EjectionSettings
 
 
 class Ejection:

@@ -13,7 +13,7 @@ import asyncio
 
 from h2 import events
 
-from ..config.pools import Check
+from ..config.health import Check
 from ..grpc.status import CONTENT_TYPE, Status, status_in
 from ..http2.codec import WINDOW_BYTES, BackendCodec, Violation
 from ..http2.messages import request_block, response_head

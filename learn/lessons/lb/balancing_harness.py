@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from random import Random
 
 from lb.backend import Backend
-from lb.config.pools import BackendSettings, EjectionSettings, PoolSettings
+from lb.config.health import EjectionSettings
+from lb.config.pools import BackendSettings, PoolSettings
 from lb.config.values import Address, KeySource
 from lb.pool import Pool
 

@@ -18,7 +18,7 @@ from h2.settings import SettingCodes
 import lb
 from chaos.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, Channel, Server, echo
 from lb.config.configuration import ConfigError
-from lb.config.pools import Check
+from lb.config.health import Check
 from lb.config.reading import read_configuration
 from lb.health.probes import probe
 from lb.machine import files_in
