@@ -59,7 +59,7 @@ class Bypass:
 
     def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""
-        request = self._exchange.asked
+        request = self._exchange.original_head
         caller = self._exchange.caller
         if request.method not in SAFE_METHODS and head.status < 400:
             secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS

@@ -53,7 +53,7 @@ class Cache:
 
 def key_of(exchange: Exchange, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     """Return the URL of a request, its scope, and the field lines that a backend would get, each after a line feed."""
-    head = exchange.asked
+    head = exchange.original_head
     caller = exchange.caller
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
     lines = b"\n" + (exchange.block or encode_fields(exchange.fields))

@@ -35,7 +35,7 @@ def use_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
 
 def _has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:
     """Return whether the client has sent a cookie with one of the `beginnings`, such as `sessionid=`."""
-    field = exchange.asked.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
+    field = exchange.original_head.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
     if not field:
         return False
     cookies = b";" + field.replace(b",", b";")  # now a semicolon stands before each cookie

@@ -34,7 +34,7 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
 
 def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
-    request = exchange.asked
+    request = exchange.original_head
     shared = exchange.frontend.shared
     if request.method != b"GET" or request.length != 0 or request.upgrade:
         return False

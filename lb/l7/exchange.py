@@ -57,9 +57,26 @@ class Exchange:
     """
 
     __slots__ = (
-        "_began", "_body_bytes_left", "_downstream", "_forward", "_request_id", "_sent_bytes", "_status",
-        "_tunnel_leg", "_upstream", "added", "asked", "block", "body", "caller", "client", "fields", "frontend",
-        "handling", "head", "waiting",
+        "_began",
+        "_body_bytes_left",
+        "_downstream",
+        "_forward",
+        "_request_id",
+        "_sent_bytes",
+        "_status",
+        "_tunnel_leg",
+        "_upstream",
+        "added",
+        "block",
+        "body",
+        "caller",
+        "client",
+        "fields",
+        "frontend",
+        "handling",
+        "head",
+        "original_head",
+        "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -74,7 +91,7 @@ class Exchange:
         self._downstream = downstream
         self.frontend = frontend
         self.caller = caller
-        self.asked = head
+        self.original_head = head
         self.head = head
         self.body = body
         self._body_bytes_left = frontend.settings.max_body  # None if the request's body has no limit
@@ -141,8 +158,8 @@ class Exchange:
         """Hand the request to its next step, which usually is a Forward."""
         # A request with an Idempotency-Key is executed once, and its repetitions get the stored response.
         idempotency = self.handling.idempotency or self.frontend.settings.idempotency
-        if idempotency is not None and IdempotentRequest.applies(self.asked, idempotency):
-            step = IdempotentRequest(self, idempotency, self.asked.authority)
+        if idempotency is not None and IdempotentRequest.applies(self.original_head, idempotency):
+            step = IdempotentRequest(self, idempotency, self.original_head.authority)
             self._upstream = step
             step.start()
         elif self.frontend.caches is not None:
@@ -211,12 +228,12 @@ class Exchange:
         if listener.request_headers or handling.request_headers:
             self.fields = edited(self.fields, listener.request_headers, handling.request_headers, self._variables)
         host = handling.backend_host or listener.backend_host
-        if host or not self.asked.authority:  # the authority is the Host field, which HTTP/1.0 may leave out
+        if host or not self.original_head.authority:  # the authority is the Host field, which HTTP/1.0 may leave out
             self.head = replace(self.head, authority=host or self.caller.own_authority)
 
     def _variables(self) -> dict[bytes, bytes]:
         """Return the values of the variables, such as {client}, that the settings may use in edits of header fields."""
-        request = self.asked
+        request = self.original_head
         caller = self.caller
         _, (_, listener_port) = caller.endpoints
         return {

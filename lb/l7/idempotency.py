@@ -52,7 +52,7 @@ class IdempotentRequest:
         self._has_owner = bool(who) or settings.who.kind == "anyone"
         head = exchange.head
         owner = b"%b %b" % (authority.lower(), who or b"")
-        target = exchange.asked.target  # two routes may turn different paths into the same one
+        target = exchange.original_head.target  # two routes may turn different paths into the same one
         self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
 
         self._gathered = bytearray()  # first the body of the request, then that of the response

@@ -33,7 +33,7 @@ CLIMBS = re.compile(rb"[/\\]\.\.([/\\;]|$)")
 
 def change(exchange: Exchange, route: Route) -> Failure | None:
     """Change the request that a backend of `route` gets.  Returns why the request is refused, or None."""
-    head = exchange.asked
+    head = exchange.original_head
     path, _, _ = head.target.partition(b"?")
     if CLIMBS.search(unquote_to_bytes(path)):
         return Failure(400, "a path with .. is not allowed here")
