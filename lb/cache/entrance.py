@@ -24,12 +24,12 @@ def use_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
             return
         request = CachedRequest(exchange, cache)
         if request.is_cacheable():
-            exchange.go_on_with(request)
+            exchange.set_upstream(request)
             request.start()
             return
 
-    forward = exchange.forward(Bypass(exchange, exchange, cache))
-    exchange.go_on_with(forward)
+    forward = exchange.new_forward(Bypass(exchange, exchange, cache))
+    exchange.set_upstream(forward)
     forward.choose_backend(exchange.frontend.now())
 
 

@@ -48,6 +48,6 @@ class FastExchange(Exchange):
         if body is not None:
             self._sent_bytes = len(body)
             self._finish("")
-        # A usual head has a Date and no id, so nothing but `added` is left of `_response_fields`.
+        # A usual head has a Date and no id, so nothing but `added_response_fields` is left of `_response_fields`.
         block = b"".join((head.block, b"X-Request-Id: ", self._request_id, b"\r\n"))
-        self._downstream.send_head(head, self.added, body, block)
+        self._downstream.send_head(head, self.added_response_fields, body, block)

@@ -82,10 +82,10 @@ class ProxyExchange(Exchange):
         else:
             self._destination = destination
             self.fields = (*_without_client_fields(head.fields), (b"Via", head.version + b" mini-lb"))
-            self.added += ((b"Via", b"1.1 mini-lb"),)
+            self.added_response_fields += ((b"Via", b"1.1 mini-lb"),)
             super().admitted()
 
-    def forward(self, downstream: Downstream) -> Forward:
+    def new_forward(self, downstream: Downstream) -> Forward:
         self._forward = ProxyForward(self, downstream, self._destination, self._began)
         return self._forward
 

@@ -66,7 +66,7 @@ class Exchange:
         "_status",
         "_tunnel_leg",
         "_upstream",
-        "added",
+        "added_response_fields",
         "block",
         "body",
         "caller",
@@ -76,7 +76,7 @@ class Exchange:
         "handling",
         "head",
         "original_head",
-        "waiting",
+        "rate_limit_task",
     )  # fmt: skip
 
     def __init__(
@@ -97,13 +97,13 @@ class Exchange:
         self._body_bytes_left = frontend.settings.max_body  # None if the request's body has no limit
         self._began = frontend.now()
         self.handling: Handling = frontend.settings
-        self.waiting: asyncio.Task[None] | None = None
+        self.rate_limit_task: asyncio.Task[None] | None = None
         self._upstream: Upstream | None = None  # the next step: a Forward, the cache, or an idempotency key
         self._forward: Forward | None = None  # the last step, once a backend is needed
         self._tunnel_leg: Leg | None = None  # the backend's connection, after an upgrade such as to WebSocket
         self._status = 0  # until the response begins
         self._sent_bytes = 0  # of the response's body
-        self.added: Fields = ()  # what steps add to the response, such as the fields of a rate limit
+        self.added_response_fields: Fields = ()  # what steps add to the response, such as the fields of a rate limit
         self.block = b""  # stays empty here; fast/exchange.py keeps `fields` in it as encoded lines
         self._identify(request_id)
 
@@ -165,12 +165,16 @@ class Exchange:
         elif self.frontend.caches is not None:
             use_cache(self, self.frontend.caches)
         else:
-            forward = self.forward(downstream=self)  # no step is in between, so the response comes straight back here
+            forward = self.new_forward(
+                downstream=self
+            )  # no step is in between, so the response comes straight back here
             self._upstream = forward
-            now = self._began if self.waiting is None else self.frontend.now()  # only a rate limit can have taken time
+            now = (
+                self._began if self.rate_limit_task is None else self.frontend.now()
+            )  # only a rate limit can have taken time
             forward.choose_backend(now)  # chooses a backend, and sends the request
 
-    def forward(self, downstream: Downstream) -> Forward:
+    def new_forward(self, downstream: Downstream) -> Forward:
         """Return a new Forward, which sends the request to its pool, and hands the response to the step `downstream`."""
         pool = self.chosen_pool()
         forward_type = self.frontend.forward_types.get(pool, Forward)  # a pool that speaks HTTP/2 has a subclass
@@ -257,7 +261,7 @@ class Exchange:
             return self.caller.value_of(self.head, source.name)
         return self.client if source.kind == "source" else routes.value_in(self.head, source)
 
-    def go_on_with(self, step: Upstream) -> None:
+    def set_upstream(self, step: Upstream) -> None:
         """Make `step` the next step, which gets the rest of the request."""
         self._upstream = step
 
@@ -308,7 +312,7 @@ class Exchange:
             names_in_routes = [name for route in listener.routes for name, _ in route.header]
             trailers = without_names(trailers, names_in_routes)
         if self._upstream is not None:
-            trailers = self.caller.believable(trailers)  # without a forged X-Forwarded-For and its like
+            trailers = self.caller.without_forged(trailers)  # without a forged X-Forwarded-For and its like
             self._upstream.request_end(trailers)
 
     def request_abort(self) -> None:
@@ -326,8 +330,8 @@ class Exchange:
         self.response_abort(failure)
 
     def _stop_steps(self) -> None:
-        if self.waiting is not None:
-            self.waiting.cancel()
+        if self.rate_limit_task is not None:
+            self.rate_limit_task.cancel()
         if self._upstream is not None:
             self._upstream.request_abort()
 
@@ -410,9 +414,9 @@ class Exchange:
         listener = self.frontend.settings
         forward = self._forward
         if b"x-request-id" in head.values:  # the backend's id stays in place of ours
-            fields = head.fields + self.added
+            fields = head.fields + self.added_response_fields
         else:
-            fields = (*head.fields, (b"X-Request-Id", self._request_id), *self.added)
+            fields = (*head.fields, (b"X-Request-Id", self._request_id), *self.added_response_fields)
         if b"date" not in head.values:  # RFC 9110 §6.6.1
             fields += (own_responses.date_field(self.frontend.shared.wall_ms() // 1000),)
         if listener.response_headers or self.handling.response_headers:

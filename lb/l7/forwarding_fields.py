@@ -99,7 +99,7 @@ class Caller:
         if not claims_a_client:
             return self.address, head.fields + self._fields
         if not self.is_proxy:
-            return self.address, self.believable(head.fields) + self._fields
+            return self.address, self.without_forged(head.fields) + self._fields
 
         # The peer is a trusted proxy.  Its chains are extended, and its other fields stay in place of ours.
         fields = without(head.fields, set(CHAINS))
@@ -124,7 +124,7 @@ class Caller:
                 return value
         return None
 
-    def believable(self, fields: Fields) -> Fields:
+    def without_forged(self, fields: Fields) -> Fields:
         """Return `fields` without those that claim who the client is, unless the peer is trusted."""
         if self.is_proxy:
             return tuple(fields)

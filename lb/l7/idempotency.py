@@ -130,7 +130,7 @@ class IdempotentRequest:
         downstream = (
             Bypass(exchange, self, None) if exchange.frontend.caches else self
         )  # a write invalidates cached pages
-        forward = exchange.forward(downstream)
+        forward = exchange.new_forward(downstream)
         self._forward = forward
         forward.choose_backend(exchange.frontend.now())
         await self._enough.wait()

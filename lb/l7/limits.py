@@ -37,11 +37,11 @@ def check(exchange: Exchange, rules: RuleSet) -> None:
 
     store = shared.stores.limits
     if isinstance(store, GuardedStore):
-        exchange.waiting = shared.background.start(_ask_redis(exchange, rules, request, store), "rate limit")
+        exchange.rate_limit_task = shared.background.start(_ask_redis(exchange, rules, request, store), "rate limit")
         return
     verdict = rules.check(request, store)
     if verdict.delay_ms:
-        exchange.waiting = shared.background.start(_apply_after_delay(exchange, rules, verdict), "rate limit")
+        exchange.rate_limit_task = shared.background.start(_apply_after_delay(exchange, rules, verdict), "rate limit")
     else:
         _apply(exchange, rules, verdict)
 
@@ -60,7 +60,7 @@ def _apply(exchange: Exchange, rules: RuleSet, verdict: Verdict) -> None:
     """Let the request go on, with the RateLimit fields for its response, or answer it with a denial."""
     frontend = exchange.frontend
     if verdict.allowed:
-        exchange.added += tuple(rules.fields(verdict, frontend.shared.wall_ms))
+        exchange.added_response_fields += tuple(rules.fields(verdict, frontend.shared.wall_ms))
         exchange.admitted()
         return
 
