@@ -29,7 +29,7 @@ from .config.consistency import pools_used
 from .config.listeners import ListenerSettings, RouteTimeouts
 from .config.pools import PoolSettings
 from .l7.stores import Stores
-from .legs.leg import Leg, Newcomers
+from .legs.leg import Leg, SharedTimer
 from .pool import Pool
 
 if TYPE_CHECKING:
@@ -71,7 +71,7 @@ class Shared:
     statuses: list[int] = field(default_factory=lambda: [0] * 1000)  # how many responses have had each status
     refusals: Counter[str] = field(default_factory=Counter)  # what was turned away before it became a request, by kind
     caches: Caches = field(default_factory=Caches)
-    newcomers: Newcomers = field(default_factory=Newcomers)
+    shared_timer: SharedTimer = field(default_factory=SharedTimer)
     extra_streams: int = 0  # the open streams of HTTP/2, without the first of each connection
     outside: Outside | None = None
     own_ports: Collection[int] = ()  # of all TCP listeners, and the admin port

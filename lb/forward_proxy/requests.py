@@ -116,7 +116,7 @@ class ProxyConnection(ClientConnection):
         """Begin a tunnel.  The response to a CONNECT has no Upgrade field, unlike that for a WebSocket."""
         if head is ESTABLISHED:
             self.post(self._encode(head, fields))
-            self.early = self._reader.buffer
+            self.early_input = self._reader.buffer
             self._reader.buffer = b""
             self.join(upstream, timeouts)
         else:

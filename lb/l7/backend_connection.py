@@ -29,7 +29,7 @@ from serving.system import acknowledge_at_once
 
 from ..backend import Backend, reason_of
 from ..frontend import Shared
-from ..legs.leg import EARLY_BYTES_MAX, NOT_YET, Leg
+from ..legs.leg import EARLY_BYTES_MAX, NO_CONSUMER, Leg
 from ..wire.heads import BadMessage, Body, Fields, RequestHead, ResponseHead
 from ..wire.http1 import encode_chunk, encode_last_chunk, encode_request
 from ..wire.reader import response_reader
@@ -214,13 +214,13 @@ class BackendConnection(Leg):
 
     def pause_response(self) -> None:
         """Stop reading, so that TCP holds the backend back."""
-        self.hold(NOT_YET, deaf=True)
+        self.hold(NO_CONSUMER, deaf=True)
 
     def resume_response(self) -> None:
         """Go on reading."""
         if self._forward is not None:
             self._progressed(self._forward, self.now())
-            self.resume(NOT_YET)
+            self.resume(NO_CONSUMER)
 
     def _progressed(self, forward: Forward, now: float) -> None:
         """Move the deadline, since the exchange has come a step further."""
@@ -321,7 +321,7 @@ class BackendConnection(Leg):
             forward.response_interim(head)
         elif self._head.upgrade and head.upgrade:
             self._forward = None
-            self.early = self._reader.buffer  # these bytes belong to the new protocol
+            self.early_input = self._reader.buffer  # these bytes belong to the new protocol
             self._reader.buffer = b""
             forward.response_upgrade(head, self, now)
         else:
@@ -381,7 +381,7 @@ class BackendConnection(Leg):
         self.used_at = now
         self.expire_at(now + seconds)
         if self.held:
-            self.resume(NOT_YET)
+            self.resume(NO_CONSUMER)
 
     # The ends
 

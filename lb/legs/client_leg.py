@@ -92,7 +92,7 @@ class ClientLeg(Leg):
 
         now = self.now()
         settings = frontend.settings
-        self.spare_timer(frontend.shared.newcomers, now)
+        self.use_shared_timer(frontend.shared.shared_timer, now)
         self.expire_at(now + settings.head_timeout)
 
         if len(self.connections) > frontend.shared.clients_max:
@@ -224,7 +224,7 @@ class ClientLeg(Leg):
         if self.tls is not None and self.opening and isinstance(why, OSError):
             self._abort_handshake("reset by the client")
         Leg.lost(self, why)
-        self.port.frontend.shared.newcomers.legs.pop(self, None)
+        self.port.frontend.shared.shared_timer.legs.pop(self, None)
         self._step = None  # it refers to this leg, which would then wait for the garbage collector
 
     # Writing

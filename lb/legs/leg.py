@@ -44,7 +44,7 @@ RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 """The value of SO_LINGER, on and 0 seconds, with which closing a socket sends a reset."""
 
 # The reasons for which a leg pauses reading.
-NOT_YET = "nobody takes the bytes yet"
+NO_CONSUMER = "nobody takes the bytes yet"
 GIVING_WAY = "the other connections come first"
 
 LAST_BYTES_SECONDS = 3600
@@ -55,7 +55,7 @@ LATE_SECONDS = 0.005
 """A timer that is later than this shows that the balancer itself has paused."""
 CATCH_UP_SECONDS_MAX = 1.0
 TIMER_SECONDS_MIN = 0.001
-NEWCOMER_SECONDS = 1.0
+SHARED_TIMER_SECONDS = 1.0
 """For this long, new legs share one timer."""
 
 
@@ -63,7 +63,7 @@ class Leg(Connection):
     """A connection with a deadline.  Until it is joined to a partner, its bytes go to `received`."""
 
     __slots__ = (
-        "_active_at", "_next_check_at", "_send_to_partner", "_timeouts", "_timer", "deadline", "early", "giving_way",
+        "_active_at", "_next_check_at", "_send_to_partner", "_timeouts", "_timer", "deadline", "early_input", "giving_way",
         "now", "relayed",
     )  # fmt: skip
     half_closable = True
@@ -80,12 +80,12 @@ class Leg(Connection):
         self.partner = None
         self.peer_ended = False
         self.eof_written = False
-        self.early = b""  # bytes that have come before the partner
+        self.early_input = b""  # bytes that have come before the partner
         self.relayed = 0  # bytes that have gone from here to the partner
         self.giving_way = False  # whether the rest of the input waits until the other connections have been served
         self.deadline = inf
         self._next_check_at = inf  # when a timer will next check the deadline, which may be before it
-        self._timer: asyncio.TimerHandle | None = None  # its own timer; a new leg may rely on that of `Newcomers`
+        self._timer: asyncio.TimerHandle | None = None  # its own timer; a new leg may rely on that of `SharedTimer`
 
     async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
         """Connect to a backend, send `preface` (a PROXY header, or nothing), and begin TLS if `tls` is given.
@@ -124,13 +124,13 @@ class Leg(Connection):
 
         # Pass on the bytes that have come early, and read on unless the partner cannot take more.
         for leg, partner in (self, other), (other, self):
-            early = leg.early
-            leg.early = b""
+            early = leg.early_input
+            leg.early_input = b""
             if early:
                 leg.plain_received(early)
             if partner.is_crowded:
                 leg.hold(PARTNER_CROWDED, deaf=True)
-            leg.resume(NOT_YET)
+            leg.resume(NO_CONSUMER)
 
         # Only then pass on a reset or a FIN, so that it does not overtake those bytes.
         for leg, partner in (self, other), (other, self):
@@ -164,9 +164,9 @@ class Leg(Connection):
 
     def received(self, data: bytes) -> None:
         """Take bytes from the peer.  By default they are kept for the partner."""
-        self.early += data
-        if len(self.early) >= EARLY_BYTES_MAX:
-            self.hold(NOT_YET, deaf=True)
+        self.early_input += data
+        if len(self.early_input) >= EARLY_BYTES_MAX:
+            self.hold(NO_CONSUMER, deaf=True)
 
     def input_ended(self) -> None:
         """Called when the peer has ended its direction."""
@@ -287,7 +287,7 @@ class Leg(Connection):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
         super().abort(why)
 
-    def cut(self, why: str) -> None:
+    def abort_tunnel(self, why: str) -> None:
         """Reset both legs of a tunnel, if it is still open."""
         for leg in self.partner, self:
             if leg is not None and not leg.closing:
@@ -314,27 +314,27 @@ class Leg(Connection):
 
     # Only for speed: one timer for all new legs
 
-    def spare_timer(self, newcomers: Newcomers, now: float) -> None:
-        """Let a new leg use the shared timer of `newcomers`, unless its deadline is nearer.  Call this before `expire_at`."""
-        self._next_check_at = now + NEWCOMER_SECONDS  # the shared timer fires by then
-        newcomers.legs[self] = None
-        if not newcomers.will_look:  # the shared timer is not running
-            newcomers.will_look = True
-            self.loop.call_later(NEWCOMER_SECONDS, newcomers.look)
+    def use_shared_timer(self, shared_timer: SharedTimer, now: float) -> None:
+        """Let a new leg use the shared timer of `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
+        self._next_check_at = now + SHARED_TIMER_SECONDS  # the shared timer fires by then
+        shared_timer.legs[self] = None
+        if not shared_timer.is_running:  # the shared timer is not running
+            shared_timer.is_running = True
+            self.loop.call_later(SHARED_TIMER_SECONDS, shared_timer.fire)
 
 
-class Newcomers:
+class SharedTimer:
     """New legs, which share one timer.  Many of them end before they need a timer of their own."""
 
     def __init__(self) -> None:
         self.legs: dict[Leg, None] = {}  # a set that keeps its order
-        self.will_look = False  # whether the shared timer is running
+        self.is_running = False  # whether the shared timer is running
 
-    def look(self) -> None:
+    def fire(self) -> None:
         """Give each leg its own timer.  The shared timer calls this when it fires."""
         legs = self.legs
         self.legs = {}
-        self.will_look = False
+        self.is_running = False
         for leg in legs:
             relies_on_shared_timer = leg._timer is None and leg._next_check_at < inf
             if relies_on_shared_timer:

@@ -356,12 +356,12 @@ class LegWithoutSocket(Leg):
 
 async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure():
     client, backend = LegWithoutSocket(), LegWithoutSocket()
-    client.early = b"hello"
+    client.early_input = b"hello"
     backend.is_crowded = True
     client.join(backend, Mock(tunnel=10))
     backend.sender().assert_called_once_with(b"hello")
     client.hold.assert_called_once_with(PARTNER_CROWDED, deaf=True)
-    assert client.early == b""
+    assert client.early_input == b""
 
 
 async def test_a_new_tunnel_passes_on_a_reset_that_has_come_early():
