@@ -1,105 +1,44 @@
-"""A leg is one TCP connection of the balancer, to a client or to a backend.  Two legs can be joined into a tunnel.
+"""A *leg* is one TCP connection of the balancer.  Two joined legs are a *tunnel*, which copies bytes in both directions.
 
     client ◀──▶ leg ◀── partner ──▶ leg ◀──▶ backend
 
-    one side ...                    the other side ...
-    sends bytes                     gets them
-    does not read                   is not read either, once 64 KB wait (serving/connection.py)
-    half-closes (FIN)               sees that direction end, and may still send
-    is reset                        is reset, so that it does not take a broken stream for a whole one
+    if one side ...       then the other side ...
+    sends bytes           gets them
+    does not read         is not read either, once 64 KB wait (backpressure)
+    half-closes (FIN)     sees that direction end, and may still send
+    is reset              is reset, so that it does not take a broken stream for a whole one
 
-A tunnel is all that a proxy needs at layer 4, and `data_received` does its copying.  A leg that carries HTTP has no
-partner.  It belongs to a subclass, which overrides the hooks.
-
-The first section of the class, "The tunnel", is the whole mechanism.  The later ones end connections that are silent or
-broken, and may be skipped at a first reading.
-
-The base class (serving/connection.py) has the socket, and these names:
-
-    hold(reason, deaf=True)   pauses reading, until `resume` has been called for every such reason
-    is_crowded                too much output waits, so the partner must not be read (backpressure)
-    peer_ended, eof_written   the peer has sent its FIN; we have sent ours
-    is_delivering()           counts the output that waits, as `_unsent`, and returns whether that count has changed
-    closing                   the connection is being closed, or is closed
+A tunnel is all that a proxy needs at layer 4.  A leg that carries HTTP has no partner, and overrides the hooks at the end.
+The base class (base_leg.py) has the socket, the backpressure, and the timer that ends an idle tunnel.
 """
 
 from __future__ import annotations
 
-import asyncio
-import socket
-import struct
 from collections.abc import Callable, Container
-from contextlib import suppress
-from math import inf
 
-from serving.connection import PARTNER_CROWDED, Connection
-from serving.kernel_buffers import input_left_in
-from serving.open_connections import OpenConnections
+from serving.connection import PARTNER_CROWDED
 
-from ..config.pools import BackendTls, Timeouts
-from ..config.values import Address, UnixAddress
-from .dialling import TlsLayer, dial
+from ..config.pools import Timeouts
+from .base_leg import BaseLeg
 
-RESET_ON_CLOSE = struct.pack("ii", 1, 0)
-"""The value of SO_LINGER, on and 0 seconds, with which closing a socket sends a reset."""
-
-# The reasons for which a leg pauses reading.
 NO_CONSUMER = "nobody takes the bytes yet"
-GIVING_WAY = "the other connections come first"
-
-LAST_BYTES_SECONDS = 3600
-"""The longest time that a peer may pause before the last bytes of a tunnel, even if `timeouts.tunnel` is "never"."""
+"""A reason to pause reading.  `hold(reason, deaf=True)` pauses it, until `resume` has been called for each such reason."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
-LATE_SECONDS = 0.005
-"""A timer that is later than this shows that the balancer itself has paused."""
-CATCH_UP_SECONDS_MAX = 1.0
-TIMER_SECONDS_MIN = 0.001
-SHARED_TIMER_SECONDS = 1.0
-"""For this long, new legs share one timer."""
+LAST_BYTES_SECONDS = 3600
+"""The longest time that a peer may pause before the last bytes of a tunnel, even if `timeouts.tunnel` is "never"."""
 
 
-class Leg(Connection):
-    """A connection with a deadline.  Until it is joined to a partner, its bytes go to `received`."""
+class Leg(BaseLeg):
+    """A connection to a client or to a backend, which is its *peer*."""
 
-    __slots__ = (
-        "_active_at", "_next_check_at", "_send_to_partner", "_timeouts", "_timer", "deadline", "early_input", "giving_way",
-        "now", "relayed",
-    )  # fmt: skip
-    half_closable = True
-    partner: Leg | None
+    __slots__ = ()
+    partner: Leg | None  # the other leg of the tunnel
+    early_input: bytes  # what the peer has sent before there was a partner
+    relayed: int  # the number of bytes that have gone from here to the partner
+    peer_ended: bool  # whether the peer has sent its FIN
 
-    # `join` sets these for a tunnel.
-    _timeouts: Timeouts
-    _active_at: float  # when this side last showed a sign of life
-    _send_to_partner: Callable[[bytes], None]
-
-    def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
-        Connection.__init__(self, connections)
-        self.now = now
-        self.partner = None
-        self.peer_ended = False
-        self.eof_written = False
-        self.early_input = b""  # bytes that have come before the partner
-        self.relayed = 0  # bytes that have gone from here to the partner
-        self.giving_way = False  # whether the rest of the input waits until the other connections have been served
-        self.deadline = inf
-        self._next_check_at = inf  # when a timer will next check the deadline, which may be before it
-        self._timer: asyncio.TimerHandle | None = None  # its own timer; a new leg may rely on that of `SharedTimer`
-
-    async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
-        """Connect to a backend, send `preface` (a PROXY header, or nothing), and begin TLS if `tls` is given.
-
-        With the port 0, `host` is the path of a Unix socket.  Raises OSError.
-        """
-        address = Address(host, port) if port else UnixAddress(host, port)
-        try:
-            await dial(self, address, preface, tls)
-        except asyncio.CancelledError:
-            self.connection_lost(None)  # uvloop closes a connection that was just made, and does not say so
-            raise
-
-    # The tunnel
+    # Copying
 
     def data_received(self, data: bytes) -> None:
         """Take bytes from the socket.  In a tunnel they go straight to the partner."""
@@ -113,38 +52,40 @@ class Leg(Connection):
     plain_received = data_received
     """Take bytes that need no decryption.  A subclass that overrides `data_received` for TLS passes its result here."""
 
+    def sender(self) -> Callable[[bytes], None]:
+        """Return the function with which the partner sends bytes to this leg's peer.  A leg with TLS overrides this."""
+        return self.write
+
+    # The beginning of a tunnel
+
     def join(self, other: Leg, timeouts: Timeouts) -> None:
         """Make a tunnel of this leg and `other`, and pass on what either has received so far."""
-        for leg, partner in (self, other), (other, self):
+        both_directions = (self, other), (other, self)
+        for leg, partner in both_directions:
             leg.partner = partner
             leg._timeouts = timeouts
             leg._active_at = self.now()
             leg._send_to_partner = partner.sender()
-        self._check_tunnel(other)  # which sets the first deadline
+        self._check_idle_tunnel(other)  # this starts the idle timer
 
         # Pass on the bytes that have come early, and read on unless the partner cannot take more.
-        for leg, partner in (self, other), (other, self):
-            early = leg.early_input
+        for leg, partner in both_directions:
+            early_input = leg.early_input
             leg.early_input = b""
-            if early:
-                leg.plain_received(early)
-            if partner.is_crowded:
+            if early_input:
+                leg.plain_received(early_input)
+            if partner.is_crowded:  # too much of its output waits, so backpressure begins at once
                 leg.hold(PARTNER_CROWDED, deaf=True)
             leg.resume(NO_CONSUMER)
 
         # Only then pass on a reset or a FIN, so that it does not overtake those bytes.
-        for leg, partner in (self, other), (other, self):
+        for leg, partner in both_directions:
             if leg.closing:
                 partner.abort("the other side was reset")
             elif leg.peer_ended:
                 leg.half_closed()
 
-    def sender(self) -> Callable[[bytes], None]:
-        """Return the function with which the partner sends bytes to this leg's peer.  A leg with TLS overrides this.
-
-        It writes at once.  A tunnel does too little work to gain by gathering its writes.
-        """
-        return self.write
+    # The end of a tunnel
 
     def half_closed(self) -> None:
         """Take the peer's FIN.  A tunnel passes it on, and closes when both directions have ended."""
@@ -154,152 +95,11 @@ class Leg(Connection):
         elif partner.peer_ended:
             pause_seconds_max = min(self._timeouts.tunnel, LAST_BYTES_SECONDS)  # while a peer reads its last bytes
             for leg in self, partner:
-                leg.close("", pause_seconds_max)
+                leg.close(why="", seconds=pause_seconds_max)
         else:
             partner.write_eof()
             self._active_at = self.now()
-            self._check_tunnel(partner)
-
-    # Hooks for a leg that has no partner
-
-    def received(self, data: bytes) -> None:
-        """Take bytes from the peer.  By default they are kept for the partner."""
-        self.early_input += data
-        if len(self.early_input) >= EARLY_BYTES_MAX:
-            self.hold(NO_CONSUMER, deaf=True)
-
-    def input_ended(self) -> None:
-        """Called when the peer has ended its direction."""
-
-    def timed_out(self) -> None:
-        """Called when the deadline has passed."""
-        self.abort("timed out")
-
-    def go_on(self) -> None:
-        """Called in the turn after `give_way`, to work on the input that was left."""
-
-    def is_pooled_for(self, backends: Container[object]) -> bool:
-        """Return whether this connection is kept for further requests to one of `backends`.  A tunnel never is."""
-        return False
-
-    # The deadline
-
-    def expire_at(self, deadline: float) -> None:
-        """Move the deadline; `inf` means none.
-
-        A timer is set only if the deadline comes before the next check.  Otherwise that check is early, and sets one then.
-        So a busy connection costs a timer every few seconds instead of two for each request.
-        """
-        self.deadline = deadline
-        if deadline < self._next_check_at and not self.closing:
-            if self._timer is not None:
-                self._timer.cancel()
-            self._next_check_at = deadline
-            seconds = max(deadline - self.now(), TIMER_SECONDS_MIN)
-            self._timer = self.loop.call_later(seconds, self._timer_fired)
-
-    def _timer_fired(self) -> None:
-        """Check the deadline.  If the balancer itself has paused, first read for a moment what has arrived meanwhile."""
-        late_seconds = self.now() - self._next_check_at
-        if late_seconds > LATE_SECONDS:
-            catch_up_seconds = min(late_seconds, CATCH_UP_SECONDS_MAX)
-            self._timer = self.loop.call_later(catch_up_seconds, self._check_deadline)
-        else:
-            self._check_deadline()
-
-    def _check_deadline(self) -> None:
-        """Act on the deadline if it has passed.  If it has moved meanwhile, set the timer again."""
-        self._timer = None
-        self._next_check_at = inf
-        if self.closing:
-            return
-        if self.partner is not None:
-            self._check_tunnel(self.partner)
-        elif self.now() < self.deadline:
-            self.expire_at(self.deadline)
-        else:
-            self.timed_out()
-
-    # The deadline of a tunnel
-
-    def _check_tunnel(self, partner: Leg) -> None:
-        """End a tunnel that has been silent for too long, or else set the deadline for the next check."""
-        # A socket is no longer read after its FIN, so nobody would notice if its peer died.  Then a shorter limit counts.
-        silent_seconds_max = self._timeouts.tunnel
-        if self.peer_ended or partner.peer_ended:
-            silent_seconds_max = min(silent_seconds_max, self._timeouts.idle)
-
-        now = self.now()
-        deadline = max(self._active_at, partner._active_at) + silent_seconds_max
-        if now >= deadline:  # a slow reader may get more time, in steps of the same length
-            deadline = min(now + silent_seconds_max, self._slow_reader_deadline(partner, now))
-        if now < deadline:
-            self.expire_at(deadline)
-            return
-
-        for leg in self, partner:
-            if leg.eof_written and not leg._unsent:  # its peer was sent a whole stream, and may still be reading it
-                leg.close("the tunnel was idle")
-            else:
-                leg.abort("the tunnel was idle")
-
-    def _slow_reader_deadline(self, partner: Leg, now: float) -> float:
-        """Return until when a silent tunnel stays open for a peer that has output left to read, or `now` if none has.
-
-        Such a peer only looks silent: the kernel takes megabytes from us at once, and hands them over for minutes.
-        It may pause for the whole of `timeouts.tunnel`, also after a FIN.
-        """
-        is_delivering = self.is_delivering()  # both legs are asked, since each call also updates `_unsent`
-        partner_is_delivering = partner.is_delivering()
-        if is_delivering or partner_is_delivering:
-            self._active_at = now  # reading is a sign of life
-        elif not self._unsent and not partner._unsent:
-            return now
-        return max(self._active_at, partner._active_at) + self._timeouts.tunnel
-
-    # Fairness
-
-    def give_way(self) -> None:
-        """Read nothing until the next turn of the event loop, so that the other connections are served first.
-
-        Unlike the base class, a leg does not go on with its input once the connection has broken.
-        """
-        if not self.giving_way:
-            self.giving_way = True
-            self.hold(GIVING_WAY, deaf=True)
-            self.loop.call_soon(self._take_turn)
-
-    def _take_turn(self) -> None:
-        self.giving_way = False
-        if not self.closing:
-            self.go_on()
-        if not self.giving_way:  # `go_on` may have given way again
-            self.resume(GIVING_WAY)
-
-    # The end
-
-    def abort(self, why: str = "aborted") -> None:
-        """End the connection with a reset.  A plain close would look like the normal end of the stream."""
-        self.flush()
-        with suppress(OSError, ValueError):  # the socket may be closed already
-            sock = self.transport.get_extra_info("socket")
-            if sock is not None:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
-        super().abort(why)
-
-    def abort_tunnel(self, why: str) -> None:
-        """Reset both legs of a tunnel, if it is still open."""
-        for leg in self.partner, self:
-            if leg is not None and not leg.closing:
-                leg.abort(why)
-
-    def drain(self) -> None:
-        """Let a tunnel go on at a shutdown: only its two ends know where it may be cut."""
-
-    def last_input(self) -> bytes:
-        """Return the bytes that had arrived, but were not read yet, when the connection broke.  Call this in `lost`."""
-        data = input_left_in(self.transport)
-        return self.transport.decrypt_rest(data) if isinstance(self.transport, TlsLayer) else data
+            self._check_idle_tunnel(partner)  # a half-closed tunnel has a shorter idle timeout
 
     def lost(self, why: Exception | str | None) -> None:
         """Stop the timer of a socket that has closed, and reset the other leg of its tunnel if that is still open."""
@@ -312,31 +112,26 @@ class Leg(Connection):
             if not partner.closing:
                 partner.abort("the other side was reset")
 
-    # Only for speed: one timer for all new legs
+    def abort_tunnel(self, why: str) -> None:
+        """Reset both legs of a tunnel, if it is still open."""
+        for leg in self.partner, self:
+            if leg is not None and not leg.closing:
+                leg.abort(why)
 
-    def use_shared_timer(self, shared_timer: SharedTimer, now: float) -> None:
-        """Let a new leg use the shared timer of `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
-        self._next_check_at = now + SHARED_TIMER_SECONDS  # the shared timer fires by then
-        shared_timer.legs[self] = None
-        if not shared_timer.is_running:  # the shared timer is not running
-            shared_timer.is_running = True
-            self.loop.call_later(SHARED_TIMER_SECONDS, shared_timer.fire)
+    def drain(self) -> None:
+        """Let a tunnel go on at a shutdown: only its two ends know where it may end safely."""
 
+    # Hooks for a leg that has no partner
 
-class SharedTimer:
-    """New legs, which share one timer.  Many of them end before they need a timer of their own."""
+    def received(self, data: bytes) -> None:
+        """Take bytes from the peer.  By default they are kept for the partner."""
+        self.early_input += data
+        if len(self.early_input) >= EARLY_BYTES_MAX:
+            self.hold(NO_CONSUMER, deaf=True)
 
-    def __init__(self) -> None:
-        self.legs: dict[Leg, None] = {}  # a set that keeps its order
-        self.is_running = False  # whether the shared timer is running
+    def input_ended(self) -> None:
+        """Called when the peer has sent its FIN."""
 
-    def fire(self) -> None:
-        """Give each leg its own timer.  The shared timer calls this when it fires."""
-        legs = self.legs
-        self.legs = {}
-        self.is_running = False
-        for leg in legs:
-            relies_on_shared_timer = leg._timer is None and leg._next_check_at < inf
-            if relies_on_shared_timer:
-                leg._next_check_at = inf
-                leg.expire_at(leg.deadline)
+    def is_pooled_for(self, backends: Container[object]) -> bool:
+        """Return whether this connection is kept for further requests to one of `backends`.  A tunnel never is."""
+        return False

@@ -11,7 +11,8 @@ from unittest.mock import Mock
 import pytest
 
 from lb.l4 import udp_proxy
-from lb.legs.leg import GIVING_WAY, LAST_BYTES_SECONDS, RESET_ON_CLOSE, Leg
+from lb.legs.base_leg import GIVING_WAY, RESET_ON_CLOSE
+from lb.legs.leg import LAST_BYTES_SECONDS, Leg
 from lb.wire import proxy_protocol
 from serving.connection import PARTNER_CROWDED, RELAY_LIMITS
 from tests.certificates import self_signed
@@ -378,7 +379,7 @@ async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(rea
     client.join(backend, Mock(tunnel=10))
     legs[reader].is_delivering = lambda: True
     client.now = lambda: 110.0
-    client._check_tunnel(backend)
+    client._check_idle_tunnel(backend)
     assert (client.deadline, client.abort.called) == (120, False)
 
 

@@ -1,0 +1,219 @@
+"""What each TCP connection of the balancer needs besides the tunnel of leg.py: a deadline, fairness, and an end by reset."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from collections.abc import Callable
+from contextlib import suppress
+from math import inf
+
+from serving.connection import Connection
+from serving.kernel_buffers import input_left_in
+from serving.open_connections import OpenConnections
+
+from ..config.pools import BackendTls, Timeouts
+from ..config.values import Address, UnixAddress
+from .dialling import TlsLayer, dial
+
+RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+"""The value of SO_LINGER, on and 0 seconds, with which closing a socket sends a reset."""
+
+GIVING_WAY = "the other connections come first"
+"""A reason for which a leg pauses reading."""
+LATE_SECONDS = 0.005
+"""A timer that is later than this shows that the balancer itself has paused."""
+CATCH_UP_SECONDS_MAX = 1.0
+TIMER_SECONDS_MIN = 0.001
+SHARED_TIMER_SECONDS = 1.0
+"""For this long, new legs share one timer."""
+
+
+class BaseLeg(Connection):
+    """A connection with a deadline.  `Leg` is its only direct subclass."""
+
+    __slots__ = (
+        "_active_at", "_next_check_at", "_send_to_partner", "_timeouts", "_timer", "deadline", "early_input", "giving_way",
+        "now", "relayed",
+    )  # fmt: skip
+    half_closable = True
+    partner: BaseLeg | None
+
+    # `Leg.join` sets these for a tunnel.
+    _timeouts: Timeouts
+    _active_at: float  # when this side last showed a sign of life
+    _send_to_partner: Callable[[bytes], None]
+
+    def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
+        Connection.__init__(self, connections)
+        self.now = now
+        self.partner = None
+        self.peer_ended = False
+        self.eof_written = False
+        self.early_input = b""  # bytes that have come before the partner
+        self.relayed = 0  # bytes that have gone from here to the partner
+        self.giving_way = False  # whether the rest of the input waits until the other connections have been served
+        self.deadline = inf
+        self._next_check_at = inf  # when a timer will next check the deadline, which may be before it
+        self._timer: asyncio.TimerHandle | None = None  # its own timer; a new leg may rely on that of `SharedTimer`
+
+    async def connect(self, host: str, port: int, preface: bytes = b"", tls: BackendTls | None = None) -> None:
+        """Connect to a backend, send `preface` (a PROXY header, or nothing), and begin TLS if `tls` is given.
+
+        With the port 0, `host` is the path of a Unix socket.  Raises OSError.
+        """
+        address = Address(host, port) if port else UnixAddress(host, port)
+        try:
+            await dial(self, address, preface, tls)
+        except asyncio.CancelledError:
+            self.connection_lost(None)  # uvloop closes a connection that was just made, and does not say so
+            raise
+
+    # Hooks
+
+    def timed_out(self) -> None:
+        """Called when the deadline has passed."""
+        self.abort("timed out")
+
+    def go_on(self) -> None:
+        """Called in the turn after `give_way`, to work on the input that was left."""
+
+    # The deadline
+
+    def expire_at(self, deadline: float) -> None:
+        """Move the deadline; `inf` means none.
+
+        A timer is set only if the deadline comes before the next check.  Otherwise that check is early, and sets one then.
+        So a busy connection costs a timer every few seconds instead of two for each request.
+        """
+        self.deadline = deadline
+        if deadline < self._next_check_at and not self.closing:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._next_check_at = deadline
+            seconds = max(deadline - self.now(), TIMER_SECONDS_MIN)
+            self._timer = self.loop.call_later(seconds, self._timer_fired)
+
+    def _timer_fired(self) -> None:
+        """Check the deadline.  If the balancer itself has paused, first read for a moment what has arrived meanwhile."""
+        late_seconds = self.now() - self._next_check_at
+        if late_seconds > LATE_SECONDS:
+            catch_up_seconds = min(late_seconds, CATCH_UP_SECONDS_MAX)
+            self._timer = self.loop.call_later(catch_up_seconds, self._check_deadline)
+        else:
+            self._check_deadline()
+
+    def _check_deadline(self) -> None:
+        """Act on the deadline if it has passed.  If it has moved meanwhile, set the timer again."""
+        self._timer = None
+        self._next_check_at = inf
+        if self.closing:
+            return
+        if self.partner is not None:
+            self._check_idle_tunnel(self.partner)
+        elif self.now() < self.deadline:
+            self.expire_at(self.deadline)
+        else:
+            self.timed_out()
+
+    # The deadline of a tunnel
+
+    def _check_idle_tunnel(self, partner: BaseLeg) -> None:
+        """End a tunnel that has been silent for too long, or else set the deadline for the next check."""
+        # A socket is no longer read after its FIN, so nobody would notice if its peer died.  Then a shorter limit counts.
+        silent_seconds_max = self._timeouts.tunnel
+        if self.peer_ended or partner.peer_ended:
+            silent_seconds_max = min(silent_seconds_max, self._timeouts.idle)
+
+        now = self.now()
+        deadline = max(self._active_at, partner._active_at) + silent_seconds_max
+        if now >= deadline:  # a slow reader may get more time, in steps of the same length
+            deadline = min(now + silent_seconds_max, self._slow_reader_deadline(partner, now))
+        if now < deadline:
+            self.expire_at(deadline)
+            return
+
+        for leg in self, partner:
+            if leg.eof_written and not leg._unsent:  # its peer was sent a whole stream, and may still be reading it
+                leg.close("the tunnel was idle")
+            else:
+                leg.abort("the tunnel was idle")
+
+    def _slow_reader_deadline(self, partner: BaseLeg, now: float) -> float:
+        """Return until when a silent tunnel stays open for a peer that has output left to read, or `now` if none has.
+
+        Such a peer only looks silent: the kernel takes megabytes from us at once, and hands them over for minutes.
+        It may pause for the whole of `timeouts.tunnel`, also after a FIN.
+        """
+        is_delivering = self.is_delivering()  # both legs are asked, since each call also updates `_unsent`
+        partner_is_delivering = partner.is_delivering()
+        if is_delivering or partner_is_delivering:
+            self._active_at = now  # reading is a sign of life
+        elif not self._unsent and not partner._unsent:
+            return now
+        return max(self._active_at, partner._active_at) + self._timeouts.tunnel
+
+    # Fairness
+
+    def give_way(self) -> None:
+        """Read nothing until the next turn of the event loop, so that the other connections are served first.
+
+        Unlike the base class, a leg does not go on with its input once the connection has broken.
+        """
+        if not self.giving_way:
+            self.giving_way = True
+            self.hold(GIVING_WAY, deaf=True)
+            self.loop.call_soon(self._take_turn)
+
+    def _take_turn(self) -> None:
+        self.giving_way = False
+        if not self.closing:
+            self.go_on()
+        if not self.giving_way:  # `go_on` may have given way again
+            self.resume(GIVING_WAY)
+
+    # The end
+
+    def abort(self, why: str = "aborted") -> None:
+        """End the connection with a reset.  A plain close would look like the normal end of the stream."""
+        self.flush()
+        with suppress(OSError, ValueError):  # the socket may be closed already
+            sock = self.transport.get_extra_info("socket")
+            if sock is not None:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
+        super().abort(why)
+
+    def last_input(self) -> bytes:
+        """Return the bytes that had arrived, but were not read yet, when the connection broke.  Call this in `lost`."""
+        data = input_left_in(self.transport)
+        return self.transport.decrypt_rest(data) if isinstance(self.transport, TlsLayer) else data
+
+    # Only for speed: one timer for all new legs
+
+    def use_shared_timer(self, shared_timer: SharedTimer, now: float) -> None:
+        """Let a new leg use the shared timer of `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
+        self._next_check_at = now + SHARED_TIMER_SECONDS  # the shared timer fires by then
+        shared_timer.legs[self] = None
+        if not shared_timer.is_running:  # the shared timer is not running
+            shared_timer.is_running = True
+            self.loop.call_later(SHARED_TIMER_SECONDS, shared_timer.fire)
+
+
+class SharedTimer:
+    """New legs, which share one timer.  Many of them end before they need a timer of their own."""
+
+    def __init__(self) -> None:
+        self.legs: dict[BaseLeg, None] = {}  # a set that keeps its order
+        self.is_running = False  # whether the shared timer is running
+
+    def fire(self) -> None:
+        """Give each leg its own timer.  The shared timer calls this when it fires."""
+        legs = self.legs
+        self.legs = {}
+        self.is_running = False
+        for leg in legs:
+            relies_on_shared_timer = leg._timer is None and leg._next_check_at < inf
+            if relies_on_shared_timer:
+                leg._next_check_at = inf
+                leg.expire_at(leg.deadline)
