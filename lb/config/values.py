@@ -301,6 +301,12 @@ def networks(value: Any) -> tuple[Network, ...]:
     return tuple(map(Network, one_or_more(text)(value)))
 
 
+def is_among(address: str, networks: tuple[Network, ...]) -> bool:
+    """Return whether `address` lies in one of the `networks`."""
+    packed = pack(address) if networks else None
+    return packed is not None and any(packed in network for network in networks)
+
+
 def location(value: Any) -> bytes:
     """Read the URL of a redirect."""
     pattern = r"([!-z|~]|\{host\}|\{target\})+"  # printable, with braces only in these two variables

@@ -13,9 +13,8 @@ from collections import defaultdict
 from math import inf
 
 from ..backend import Backend, IdleConnection
-from ..config.values import Address
+from ..config.values import Address, is_among
 from ..frontend import Frontend
-from ..legs.client_leg import is_among
 from ..wire.heads import CLAIMS, Fields, RequestHead, fields_in, without
 from ..wire.proxy_protocol import Endpoints
 

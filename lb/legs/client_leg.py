@@ -12,8 +12,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from ratelimit.matching.client_address import Network, pack
-
+from ..config.values import is_among
 from ..fast.acceptor import Accepted
 from ..frontend import Port
 from ..wire import client_hello, proxy_protocol
@@ -27,12 +26,6 @@ NOT_PLAIN = (
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 50\r\nConnection: close\r\n\r\n"
     b"400 Bad Request: this port needs TLS; use https://"
 )
-
-
-def is_among(address: str, networks: tuple[Network, ...]) -> bool:
-    """Return whether `address` lies in one of the `networks`."""
-    packed = pack(address) if networks else None
-    return packed is not None and any(packed in network for network in networks)
 
 
 class ClientLeg(Leg):
