@@ -1,6 +1,7 @@
 """An Exchange that passes the fields of a usual head on as one block of lines.  A reader may skip this file."""
 
 from ..l7.exchange import Exchange
+from ..l7.forward import Forward
 from ..wire.heads import Body, Fields, ResponseHead, fields_in
 
 
@@ -18,10 +19,10 @@ class FastExchange(Exchange):
         if head.block is None:
             Exchange._identify(self, request_id)
         else:  # a usual head brings no id, and does not claim who the client is
-            self._request_id = request_id or next(self.frontend.shared.request_ids)
+            self.request_id = request_id or next(self.frontend.shared.request_ids)
             self.client = caller.address
             forwarding_lines = caller.block(head, self.frontend)
-            self.block = b"".join((head.block, forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n"))
+            self.block = b"".join((head.block, forwarding_lines, b"X-Request-Id: ", self.request_id, b"\r\n"))
 
     @property
     def fields(self) -> Fields:
@@ -48,6 +49,12 @@ class FastExchange(Exchange):
         if body is not None:
             self._sent_bytes = len(body)
             self._finish("")
-        # A usual head has a Date and no id, so nothing but `added_response_fields` is left of `_response_fields`.
-        block = b"".join((head.block, b"X-Request-Id: ", self._request_id, b"\r\n"))
+        # A usual head has a Date and no id, so nothing but `added_response_fields` is left of `response_fields`.
+        block = b"".join((head.block, b"X-Request-Id: ", self.request_id, b"\r\n"))
         self._downstream.send_head(head, self.added_response_fields, body, block)
+
+    def adopt(self, forward: Forward, began: float) -> None:
+        """Go on with a request that shortcut.py has begun without an Exchange.  This is called in place of `start`."""
+        self._upstream = forward
+        self._forward = forward
+        self._began = began

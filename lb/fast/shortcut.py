@@ -63,11 +63,12 @@ class Shortcut(Forward):
         """Return the request's Exchange.  The first call makes it."""
         if not self._has_exchange:
             self._has_exchange = True
-            self._exchange = FastExchange(
+            exchange = FastExchange(
                 self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
             )
-            self._exchange.adopt(self, self._arrived)
-            self.downstream = self._exchange
+            exchange.adopt(self, self._arrived)
+            self._exchange = exchange
+            self.downstream = exchange
         return self._exchange
 
     # The usual course

@@ -69,8 +69,8 @@ class TcpClient(ClientLeg):
 class TcpDispatch(Dispatch[Leg]):
     """Finds the backend of one client, and counts as active there for as long as the client is connected.
 
-    The base class has `choose_backend`, which lets the pool choose a backend, and then calls `open` and `connected`.  If `open` fails,
-    it tries another backend.  If none is left, it calls `unavailable`.  Its `settings` are those of the pool.
+    The base class has `choose_backend`, which asks the pool, and then calls `open` and `connected`.  If `open` fails, it
+    tries another backend.  If none is left, it calls `unavailable`.  Its `settings` are those of the pool.
     """
 
     __slots__ = ("_accepted_at", "_backend_leg", "_client")
@@ -105,7 +105,7 @@ class TcpDispatch(Dispatch[Leg]):
         """Join the client's connection and the backend's into a tunnel."""
         assert self.backend is not None
 
-        # Layer 4 sees no responses.  So the connect counts as the backend's answer, and ends its failures in a row.
+        # Layer 4 sees no responses.  So the connect counts as the backend's response, and ends its failures in a row.
         self.answered(now)
         self.backend.ejection.failures = 0
 

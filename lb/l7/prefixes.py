@@ -13,37 +13,21 @@ A `..` in that rest could climb out of the added prefix, so such a path is refus
 from __future__ import annotations
 
 import re
-from dataclasses import replace
-from typing import TYPE_CHECKING
 from urllib.parse import unquote, unquote_to_bytes
 
 from ratelimit.matching.paths import composed
 
 from ..config.listeners import Route
-from ..wire.heads import without
-from .interfaces import Failure
-
-if TYPE_CHECKING:
-    from .exchange import Exchange
 
 SEGMENT = re.compile(rb"/+([^/]*)")
 CLIMBS = re.compile(rb"[/\\]\.\.([/\\;]|$)")
 """Finds `..` in a decoded path as any backend may read it.  Windows takes a backslash for a slash, and Tomcat drops `;`."""
 
 
-def change(exchange: Exchange, route: Route) -> Failure | None:
-    """Change the request that a backend of `route` gets.  Returns why the request is refused, or None."""
-    head = exchange.original_head
-    path, _, _ = head.target.partition(b"?")
-    if CLIMBS.search(unquote_to_bytes(path)):
-        return Failure(400, "a path with .. is not allowed here")
-
-    target, stripped = changed_target(route, head.target)
-    exchange.head = replace(head, target=target)
-    if stripped:  # the backend needs the prefix for its links; a trusted proxy may have stripped one of its own before
-        prefix = (exchange.caller.value_of(head, b"x-forwarded-prefix") or b"") + stripped
-        exchange.fields = (*without(exchange.fields, {b"x-forwarded-prefix"}), (b"X-Forwarded-Prefix", prefix))
-    return None
+def climbs(target: bytes) -> bool:
+    """Return whether a backend may read a `..` in the path of `target`."""
+    path, _, _ = target.partition(b"?")
+    return CLIMBS.search(unquote_to_bytes(path)) is not None
 
 
 def changed_target(route: Route, target: bytes) -> tuple[bytes, bytes]:

@@ -7,7 +7,8 @@ from unittest.mock import Mock
 import h11
 import pytest
 
-from lb.l7.exchange import HOP_DIGITS_MAX, Exchange
+from lb.l7.exchange import Exchange
+from lb.l7.handling import HOP_DIGITS_MAX
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
