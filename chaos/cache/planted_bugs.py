@@ -8,6 +8,7 @@ from chaos.planted import Bug, Change
 from lb.cache import freshness, validation
 from lb.cache.bypass import Bypass
 from lb.cache.caches import key_of
+from lb.cache.collapsing import Waiter, is_worth_waiting
 from lb.cache.delivery import Delivery
 from lb.cache.fetch import Fetch
 from lb.cache.freshness import Freshness
@@ -52,7 +53,7 @@ BUGS = [
         Change(Freshness.serves_while_revalidating, "self.while_revalidating", "self.if_error"),
         verdict="a stale response", needs=under("robust", "reload"), seed=1),
     Bug("waiter-takes-stale", "A request that has waited gets the response even if that must be validated.",
-        Change(CachedRequest.woken, " and entry.freshness.satisfies(self._age(entry), self.demands)", ""),
+        Change(Waiter.on_leader_done, "entry.freshness.satisfies(age, request.directives)", "True"),
         verdict="a stale response", needs=under("validated", "slow"), seed=1),
 
     # Outdated responses
@@ -89,7 +90,7 @@ BUGS = [
         Change(validation.updated, 'b"vary" in new.values', "False"),
         verdict="the private page of", needs=under("session", "reload"), seed=1),
     Bug("waiter-ignores-vary", "A request that has waited gets the variant of the request that led the fetch.",
-        Change(CachedRequest.woken, "not entry.matches(self.scope, self.lines)", "False"),
+        Change(Waiter.on_leader_done, "not entry.matches(request.scope, request.lines)", "False"),
         verdict="another request", needs=under("translated", "purge"), seed=4),
     Bug("fast-path-ignores-vary", "A repeated hit does not compare the fields of the two requests.",
         Change(repeat_hit, " and names.findall(lines) == sample", ""),
@@ -111,13 +112,13 @@ BUGS = [
 
     # Progress
     Bug("waiters-forgotten", "The requests that wait for a private response are never woken.",
-        Change(Fetch._pass_on, "self._wake(None)", "pass"),
+        Change(Fetch._pass_through, "self._wake(None)", "pass"),
         verdict="no progress during a quiet time", needs=under("private", "reload"), seed=1),
     Bug("poll-outlives-client", "A fetch goes on for its waiters, although its response may be its leader's alone.",
         Change(Fetch._check_clients, "self.waiters and self.evidence", "self.waiters"),
         verdict="has outlived its visitor", needs=under("private", "reload"), seed=1),
     Bug("personal-requests-wait", "Requests with cookies wait for each other at a URL of which nothing is known.",
-        Change(CachedRequest._is_worth_waiting, "not self.is_personal() and not fetch.request.is_personal()", "True"),
+        Change(is_worth_waiting, "not request.is_personal() and not fetch.request.is_personal()", "True"),
         verdict="has waited for that of another", needs=under("private", "reload"), seed=1),
     Bug("reader-not-resumed", "A client that was slow once gets nothing more.",
         Change(Delivery.resume, "self._paused = False", "pass"),
@@ -126,7 +127,7 @@ BUGS = [
         Change(Freshness.serves_on_error, "window > 0", "False"),
         verdict="no progress during an outage", needs=under("robust", "kill site"), seed=1),
     Bug("nobody-waits", "Each miss has a fetch of its own.",
-        Change(CachedRequest.start, "self._shared_fetch(varies_by) if may_wait else None", "None"),
+        Change(CachedRequest._on_miss, "shared_fetch(self, varies_by) if may_wait(self) else None", "None"),
         verdict="a crowd has caused", needs=under("long", "reload"), seed=1),
 ]
 # fmt: on

@@ -24,6 +24,15 @@ if TYPE_CHECKING:
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
 
 
+def has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:
+    """Return whether the client has sent a cookie with one of the `beginnings`, such as `sessionid=`."""
+    field = exchange.original_head.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
+    if not field:
+        return False
+    cookies = b";" + field.replace(b",", b";")  # now a semicolon stands before each cookie
+    return any(b";" + beginning in cookies for beginning in beginnings)
+
+
 def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[bytes, bytes]) -> Iterator[bytes]:
     """Yield the URL of an unsafe request, and those that its response names, unless they belong to another origin."""
     yield url_of(authority, target, secure)
@@ -50,7 +59,7 @@ def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[b
 
 
 class Bypass:
-    """The step that passes a response on to `downstream`, uncached.  `cache` is that of the request's route, if it has one."""
+    """The step that passes a response on to `downstream`, uncached.  `cache` is that of the request's route, if any."""
 
     def __init__(self, exchange: Exchange, downstream: Downstream, cache: Cache | None) -> None:
         self._exchange = exchange

@@ -4,9 +4,8 @@
      ├────────── fresh ─────────┼── stale-while-revalidate ──┤               served while it is fetched again
                                 ├── stale-if-error ───────────────────┤      served if the fetch fails
 
-A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  `response_directives_of` reads those of a
-response, and the functions below it get them as the argument `directives`.  To *validate* a stored response is to ask the backend
-whether it is still right.
+A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  Requests and responses
+both have them.  To *validate* a stored response is to ask the backend whether it is still right.
 
 Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
 stores only what a backend offers to it, unless `guess_lifetimes` is set.  Even then it guesses nothing about a request that
@@ -60,7 +59,7 @@ NO_DIRECTIVES = RequestDirectives()
 
 
 def request_directives_of(request: dict[bytes, bytes]) -> RequestDirectives:
-    """Return the demands of a request.  Pragma is read only if there is no Cache-Control (§5.4)."""
+    """Return the directives of a request.  Pragma is read only if there is no Cache-Control (§5.4)."""
     if b"cache-control" not in request:
         pragmas = syntax.directives(request.get(b"pragma", b""))
         return RequestDirectives(max_age=0) if b"no-cache" in pragmas else NO_DIRECTIVES
@@ -143,8 +142,8 @@ def response_directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Direct
 def freshness_of(head: ResponseHead, directives: Directives, date: int, may_guess: bool = True) -> Freshness:
     """Return the lifetime and the stale windows of a response.
 
-    date      the time in its field Date
-    guesses   whether a response that names no lifetime gets a guessed one
+    date        the time in its field Date
+    may_guess   whether a response that names no lifetime gets a guessed one
     """
     lifetime = _explicit_lifetime(directives, date)
     is_heuristic = lifetime is None
@@ -187,7 +186,7 @@ def _guessed_lifetime(head: ResponseHead, date: int) -> float:
 def is_offered(head: ResponseHead, directives: Directives, freshness: Freshness) -> bool:
     """Return whether the backend asks for a response to be cached.  `freshness` must hold no guess.
 
-    A cache that guesses no lifetimes demands this in addition to `may_store`.
+    A cache that guesses no lifetimes requires this in addition to `may_store`.
 
     An explicit lifetime of 0 asks for a validation before each use, but here only with an ETag.  The pages of two users may
     have the same Last-Modified, so a 304 could confirm the wrong user's page.

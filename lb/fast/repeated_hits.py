@@ -1,8 +1,8 @@
 """A fast path for a cache's hits.  A reader may skip this file, since cache/step.py gives the same responses.
 
-A popular response is asked for many times a second, and its head changes only once a second, with its Age.  So step.py notes
-a plain hit in the entry.  Until the age changes, a request that agrees with that one in all fields that the cache reads gets
-the same head.  One regular expression finds those fields.
+A popular response is asked for many times a second, and its head changes only once a second, with its Age.  So the cache
+notes a plain hit in the entry.  Until the age changes, a request that agrees with that one in all fields that the cache reads
+gets the same head.  One regular expression finds those fields.
 """
 
 from __future__ import annotations

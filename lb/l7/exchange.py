@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from ..cache.entrance import use_cache
+from ..cache.step import use_cache
 from ..config.listeners import Handling
 from ..config.pools import Timeouts
 from ..config.values import KeySource

@@ -192,7 +192,7 @@ class BaseLeg(Connection):
     # Only for speed: one timer for all new legs
 
     def use_shared_timer(self, shared_timer: SharedTimer, now: float) -> None:
-        """Let a new leg use the shared timer of `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
+        """Let a new leg use `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
         self._next_check_at = now + SHARED_TIMER_SECONDS  # the shared timer fires by then
         shared_timer.legs[self] = None
         if not shared_timer.is_running:  # the shared timer is not running
