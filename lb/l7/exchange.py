@@ -2,11 +2,13 @@
 
 A request passes through a chain of *steps*, from the client (*downstream*) to a backend (*upstream*):
 
-    client ◀─▶ Exchange ◀───────────────▶ idempotency key ◀─▶ cache ◀─▶ Forward ◀───────────────▶ backend
-               allow and deny,            (if configured)     (if       chooses a backend of the
-               rate limits, route, log                        any)      route's pool, and retries
+    client ◀─▶ Exchange ◀─▶ IdempotentRequest ◀─▶ cache ◀─▶ Forward ◀─▶ backend
 
-The Exchange is the first step.  It takes the request through `start`, `admitted` and `_send_upstream`, and the response
+    Exchange            checks the client's address and the rate limits, and finds the *route*, which names a pool of backends
+    IdempotentRequest   executes a request with an Idempotency-Key only once; this step and the cache are optional
+    Forward             chooses a backend of the pool, sends the request, and retries it on another if that fails
+
+The Exchange takes the request through `start`, `admitted` and `_send_upstream`, and the response
 comes back through `response_head`.  Rate limits come early, so that a refused request costs little.
 
 A *head* is a message without its body, and *fields* are its headers.  A head comes with its `body` if all of that has
@@ -49,26 +51,9 @@ class Exchange:
     """One request and its response.  `downstream` is the client's connection."""
 
     __slots__ = (
-        "_began",
-        "_downstream",
-        "_forward",
-        "_sent_bytes",
-        "_status",
-        "_tunnel_leg",
-        "_upstream",
-        "added_response_fields",
-        "block",
-        "body",
-        "body_bytes_left",
-        "caller",
-        "client",
-        "fields",
-        "frontend",
-        "handling",
-        "head",
-        "original_head",
-        "rate_limit_task",
-        "request_id",
+        "_began", "_downstream", "_forward", "_sent_bytes", "_status", "_tunnel_leg", "_upstream", "added_response_fields",
+        "block", "body", "body_bytes_left", "caller", "client", "fields", "frontend", "handling", "head", "original_head",
+        "rate_limit_task", "request_id",
     )  # fmt: skip
 
     def __init__(
@@ -111,6 +96,7 @@ class Exchange:
         head = self.head
         id_from_client = head.values.get(b"x-request-id")
         self.request_id = id_from_client or request_id or next(self.frontend.shared.request_ids)
+
         # `client` is the address that trusted proxies report, or else the peer's.  `fields` has it in X-Forwarded-For.
         self.client, self.fields = self.caller.forwarding(head, self.frontend)
         if id_from_client is None:
@@ -151,8 +137,8 @@ class Exchange:
             edit_request(self)
             self._send_upstream()
         else:
-            response_head, response_body = own_responses.in_place_of_a_backend(self)
-            self.respond(response_head, response_body)
+            own_head, own_body = own_responses.in_place_of_a_backend(self)
+            self.respond(own_head, own_body)
 
     def _send_upstream(self) -> None:
         """Hand the request to its next step, which usually is a Forward."""
@@ -165,13 +151,10 @@ class Exchange:
         elif self.frontend.caches is not None:
             use_cache(self, self.frontend.caches)
         else:
-            forward = self.new_forward(
-                downstream=self
-            )  # no step is in between, so the response comes straight back here
+            forward = self.new_forward(downstream=self)
             self._upstream = forward
-            now = (
-                self._began if self.rate_limit_task is None else self.frontend.now()
-            )  # only a rate limit can have taken time
+            # Only a rate limit can have taken time, so most requests need not read the clock again.
+            now = self._began if self.rate_limit_task is None else self.frontend.now()
             forward.choose_backend(now)  # which also sends the request
 
     def new_forward(self, downstream: Downstream) -> Forward:
@@ -200,7 +183,7 @@ class Exchange:
         if trailers:
             trailers = allowed_request_trailers(self, trailers)
         if self._upstream is not None:
-            trailers = self.caller.without_forged(trailers)  # without a forged X-Forwarded-For and its like
+            trailers = self.caller.without_forged(trailers)  # such as X-Forwarded-For
             self._upstream.request_end(trailers)
 
     def request_abort(self) -> None:
@@ -268,7 +251,7 @@ class Exchange:
         self.respond(head, body, failure.reason)
 
     def respond(self, head: ResponseHead, body: bytes, error: str = "") -> None:
-        """Send a complete response that does not come directly from a backend.  `error` is the error for the log."""
+        """Send a complete response that does not come directly from a backend.  `error` is for the log."""
         if self.head.method == b"HEAD":
             body = b""
         self._status = head.status
