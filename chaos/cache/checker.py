@@ -1,11 +1,11 @@
-"""The promises of a cache.  Each visit is compared with the site's note of the response that it has got.
+"""The guarantees of a cache.  Each visit is compared with the site's note of the response that it has got.
 
     whole      a response that looks complete has the right bytes
     right      it is for this page and this language
     private    it is nobody's own, or this user's
     fresh      it is no older than the site and the visitor allow, and its Age does not make it younger
     current    it is not older than a write or a purge that had been confirmed before the visit began
-    progress   a visit fails only while something is broken; an orderly stop fails none that had reached the site
+    progress   a visit fails only while something is broken; a graceful shutdown fails none that had reached the site
 
 Age counts whole seconds, so each cache in a row may take a response for up to one second younger than it is.
 """
@@ -29,13 +29,13 @@ class History:
     outages: list[tuple[float, float]] = field(default_factory=list)
     confirmed: list[tuple[float, str, str, int]] = field(default_factory=list)  # a time, a host, a path and its version
     moves: list[tuple[float, str]] = field(default_factory=list)  # from this time on, the route leads to this host
-    stops: list[tuple[float, float]] = field(default_factory=list)  # from an orderly stop to the next start
+    stops: list[tuple[float, float]] = field(default_factory=list)  # from a graceful shutdown to the next start
     drift: float = 0  # the share by which a cache's clocks may run slow
     sleeps: Sequence[tuple[float, float]] = field(default=(), kw_only=True)  # when a machine slept, in order
 
 
 def violations(history: History, site: Site, tiers: int) -> Iterator[str]:
-    """Yield a sentence for each broken promise."""
+    """Yield a sentence for each broken guarantee."""
     disruptions = [*history.outages, *((moment, moment) for moment in site.failed_at)]
     disruptions = [(start, _noticed_by(end, history)) for start, end in disruptions]
     all_stops = [(start, _noticed_by(end, history)) for start, end in history.stops]
@@ -78,7 +78,7 @@ def _of_content(visit: Visit, note: Note) -> Iterator[str]:
         # If the site ends a body by closing, nobody can tell its first recipient that it has broken off.
         may_be_cut = note.page.framing == "close" and note.visit == visit.number
         if visit.body != note.body[7 if visit.status == 206 else 0 :] and not may_be_cut:
-            yield f"a damaged body of {len(visit.body)} bytes, as if it were whole"
+            yield f"a corrupt body of {len(visit.body)} bytes, as if it were whole"
 
 
 def _of_age(visit: Visit, note: Note, tiers: int, is_disrupted: bool, drift: float) -> Iterator[str]:

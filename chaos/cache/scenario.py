@@ -2,7 +2,7 @@
 
     visitors ──▶ cache1 ──▶ cache2 ──▶ ... ──▶ site
 
-site.py has the kinds of pages, clients.py the behaviours of the visitors, and checker.py the promises.
+site.py has the kinds of pages, clients.py the behaviours of the visitors, and checker.py the guarantees.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ class Plan:
     rate: float = 8
     guesses: bool = False  # the caches have guess_lifetimes
     clocks: str = "right"  # how they go wrong during the events: chaos/clocks.py
-    stops: str = "none"  # which caches are stopped in order after the events
+    stops: str = "none"  # which caches are shut down gracefully after the events
 
     @property
     def caches(self) -> list[str]:
@@ -91,7 +91,7 @@ class Run:
         self._visiting: list[asyncio.Task[clients.Visit]] = []
 
     async def run(self) -> None:
-        """Play all events under load.  Raises Violated if a promise was broken."""
+        """Play all events under load.  Raises Violated if a guarantee was broken."""
         load = asyncio.create_task(self._load(fork(self._random)))
         with self._harness.wrong_clocks():
             for event in self._plan.events:

@@ -1,7 +1,7 @@
 """`mini simulate cache`: the scenario of scenario.py on simulated hosts.
 
 The seed draws the number of caches in a row, their size, the kinds of pages, the behaviours of the visitors, the faults,
-how the clocks go wrong, and which caches are stopped in order.
+how the clocks go wrong, and which caches are shut down gracefully.
 """
 
 import asyncio
@@ -122,7 +122,7 @@ def draw_shape(world: World) -> Plan:
 
 
 async def cache_run(world: World, plan: Plan) -> None:
-    """Play one seed.  Raises Violated if a promise was broken."""
+    """Play one seed.  Raises Violated if a guarantee was broken."""
     world.note(f"plan {plan}")
 
     # The network stays quick, since the checker accepts a failure only where the nemesis has caused one.

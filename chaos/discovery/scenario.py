@@ -4,7 +4,7 @@
                       │ reads            │ heartbeats
                       └──▶ the registry ◀┘
 
-A round has one fault, and ends when all backends are listed again.  These promises are checked:
+A round has one fault, and ends when all backends are listed again.  These guarantees are checked:
 
 - A backend that sends heartbeats is never removed.
 - A dead backend is removed when its lease ends, and one that leaves is removed at once, even right after an outage.
@@ -57,7 +57,7 @@ class Plan:
     warm_up_s: float = 0.0  # a backend answers 503 for so long after its start, and the pool then has a check
     drift: float = 0.0  # the balancer's clock may run fast by this share
     clocks: str = "right"  # how the clocks of a simulation go wrong: ../clocks.py
-    stops: str = "none"  # which hosts a simulation stops in order: ../restarts.py
+    stops: str = "none"  # which hosts a simulation shuts down gracefully: ../restarts.py
 
 
 class Harness(Protocol):

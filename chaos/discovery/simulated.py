@@ -106,7 +106,7 @@ class SimulatedHarness(Harness):
 
 
 class SimulatedRun(Run):
-    """A run with wrong clocks beside its faults, and with orderly stops after them."""
+    """A run with wrong clocks beside its faults, and with graceful shutdowns after them."""
 
     _harness: SimulatedHarness
 
@@ -163,7 +163,7 @@ def draw_shape(world: World) -> tuple[Plan, str]:
 
 
 async def discovery_run(world: World, plan: Plan, persistence: str = "none") -> None:
-    """Play one seed.  Raises Violated if a promise was broken."""
+    """Play one seed.  Raises Violated if a guarantee was broken."""
     world.note(f"plan {plan}")
     # The network and the disks stay quick, since the checker accepts a timeout only where the nemesis has caused one.
     drawn = world.network.options

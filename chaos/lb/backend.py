@@ -17,7 +17,7 @@ KEEP_ALIVE_S = 1.5
 """Shorter than the balancer's idle timeout, so that a request can race with the closing of its connection."""
 
 Report = Callable[[str], None]
-"""Takes "seen NUMBER BACKEND" for each head, and "damaged NUMBER BACKEND" for a body that is not the client's."""
+"""Takes "seen NUMBER BACKEND" for each head, and "corrupt NUMBER BACKEND" for a body that is not the client's."""
 
 
 async def serve(name: str, host: str | None, port: int, report: Report) -> None:
@@ -48,7 +48,7 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
     fault = misbehaviour if victim == name else ""
     await asyncio.sleep(0.4 if fault == "slow" else 0.01)
     if await read_body(reader, fields) != content_of(number, int(fields["x-sent"])):
-        report(f"damaged {number} {name}")
+        report(f"corrupt {number} {name}")
     if "x-await-end" in fields:
         await reader.read()
     if fault == "hang_up":

@@ -54,7 +54,7 @@ def violations(calls: Sequence[Call], reports: Iterable[str], faults: Sequence[F
             continue
         if what == "seen":
             seen_by[call.number].append(backend)
-        if what == "damaged":
+        if what == "corrupt":
             title = f"{lab_name(backend)} got a request with a corrupt body."
             yield _anomaly(f"backend {backend} got a corrupt body", call, Severity.WRONG, title)
         outages = (fault for fault in faults if fault.outage)

@@ -60,7 +60,7 @@ class RealHarness(RealNodes[str]):
     def reports(self) -> list[str]:
         # A line counts only with its newline, since the backend may be writing it just now.
         lines = [line for child in self.children.values() for line in child.log.read_text().split("\n")[:-1]]
-        return [line for line in lines if line.startswith(("seen ", "damaged "))]
+        return [line for line in lines if line.startswith(("seen ", "corrupt "))]
 
 
 class RealRun(Run):
