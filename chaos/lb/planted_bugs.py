@@ -52,7 +52,7 @@ BUGS = [
         verdict="failed that should not", needs=under("hang_up"), seed=1),
     Bug("retry-loses-body", "A retry leaves out the part of the body that the first attempt has sent.",
         Change(Forward._continue_body, "if self._kept_body:", "if False:"),
-        verdict="got a corrupt body", needs=under("freeze", large=0.3), seed=6),
+        verdict="got a corrupt body", needs=under("hang_up", large=0.3), seed=13),
     Bug("idempotency-key-freed", "An idempotency key is released although its request may have been executed.",
         Change(Execution.abandon, "self._stop_renewing()", "self._stop_renewing()\nself._loop.create_task(self.fail())"),
         verdict="sent twice", needs=under("hang_up", "keyed"), seed=3),
