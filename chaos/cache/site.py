@@ -48,7 +48,7 @@ KINDS = {
     "careless": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, 86_400, personal_by="cookie"),
     "keyed": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, personal_by="x-name"),
     "session": Kind(
-        {"cache-control": "max-age=2", "vary": "accept-language, cookie"},
+        {"cache-control": "public, max-age=2", "vary": "accept-language, cookie"},  # only Vary keeps the users apart
         2,
         personal_by="cookie",
         vary_of_304="accept-language",
