@@ -316,9 +316,9 @@ PLANTED_BUGS = [
     ("the balancer's windows", Change(Codec.__init__, "2 * STREAMS_MAX * WINDOW_BYTES", "1")),
     (
         "a fetch of the cache",
-        Change(CachedRequest.pause_answer, "self._delivery.pause()", "self._fetch._upstream.pause_answer()"),
+        Change(CachedRequest.pause_response, "self._delivery.pause()", "self.fetch._upstream.pause_response()"),
     ),
-    ("a fetch in HTTP/2", Change(Http2Forward.client, "self.asker.is_shared", "False")),
+    ("a fetch in HTTP/2", Change(Http2Forward.client, "self.downstream.is_shared", "False")),
     ("the queue of a full pool", Change(Queue.wake, "list(self.waiters)", "list(reversed(self.waiters))")),
     ("the retry budget", Change(RetryBudget.spend, "client == self._last_denied", "False")),
     ("the forward proxy's look-ups", Change(ProxyFrontend._look_up, "own_lookups >= LOOKUPS_MAX", "False")),
