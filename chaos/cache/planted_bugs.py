@@ -8,6 +8,7 @@ from chaos.planted import Bug, Change
 from lb.cache import freshness, validation
 from lb.cache.bypass import Bypass
 from lb.cache.caches import key_of
+from lb.cache.collapsing import Waiter, is_worth_waiting
 from lb.cache.delivery import Delivery
 from lb.cache.fetch import Fetch
 from lb.cache.freshness import Freshness
@@ -20,12 +21,12 @@ from simulation.world import Scenario, World
 
 
 def under(
-    kind: str, event: str, *habits: str, tiers: int = 1, size: int | None = None, **more: Any
+    kind: str, event: str, *behaviours: str, tiers: int = 1, size: int | None = None, **more: Any
 ) -> Scenario[object]:
-    """Return the scenario with one kind of page, one event, and visitors who are plain or have one of the `habits`."""
+    """Return the scenario with one kind of page, one event, and visitors who are plain or have one of the `behaviours`."""
 
     async def judge(world: World) -> None:
-        await cache_run(world, Plan(tiers, size, (kind,), ("plain", *habits), (event,), **more))
+        await cache_run(world, Plan(tiers, size, (kind,), ("plain", *behaviours), (event,), **more))
 
     return judge
 
@@ -52,12 +53,12 @@ BUGS = [
         Change(Freshness.serves_while_revalidating, "self.while_revalidating", "self.if_error"),
         verdict="a stale response", needs=under("robust", "reload"), seed=1),
     Bug("waiter-takes-stale", "A request that has waited gets the response even if that must be validated.",
-        Change(CachedRequest.woken, " and entry.freshness.satisfies(self._age(entry), self.demands)", ""),
+        Change(Waiter.on_leader_done, "entry.freshness.satisfies(age, request.directives)", "True"),
         verdict="a stale response", needs=under("validated", "slow"), seed=1),
 
     # Outdated responses
     Bug("write-not-invalidating", "A successful PUT leaves the stored response in place.",
-        Change(Bypass.answer_head, "head.status < 400", "head.status < 204"),
+        Change(Bypass.response_head, "head.status < 400", "head.status < 204"),
         verdict="the outdated version", needs=under("long", "reload", "writes"), seed=1),
     Bug("overtaken-fetch-stored", "A response that was on its way during a write is stored after it.",
         Change(Store.invalidate, "self.fetches.pop(url, None)", "pass"),
@@ -83,13 +84,13 @@ BUGS = [
         Change(credentials_in, "not is_credential(name)", "True"),
         verdict="the private page of", needs=under("careless", "purge", guesses=True), seed=1),
     Bug("guess-unasked", "A page behind an unknown credential gets a guessed lifetime, although no setting asks for that.",
-        Change(freshness.freshness_of, " if guesses else 0.0", ""),
+        Change(freshness.freshness_of, " if may_guess else 0.0", ""),
         verdict="the private page of", needs=under("keyed", "reload"), seed=1),
     Bug("304-shortens-vary", "A 304 that leaves Cookie out of Vary makes one user's page everybody's.",
         Change(validation.updated, 'b"vary" in new.values', "False"),
         verdict="the private page of", needs=under("session", "reload"), seed=1),
     Bug("waiter-ignores-vary", "A request that has waited gets the variant of the request that led the fetch.",
-        Change(CachedRequest.woken, "not entry.matches(self.scope, self.lines)", "False"),
+        Change(Waiter.on_leader_done, "not entry.matches(request.scope, request.lines)", "False"),
         verdict="another request", needs=under("translated", "purge"), seed=4),
     Bug("fast-path-ignores-vary", "A repeated hit does not compare the fields of the two requests.",
         Change(repeat_hit, " and names.findall(lines) == sample", ""),
@@ -97,7 +98,7 @@ BUGS = [
 
     # Bodies and memory
     Bug("broken-body-stored", "A body that has broken off is stored as far as it has come.",
-        Change(Fetch.answer_abort, "self._finish()", "if self.entry:\n    return self.answer_end(())\nself._finish()"),
+        Change(Fetch.response_abort, "self._finish()", "if self.entry:\n    return self.response_end(())\nself._finish()"),
         verdict="as if it were whole", needs=under("strict", "break_off", "writes", framings=("chunks",)), seed=1),
     Bug("unframed-body-stored", "A body that ends with its connection is stored.",
         Change(Fetch._receive, "head.length is not None or head.chunked", "True"),
@@ -106,18 +107,18 @@ BUGS = [
         Change(CachedRequest.request_abort, "self._delivery.close()", "self._delivery.is_open = False"),
         verdict="an idle cache has lost", needs=under("long", "slow", "leaves", "writes"), seed=1),
     Bug("chunks-not-counted", "A body without a length is gathered without being counted.",
-        Change(Fetch.answer_data, "content.length is None and", "False and"),
+        Change(Fetch.response_data, "content.length is None and", "False and"),
         verdict="bytes holds", needs=under("long", "purge", size=12_000, framings=("chunks",)), seed=1),
 
     # Progress
     Bug("waiters-forgotten", "The requests that wait for a private response are never woken.",
-        Change(Fetch._pass_on, "self._wake(None)", "pass"),
+        Change(Fetch._pass_through, "self._wake(None)", "pass"),
         verdict="no progress during a quiet time", needs=under("private", "reload"), seed=1),
     Bug("poll-outlives-client", "A fetch goes on for its waiters, although its response may be its leader's alone.",
         Change(Fetch._check_clients, "self.waiters and self.evidence", "self.waiters"),
         verdict="has outlived its visitor", needs=under("private", "reload"), seed=1),
     Bug("personal-requests-wait", "Requests with cookies wait for each other at a URL of which nothing is known.",
-        Change(CachedRequest._is_worth_waiting, "not self.is_personal() and not fetch.request.is_personal()", "True"),
+        Change(is_worth_waiting, "not request.is_personal() and not fetch.request.is_personal()", "True"),
         verdict="has waited for that of another", needs=under("private", "reload"), seed=1),
     Bug("reader-not-resumed", "A client that was slow once gets nothing more.",
         Change(Delivery.resume, "self._paused = False", "pass"),
@@ -126,7 +127,7 @@ BUGS = [
         Change(Freshness.serves_on_error, "window > 0", "False"),
         verdict="no progress during an outage", needs=under("robust", "kill site"), seed=1),
     Bug("nobody-waits", "Each miss has a fetch of its own.",
-        Change(CachedRequest.start, "self._shared_fetch(varies_by) if may_wait else None", "None"),
+        Change(CachedRequest._on_miss, "shared_fetch(self, varies_by) if may_wait(self) else None", "None"),
         verdict="a crowd has caused", needs=under("long", "reload"), seed=1),
 ]
 # fmt: on

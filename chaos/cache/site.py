@@ -48,7 +48,7 @@ KINDS = {
     "careless": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, 86_400, personal_by="cookie"),
     "keyed": Kind({"last-modified": "Sat, 01 Jan 2000 00:00:00 GMT"}, personal_by="x-name"),
     "session": Kind(
-        {"cache-control": "max-age=2", "vary": "accept-language, cookie"},
+        {"cache-control": "public, max-age=2", "vary": "accept-language, cookie"},  # only Vary keeps the users apart
         2,
         personal_by="cookie",
         vary_of_304="accept-language",
@@ -107,12 +107,12 @@ class Site:
     async def serve(self, wall_ms: Callable[[], int]) -> None:
         """Answer requests until the process ends."""
 
-        async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with closing(writer), suppress(*BROKEN):
                 while await self._answer(*await read_head(reader), writer, wall_ms()):
                     pass
 
-        await (await asyncio.start_server(converse, None, PORT)).serve_forever()
+        await (await asyncio.start_server(handle_connection, None, PORT)).serve_forever()
 
     async def _answer(self, line: list[str], asked: dict[str, str], writer: asyncio.StreamWriter, wall_ms: int) -> bool:
         """Answer one request, and return whether the connection stays open."""

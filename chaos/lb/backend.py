@@ -17,18 +17,18 @@ KEEP_ALIVE_S = 1.5
 """Shorter than the balancer's idle timeout, so that a request can race with the closing of its connection."""
 
 Report = Callable[[str], None]
-"""Takes "seen NUMBER BACKEND" for each head, and "damaged NUMBER BACKEND" for a body that is not the client's."""
+"""Takes "seen NUMBER BACKEND" for each head, and "corrupt NUMBER BACKEND" for a body that is not the client's."""
 
 
 async def serve(name: str, host: str | None, port: int, report: Report) -> None:
     """Answer requests forever."""
 
-    async def converse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer), suppress(*BROKEN):
             while await _respond(name, reader, writer, report):
                 await writer.drain()
 
-    await (await asyncio.start_server(converse, host, port, backlog=4096)).serve_forever()
+    await (await asyncio.start_server(handle_connection, host, port, backlog=4096)).serve_forever()
 
 
 async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, report: Report) -> bool:
@@ -48,7 +48,7 @@ async def _respond(name: str, reader: asyncio.StreamReader, writer: asyncio.Stre
     fault = misbehaviour if victim == name else ""
     await asyncio.sleep(0.4 if fault == "slow" else 0.01)
     if await read_body(reader, fields) != content_of(number, int(fields["x-sent"])):
-        report(f"damaged {number} {name}")
+        report(f"corrupt {number} {name}")
     if "x-await-end" in fields:
         await reader.read()
     if fault == "hang_up":

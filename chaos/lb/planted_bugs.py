@@ -28,12 +28,12 @@ from simulation.world import Scenario, World
 USUAL: dict[str, Any] = {"rounds": 1, "rate": 30}
 
 
-def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
-    """Return the scenario with one fault, with clients of these habits, and with these `fields` in its plan."""
+def under(fault: str, *behaviours: str, **fields: Any) -> Scenario[object]:
+    """Return the scenario with one fault, with clients of these behaviours, and with these `fields` in its plan."""
 
     async def judge(world: World) -> None:
         plan = drawn_plan(world.random("plan"))
-        await lb_run(world, replace(plan, faults=(fault,), habits=habits or ("plain",), **USUAL | fields))
+        await lb_run(world, replace(plan, faults=(fault,), behaviours=behaviours or ("plain",), **USUAL | fields))
 
     return judge
 
@@ -42,7 +42,7 @@ def under(fault: str, *habits: str, **fields: Any) -> Scenario[object]:
 BUGS = [
     # Retries
     Bug("retry-after-first-byte", "A request is retried although the client has got a part of the response.",
-        Change(Forward.answer_head, "self.repeatable = False", "pass"),
+        Change(Forward.response_head, "self.repeatable = False", "pass"),
         verdict="a client got (a corrupt body|malformed bytes)", needs=under("break_off"), seed=1),
     Bug("post-retried", "A POST is retried although a backend may have executed it.",
         Change(is_repeatable, "method in IDEMPOTENT and ", ""),
@@ -52,7 +52,7 @@ BUGS = [
         verdict="failed that should not", needs=under("hang_up"), seed=1),
     Bug("retry-loses-body", "A retry leaves out the part of the body that the first attempt has sent.",
         Change(Forward._continue_body, "if self._kept_body:", "if False:"),
-        verdict="got a corrupt body", needs=under("freeze", large=0.3), seed=6),
+        verdict="got a corrupt body", needs=under("hang_up", large=0.3), seed=13),
     Bug("idempotency-key-freed", "An idempotency key is released although its request may have been executed.",
         Change(Execution.abandon, "self._stop_renewing()", "self._stop_renewing()\nself._loop.create_task(self.fail())"),
         verdict="sent twice", needs=under("hang_up", "keyed"), seed=3),
@@ -71,7 +71,7 @@ BUGS = [
         Change(BackendConnection.give_up, "self._forward = None", "return self._response_read(self._forward, self.now())"),
         verdict="answer to another request", needs=under("slow", "plain", "leaves", large=0), seed=1),
     Bug("no-backpressure", "The balancer reads on from a backend although the client is slow.",
-        Change(BackendConnection.pause_answer, "self.hold(NOT_YET, deaf=True)", "pass"),
+        Change(BackendConnection.pause_response, "self.hold(NO_CONSUMER, deaf=True)", "pass"),
         verdict="one connection buffers", needs=under("slow", "slow_reader"), seed=1),
 
     # Connections to clients

@@ -11,7 +11,7 @@ from typing import Any
 from chaos import timeline
 from chaos.frame import ChaosTest, Note, quiet, wait_until
 from chaos.lb.checker import Fault, lab_name, violations
-from chaos.lb.clients import HABITS
+from chaos.lb.clients import BEHAVIOURS
 from chaos.lb.scenario import TIMEOUT_S, Plan, Report, Run, lb_toml
 from chaos.real import RealNodes, by_name
 from tooling.processes.child import our_program
@@ -60,7 +60,7 @@ class RealHarness(RealNodes[str]):
     def reports(self) -> list[str]:
         # A line counts only with its newline, since the backend may be writing it just now.
         lines = [line for child in self.children.values() for line in child.log.read_text().split("\n")[:-1]]
-        return [line for line in lines if line.startswith(("seen ", "damaged "))]
+        return [line for line in lines if line.startswith(("seen ", "corrupt "))]
 
 
 class RealRun(Run):
@@ -103,14 +103,14 @@ class ShortRun(RealRun):
     async def _kill(self, fault: Fault, watched: str) -> None:
         """Let a backend respond slowly, so that it dies with a request that must be retried, and one that must not."""
         timeline.fault(f"{lab_name(watched)} responds slowly, until it has a GET and a POST in flight")
-        self._clients.trouble = f"{watched} slow"
+        self._clients.backend_fault = f"{watched} slow"
         first = len(self.report.calls)
         await wait_until(
             f"{lab_name(watched)} to get requests",
             lambda: {"GET", "POST"} <= self._in_flight(watched, first),
             TIMEOUT_S,
         )
-        self._clients.trouble = "none"
+        self._clients.backend_fault = "none"
         await super()._kill(fault, watched)
 
     def _in_flight(self, backend: str, first: int) -> set[str]:
@@ -171,6 +171,6 @@ CHAOS_TESTS = by_name(
         "lb-bad-backend",
         "backends flap, dribble, hang up and break responses off: no client takes a broken response for a whole one",
         play,
-        Plan(("flap", "slow_bytes", "hang_up", "break_off", "errors", "kill_all"), 12, rate=150, habits=HABITS),
+        Plan(("flap", "slow_bytes", "hang_up", "break_off", "errors", "kill_all"), 12, rate=150, behaviours=BEHAVIOURS),
     ),
 )

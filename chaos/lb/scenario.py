@@ -57,7 +57,7 @@ class Plan:
     faults: tuple[str, ...]
     rounds: int = 3
     rate: float = 500  # requests a second
-    habits: tuple[str, ...] = ("plain",)
+    behaviours: tuple[str, ...] = ("plain",)
     large: float = 0.01  # the share of large bodies
     algorithms: tuple[str, ...] = ("round_robin",)  # a reload in each round draws one of them
     extras: tuple[str, ...] = ()  # further lines for the HTTP pool
@@ -204,7 +204,7 @@ class Run:
         self._now = asyncio.get_running_loop().time
         self._clients = Clients(harness.http, harness.tcp, Random(random.random()), plan.large)
         self._clients.http2 = plan.http2
-        self._pool = 0 if "L7" in map(layer_of, plan.habits) else 1  # the first pool that has clients
+        self._pool = 0 if "L7" in map(layer_of, plan.behaviours) else 1  # the first pool that has clients
         self._timeout_s = TIMEOUT_S + plan.defaults * DEFAULT_TIMEOUT_S
         self.report = Report(self._clients.calls)
 
@@ -212,7 +212,7 @@ class Run:
         """Play all rounds, and return the report with the violations in it."""
         report = self.report
         plan = self._plan
-        load = asyncio.create_task(self._clients.run(plan.rate, plan.habits))
+        load = asyncio.create_task(self._clients.run(plan.rate, plan.behaviours))
         try:
             try:
                 await self._rounds()
@@ -242,12 +242,12 @@ class Run:
 
         # Begin the fault, and end it.
         if kind in MISBEHAVIOURS:
-            self._clients.trouble = f"{victim} {kind}"
+            self._clients.backend_fault = f"{victim} {kind}"
             recording.fault(kind.replace("_", " "), lab_name(victim))
             timeline.fault(f"{lab_name(victim)}, a primary backend, begins to {BEGINS_TO[kind]}")
             await self._reload_within(2.0)
             await self._demand_progress(fault)
-            self._clients.trouble = "none"
+            self._clients.backend_fault = "none"
             timeline.repair(f"{lab_name(victim)} behaves again")
         elif kind in VISITS:
             await Visitors(harness.http, harness.tcp, harness.status, plan.lag_s, plan.defaults).visit(kind)
@@ -355,7 +355,7 @@ class Run:
 
     async def _demand_progress(self, fault: Fault) -> None:
         """Wait until a request that was begun during `fault` has got its response, at each layer that allows it."""
-        layers = {layer_of(habit) for habit in self._plan.habits if habit != "leaves"}
+        layers = {layer_of(behaviour) for behaviour in self._plan.behaviours if behaviour != "leaves"}
         owed = {layer for layer in layers if self._plan.allows_progress(fault, layer)}
         deadline = self._now() + max(PROGRESS_S, PROGRESS_CALLS / self._plan.rate)
         while True:

@@ -24,6 +24,15 @@ if TYPE_CHECKING:
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
 
 
+def has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:
+    """Return whether the client has sent a cookie with one of the `beginnings`, such as `sessionid=`."""
+    field = exchange.original_head.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
+    if not field:
+        return False
+    cookies = b";" + field.replace(b",", b";")  # now a semicolon stands before each cookie
+    return any(b";" + beginning in cookies for beginning in beginnings)
+
+
 def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[bytes, bytes]) -> Iterator[bytes]:
     """Yield the URL of an unsafe request, and those that its response names, unless they belong to another origin."""
     yield url_of(authority, target, secure)
@@ -50,16 +59,16 @@ def changed_urls(authority: bytes, target: bytes, secure: bool, response: dict[b
 
 
 class Bypass:
-    """The step that passes a response on to `asker`, uncached.  `cache` is that of the request's route, if it has one."""
+    """The step that passes a response on to `downstream`, uncached.  `cache` is that of the request's route, if any."""
 
-    def __init__(self, exchange: Exchange, asker: Downstream, cache: Cache | None) -> None:
+    def __init__(self, exchange: Exchange, downstream: Downstream, cache: Cache | None) -> None:
         self._exchange = exchange
-        self._asker = asker
+        self._downstream = downstream
         self._cache = cache
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""
-        request = self._exchange.asked
+        request = self._exchange.original_head
         caller = self._exchange.caller
         if request.method not in SAFE_METHODS and head.status < 400:
             secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS
@@ -71,25 +80,25 @@ class Bypass:
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
             head = with_fields(head, self._cache.status(outcome))
-        self._asker.answer_head(head, body)
+        self._downstream.response_head(head, body)
 
-    def answer_interim(self, head: ResponseHead) -> None:
-        self._asker.answer_interim(head)
+    def response_interim(self, head: ResponseHead) -> None:
+        self._downstream.response_interim(head)
 
-    def answer_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
-        self._asker.answer_upgrade(head, upstream, timeouts)
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+        self._downstream.response_upgrade(head, upstream, timeouts)
 
-    def answer_data(self, data: bytes) -> None:
-        self._asker.answer_data(data)
+    def response_data(self, data: bytes) -> None:
+        self._downstream.response_data(data)
 
-    def answer_end(self, trailers: Fields) -> None:
-        self._asker.answer_end(trailers)
+    def response_end(self, trailers: Fields) -> None:
+        self._downstream.response_end(trailers)
 
-    def answer_abort(self, failure: Failure) -> None:
-        self._asker.answer_abort(failure)
+    def response_abort(self, failure: Failure) -> None:
+        self._downstream.response_abort(failure)
 
     def pause_request(self) -> None:
-        self._asker.pause_request()
+        self._downstream.pause_request()
 
     def resume_request(self) -> None:
-        self._asker.resume_request()
+        self._downstream.resume_request()

@@ -62,16 +62,16 @@ class Entry:
     head: ResponseHead
     content: Content
     freshness: Freshness
-    asked_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
-    born: float  # when its age was 0, by the steady clock
-    born_wall: float  # the same moment by the wall clock
+    requested_at: float  # when its fetch began, by the steady clock, which counts a laptop's sleep
+    born_at: float  # when its age was 0, by the steady clock
+    born_at_wall: float  # the same moment by the wall clock
     counted: int = 0  # bytes of the store's size that belong to it, without its body
     hit: Hit | None = None
 
     def age(self, now: float, wall: float) -> float:
         """Return the age in seconds.  The wall clock can be set back, and the steady one may miss the pause of a VM."""
-        steady = now - self.born
-        by_wall = wall - self.born_wall
+        steady = now - self.born_at
+        by_wall = wall - self.born_at_wall
         return steady if steady > by_wall else by_wall
 
     def matches(self, scope: Hashable, lines: bytes) -> bool:
@@ -118,7 +118,7 @@ class Store:
         """
         siblings = [each for each in self.entries.get(entry.url, ()) if each.scope == entry.scope]
         replaced = [each for each in siblings if each.varies_by != entry.varies_by or each.variant == entry.variant]
-        if any(each.asked_at > entry.asked_at for each in replaced):
+        if any(each.requested_at > entry.requested_at for each in replaced):
             return
         for each in replaced:
             self.remove(each)
@@ -144,7 +144,7 @@ class Store:
                 del self.entries[entry.url]
             self.used -= entry.counted
             self._entry_bytes -= entry.counted + entry.content.counted
-            self.let_go(entry.content)
+            self.release(entry.content)
 
     def invalidate(self, url: bytes) -> int:
         """Forget all responses for `url`, and return their number.  Those that are on their way are out of date too."""
@@ -178,7 +178,7 @@ class Store:
         content.counted = length
         return True
 
-    def let_go(self, content: Content) -> None:
+    def release(self, content: Content) -> None:
         """Note that one user of a body is done with it."""
         content.users -= 1
         if not content.users:

@@ -1,8 +1,8 @@
 """A fast path for a cache's hits.  A reader may skip this file, since cache/step.py gives the same responses.
 
-A popular response is asked for many times a second, and its head changes only once a second, with its Age.  So step.py notes
-a plain hit in the entry.  Until the age changes, a request that agrees with that one in all fields that the cache reads gets
-the same head.  One regular expression finds those fields.
+A popular response is asked for many times a second, and its head changes only once a second, with its Age.  So the cache
+notes a plain hit in the entry.  Until the age changes, a request that agrees with that one in all fields that the cache reads
+gets the same head.  One regular expression finds those fields.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from serving.clock import uptime_s
 
 from ..cache.caches import Cache, key_of
 from ..cache.store import Entry, Hit
-from ..cache.variants import STEERING, named
+from ..cache.variants import CONTROL_FIELDS, named
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
@@ -24,7 +24,7 @@ SAMPLE_BYTES_MAX = 200
 
 def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None:
     """Note that a GET with these `lines`, and without conditions or directives, has got `head` and a small body."""
-    names = named(*STEERING, *entry.varies_by)
+    names = named(*CONTROL_FIELDS, *entry.varies_by)
     sample = names.findall(lines)
     sample_bytes = sum(len(name) + len(value) for name, value in sample)
     stays_fresh = int(age) + 1 <= entry.freshness.lifetime  # to the end of this second of its age
@@ -34,7 +34,7 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
 
 def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
-    request = exchange.asked
+    request = exchange.original_head
     shared = exchange.frontend.shared
     if request.method != b"GET" or request.length != 0 or request.upgrade:
         return False
@@ -49,6 +49,6 @@ def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
         is_same_second = noted_age <= age < noted_age + 1
         if is_same_second and names.findall(lines) == sample:
             cache.counts["hits"] += 1
-            exchange.answer_head(head, bytes(entry.content.data))
+            exchange.response_head(head, bytes(entry.content.data))
             return True
     return False

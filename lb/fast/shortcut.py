@@ -39,7 +39,7 @@ class Shortcut(Forward):
     __slots__ = ("_arrived", "_body", "_client_side", "_has_exchange", "_head", "_request_id")
 
     def __init__(
-        self, face: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes
+        self, downstream: ClientSide, frontend: Frontend, caller: Caller, head: RequestHead, now: float, body: bytes
     ) -> None:
         # Set what Forward's constructor would.  It cannot be called without an Exchange.
         Dispatch.__init__(self, frontend, frontend.settings.pool or "")
@@ -52,7 +52,7 @@ class Shortcut(Forward):
         self._trailers = None
 
         # Keep what an Exchange would be made of.
-        self._client_side = face
+        self._client_side = downstream
         self._head = head
         self._body = body
         self._arrived = now
@@ -63,11 +63,12 @@ class Shortcut(Forward):
         """Return the request's Exchange.  The first call makes it."""
         if not self._has_exchange:
             self._has_exchange = True
-            self._exchange = FastExchange(
+            exchange = FastExchange(
                 self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
             )
-            self._exchange.adopt(self, self._arrived)
-            self.asker = self._exchange  # a Forward hands the response to its asker
+            exchange.adopt(self, self._arrived)
+            self._exchange = exchange
+            self.downstream = exchange
         return self._exchange
 
     # The usual course
@@ -95,7 +96,7 @@ class Shortcut(Forward):
         lines = (head.block or b"", forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n")
         connection.request_head(self, head, _NO_PARSED_FIELDS, self._body, now, b"".join(lines))
 
-    def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass a whole, usual response to the client.  Any other one, or one that may be retried, needs the Exchange."""
         status = head.status
         backend = self.backend
@@ -106,7 +107,7 @@ class Shortcut(Forward):
             or status in self.settings.retry.status
         ):
             self.exchange()
-            Forward.answer_head(self, head, body, now)
+            Forward.response_head(self, head, body, now)
             return
 
         # End the attempt, as a Forward does.
@@ -135,7 +136,7 @@ class Shortcut(Forward):
     def client_is_reading(self) -> bool:
         return self.exchange().client_is_reading()
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         return True  # the request has arrived whole
 
     def unavailable(self, reason: str) -> None:
@@ -146,9 +147,9 @@ class Shortcut(Forward):
         self.exchange()
         Forward.resume_request(self)
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         self.exchange()
-        Forward.answer_interim(self, head)
+        Forward.response_interim(self, head)
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         self.exchange()

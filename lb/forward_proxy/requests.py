@@ -74,28 +74,28 @@ class ProxyExchange(Exchange):
         head = self.head
         destination = destination_of(self.head.authority)
         if destination is None:
-            self.answer_abort(Failure(400, "the host or the port is malformed"))
+            self.response_abort(Failure(400, "the host or the port is malformed"))
         elif not is_listed(self.frontend.proxy.destinations, destination):
-            self.answer_abort(Failure(403, "this host and port are not among the destinations"))
+            self.response_abort(Failure(403, "this host and port are not among the destinations"))
         elif head.method == b"CONNECT":
             self._upstream = Tunnel(self, self.frontend, destination)
         else:
             self._destination = destination
             self.fields = (*_without_client_fields(head.fields), (b"Via", head.version + b" mini-lb"))
-            self.added += ((b"Via", b"1.1 mini-lb"),)
+            self.added_response_fields += ((b"Via", b"1.1 mini-lb"),)
             super().admitted()
 
-    def forward(self, asker: Downstream) -> Forward:
-        self._forward = ProxyForward(self, asker, self._destination, self._began)
+    def new_forward(self, downstream: Downstream) -> Forward:
+        self._forward = ProxyForward(self, downstream, self._destination, self._began)
         return self._forward
 
     def request_end(self, trailers: Fields) -> None:
         super().request_end(_without_client_fields(trailers))
 
-    def answer_head(self, head: ResponseHead, body: Body | None) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None) -> None:
         if b"proxy-authenticate" in head.values:  # a browser would ask its user for the password of this proxy
             head = replace(head, fields=without(head.fields, {b"proxy-authenticate"}))
-        super().answer_head(head, body)
+        super().response_head(head, body)
 
 
 class ProxyConnection(ClientConnection):
@@ -116,7 +116,7 @@ class ProxyConnection(ClientConnection):
         """Begin a tunnel.  The response to a CONNECT has no Upgrade field, unlike that for a WebSocket."""
         if head is ESTABLISHED:
             self.post(self._encode(head, fields))
-            self.early = self._reader.buffer
+            self.early_input = self._reader.buffer
             self._reader.buffer = b""
             self.join(upstream, timeouts)
         else:

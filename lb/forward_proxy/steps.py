@@ -25,11 +25,11 @@ class ProxyForward(Forward):
     __slots__ = ("_destination",)
     frontend: ProxyFrontend
 
-    def __init__(self, exchange: Exchange, asker: Downstream, destination: Address, began: float) -> None:
-        super().__init__(exchange, asker, POOL, began)
+    def __init__(self, exchange: Exchange, downstream: Downstream, destination: Address, began: float) -> None:
+        super().__init__(exchange, downstream, POOL, began)
         self._destination = destination
 
-    def seek(self, now: float) -> None:
+    def choose_backend(self, now: float) -> None:
         """Begin the one attempt.  There is no backend to choose."""
         self._begin_attempt(self.frontend.backend_for(self._destination), now)
 
@@ -46,7 +46,7 @@ class ProxyForward(Forward):
         except NoConnection as error:
             self._pending = None
             self.release()
-            self.asker.answer_abort(error.failure)
+            self.downstream.response_abort(error.failure)
         else:
             self._pending = None
             connection.follow_name(frontend.addresses_of)
@@ -72,9 +72,9 @@ class Tunnel:
                 destination, lambda: Leg(frontend.shared.upstreams, frontend.now), exchange.client
             )
         except NoConnection as error:
-            exchange.answer_abort(error.failure)
+            exchange.response_abort(error.failure)
         else:
-            exchange.answer_upgrade(ESTABLISHED, leg, frontend.timeouts)
+            exchange.response_upgrade(ESTABLISHED, leg, frontend.timeouts)
 
     def request_abort(self) -> None:
         self._opening.cancel()
@@ -85,7 +85,7 @@ class Tunnel:
     def request_end(self, trailers: Fields) -> None:
         raise AssertionError("a CONNECT request has no body")
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         """Do nothing, since the two legs of a tunnel hold each other back."""
 
-    resume_answer = pause_answer
+    resume_response = pause_response

@@ -40,17 +40,19 @@ class Http2Forward(Forward):
     @property
     def client(self) -> Hashable:
         """The client whose connection this request takes.  A shared fetch of the cache is a client of its own."""
-        if type(self.asker) is Fetch and self.asker.is_shared:
-            return self.asker
+        if type(self.downstream) is Fetch and self.downstream.is_shared:
+            return self.downstream
         return self.caller
 
-    def seek(self, now: float) -> None:
+    def choose_backend(self, now: float) -> None:
         """Choose a backend, unless the request needs a connection of its own."""
         head = self._exchange.head
         if head.upgrade or logs_in_on_connection(head.values):
-            self.asker.answer_abort(Failure(501, "an upgrade or a login of the connection needs a pool without http2"))
+            self.downstream.response_abort(
+                Failure(501, "an upgrade or a login of the connection needs a pool without http2")
+            )
         else:
-            super().seek(now)
+            super().choose_backend(now)
 
     def use(self, backend: Backend, now: float) -> None:
         """Send the request on a connection that its client is using, or on an idle one, or else wait for a new one."""
@@ -90,10 +92,10 @@ class Http2Forward(Forward):
         length = {b"content-length": b"0"}
         return replace(head, fields=(*head.fields, *length.items()), values=head.values | length, length=0)
 
-    def answer_data(self, data: bytes) -> None:
+    def response_data(self, data: bytes) -> None:
         """Pass a piece of the response on.  No further attempt can follow, so no more of the request is kept."""
         self._body_is_kept = False
-        self.asker.answer_data(data)
+        self.downstream.response_data(data)
 
     def attempt_reset(self, code: int) -> None:
         """Fail an attempt whose stream the backend has reset.  Its other streams may be well, so it is not blamed."""
@@ -109,13 +111,13 @@ class Http2Forward(Forward):
 
         now = self.frontend.now()
         self._connection = None
-        self.asker.pause_request()
+        self.downstream.pause_request()
         if all(backend in self.tried for backend in self.pool.tier((), now)):
             self.use(self.backend, now)  # a GOAWAY may only mean that the connection was too old
         else:
             self._left_after_refusal += (self.backend,)
             self.release()
-            self.seek(now)
+            self.choose_backend(now)
 
     def has_attempts_left(self, now: float) -> bool:
         """Return whether another attempt is allowed and possible.  Refused attempts do not count."""

@@ -54,7 +54,7 @@ class TcpClient(ClientLeg):
         self.expire_at(inf)  # the deadline for the handshakes ends here, and the dispatch has timeouts of its own
         route_timeouts = route.timeouts if route else None
         self.dispatch = TcpDispatch(self, route_or_listener.pool, route_timeouts)
-        self.dispatch.seek(self.now())
+        self.dispatch.choose_backend(self.now())
 
     def lost(self, why: Exception | str | None) -> None:
         """Finish the dispatch, since the client's socket has closed.  `why` is None if the client has closed it."""
@@ -69,8 +69,8 @@ class TcpClient(ClientLeg):
 class TcpDispatch(Dispatch[Leg]):
     """Finds the backend of one client, and counts as active there for as long as the client is connected.
 
-    The base class has `seek`, which lets the pool choose a backend, and then calls `open` and `connected`.  If `open` fails,
-    it tries another backend.  If none is left, it calls `unavailable`.  Its `settings` are those of the pool.
+    The base class has `choose_backend`, which asks the pool, and then calls `open` and `connected`.  If `open` fails, it
+    tries another backend.  If none is left, it calls `unavailable`.  Its `settings` are those of the pool.
     """
 
     __slots__ = ("_accepted_at", "_backend_leg", "_client")
@@ -105,7 +105,7 @@ class TcpDispatch(Dispatch[Leg]):
         """Join the client's connection and the backend's into a tunnel."""
         assert self.backend is not None
 
-        # Layer 4 sees no responses.  So the connect counts as the backend's answer, and ends its failures in a row.
+        # Layer 4 sees no responses.  So the connect counts as the backend's response, and ends its failures in a row.
         self.answered(now)
         self.backend.ejection.failures = 0
 
@@ -127,8 +127,8 @@ class TcpDispatch(Dispatch[Leg]):
         """Reset the client's connection, since layer 4 has no way to send an error message."""
         self._client.abort(reason)
 
-    def finish(self, trouble: str) -> None:
-        """Stop counting as active at the backend, and log the connection.  `trouble` is the error that ended it, or ""."""
+    def finish(self, error: str) -> None:
+        """Stop counting as active at the backend, and log the connection.  `error` is the error that ended it, or ""."""
         self.release()
 
         # The access log has the columns of HTTP.  So a connection gets a request line and a status too.
@@ -142,12 +142,12 @@ class TcpDispatch(Dispatch[Leg]):
             bytes_to_client = self._backend_leg.relayed
         self.frontend.shared.log.record(
             client=client_host,
-            asked=request_line,
+            request_line=request_line,
             status=status,
             sent=bytes_to_client,
             began=self._accepted_at,
             tried=self.tried,
-            trouble=trouble,
+            error=error,
         )
 
 

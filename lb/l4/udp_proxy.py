@@ -81,7 +81,7 @@ class UdpListener(asyncio.DatagramProtocol):
         else:
             session = Session(self, source, data)
             self.sessions[source] = session
-            session.seek(frontend.now())
+            session.choose_backend(frontend.now())
 
     def _make_room(self, now: float) -> bool:
         """End the session that has been silent longest if it can be spared, and return whether it has ended."""
@@ -195,7 +195,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self.blame(reason_of(error), self.frontend.now())
             self.end(reason_of(error))
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         """Return False, since many protocols over UDP have no replies."""
         return False
 
@@ -208,7 +208,7 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
         else:
             self.end("")
 
-    def end(self, trouble: str) -> None:
+    def end(self, error: str) -> None:
         """Forget the session and log it.  The client's next datagram begins a new one."""
         del self._listener.sessions[self._source]
         self.release()
@@ -218,12 +218,12 @@ class Session(Dispatch[asyncio.DatagramTransport], asyncio.DatagramProtocol):
             self._upstream.close()
         self.frontend.shared.log.record(
             client=self._client_host,
-            asked=b"UDP %d" % self.frontend.settings.listen.port,
-            status=503 if trouble else 200,
+            request_line=b"UDP %d" % self.frontend.settings.listen.port,
+            status=503 if error else 200,
             sent=self._replied_bytes,
             began=self._started_at,
             tried=self.tried,
-            trouble=trouble,
+            error=error,
         )
 
 

@@ -1,13 +1,13 @@
 """The retry step: one request is sent to one backend after another, until a response begins or nothing more may be tried.
 
-`attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.  In names, an `answer` is a
-response.  The base class (dispatch.py) has these methods, and the `settings` of the pool:
+`attempt_failed` decides whether a failed request is sent again, by the rules in retries.py.
+The base class (dispatch.py) has these methods, and the `settings` of the pool:
 
-    seek       lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
-    dial       calls `open` in the background, and then `connected`
-    answered   notes the backend's response time
-    suspect    counts a failure against the backend, which may eject it from the pool
-    release    ends the attempt, so that it no longer counts as active at its backend
+    choose_backend   lets the pool choose a backend, and calls `use`; if there is none, it calls `unavailable`
+    dial             calls `open` in the background, and then `connected`
+    answered         notes the backend's response time
+    suspect          counts a failure against the backend, which may eject it from the pool
+    release          ends the attempt, so that it no longer counts as active at its backend
 
 One case needs care beyond these rules.  A backend may close an unused connection just when the balancer sends a request
 on it.  That is a race and not a failure, so the request is sent again on a new connection, and nobody is blamed.  But the
@@ -60,7 +60,7 @@ class Carrier(Protocol):
     owner        the only client that may use the connection, or None
     is_crowded   whether too much of the request waits to be sent (backpressure)
     request_*    send the parts of the request; `block` holds header fields that are encoded already
-    *_answer     pause and resume reading the response
+    *_response   pause and resume reading the response
     give_up      abandons the request
     """
 
@@ -73,26 +73,26 @@ class Carrier(Protocol):
     ) -> None: ...
     def request_data(self, data: bytes) -> None: ...
     def request_end(self, trailers: Fields) -> None: ...
-    def pause_answer(self) -> None: ...
-    def resume_answer(self) -> None: ...
+    def pause_response(self) -> None: ...
+    def resume_response(self) -> None: ...
     def give_up(self) -> None: ...
 
 
 class Forward(Dispatch[Carrier]):
     """The attempts of one request.
 
-    asker        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
+    downstream        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
     caller       the peer of the client's connection
     repeatable   whether the request may be sent again after a backend has got it
     sent         whether any backend may have seen it
     """
 
-    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "asker", "caller", "repeatable", "sent")
+    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "caller", "downstream", "repeatable", "sent")
 
-    def __init__(self, exchange: Exchange, asker: Downstream, pool: str, began: float) -> None:
+    def __init__(self, exchange: Exchange, downstream: Downstream, pool: str, began: float) -> None:
         Dispatch.__init__(self, exchange.frontend, pool)
         self._exchange = exchange
-        self.asker = asker
+        self.downstream = downstream
         self.caller = exchange.caller
         self.deadline = began + self.settings.timeouts.total  # for all attempts together
         self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
@@ -170,11 +170,11 @@ class Forward(Dispatch[Carrier]):
         if self._trailers is not None:
             connection.request_end(self._trailers)
         elif not connection.is_crowded:
-            self.asker.resume_request()
+            self.downstream.resume_request()
 
     def unavailable(self, reason: str) -> None:
         status = 504 if self.frontend.now() >= self.deadline else 503
-        self.asker.answer_abort(Failure(status, reason))
+        self.downstream.response_abort(Failure(status, reason))
 
     # Calls from the client's side
 
@@ -197,13 +197,13 @@ class Forward(Dispatch[Carrier]):
             self._connection = None
         self.release()
 
-    def pause_answer(self) -> None:
+    def pause_response(self) -> None:
         if self._connection is not None:
-            self._connection.pause_answer()
+            self._connection.pause_response()
 
-    def resume_answer(self) -> None:
+    def resume_response(self) -> None:
         if self._connection is not None:
-            self._connection.resume_answer()
+            self._connection.resume_response()
 
     # Calls from the backend's connection
 
@@ -213,13 +213,13 @@ class Forward(Dispatch[Carrier]):
 
     def resume_request(self) -> None:
         """Let the client go on with its body, since the backend has caught up."""
-        self.asker.resume_request()
+        self.downstream.resume_request()
 
-    def answer_interim(self, head: ResponseHead) -> None:
+    def response_interim(self, head: ResponseHead) -> None:
         """Pass a response such as 100 Continue on."""
-        self.asker.answer_interim(head)
+        self.downstream.response_interim(head)
 
-    def answer_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
+    def response_head(self, head: ResponseHead, body: Body | None, now: float) -> None:
         """Pass the head of the final response on, unless its status is one to retry."""
         self.answered(now, head.status)
         if body is not None:  # the whole response has come
@@ -227,24 +227,24 @@ class Forward(Dispatch[Carrier]):
         is_status_to_retry = head.status in self.settings.retry.status
         if is_status_to_retry and self._spend_retry(now):
             self.request_abort()
-            self.asker.pause_request()  # the rest of the request's body must wait for the next connection
-            self.seek(now)
+            self.downstream.pause_request()  # the rest of the request's body must wait for the next connection
+            self.choose_backend(now)
         else:
             self.repeatable = False  # what the client has got cannot be taken back
             self._kept_body = b""
-            self.asker.answer_head(head, body)
+            self.downstream.response_head(head, body)
 
-    def answer_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
+    def response_upgrade(self, head: ResponseHead, connection: BackendConnection, now: float) -> None:
         """Hand the connection over for a tunnel, which counts as an active request until it ends."""
         self.answered(now, head.status)
         self._connection = None
-        self.asker.answer_upgrade(head, connection, self.settings.timeouts)
+        self.downstream.response_upgrade(head, connection, self.settings.timeouts)
         self.tunnel_began(connection)
 
-    def answer_end(self, trailers: Fields) -> None:
+    def response_end(self, trailers: Fields) -> None:
         """Pass the end of a streamed response on."""
         self._attempt_succeeded()
-        self.asker.answer_end(trailers)
+        self.downstream.response_end(trailers)
 
     def attempt_failed(self, failure: Failure, fault: Fault) -> None:
         """Decide what follows the loss of the connection: a new connection, another backend, or the failure."""
@@ -252,7 +252,7 @@ class Forward(Dispatch[Carrier]):
         now = self.frontend.now()
         assert backend is not None
         self._connection = None
-        self.asker.pause_request()
+        self.downstream.pause_request()
 
         if fault is Fault.STALE_CONNECTION and self.repeatable:  # perhaps only a race, so the backend is tried again
             self.dial(backend)
@@ -266,11 +266,11 @@ class Forward(Dispatch[Carrier]):
         self.release()
         another_backend_may_help = fault is not Fault.NOT_THE_BACKEND
         if another_backend_may_help and self._spend_retry(now):
-            self.seek(now)
+            self.choose_backend(now)
         else:
-            self.asker.answer_abort(failure)
+            self.downstream.response_abort(failure)
 
-    def is_answer_due(self) -> bool:
+    def is_response_due(self) -> bool:
         """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""
         return self._exchange.body is not None or self._trailers is not None
 

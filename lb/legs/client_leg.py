@@ -12,8 +12,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from ratelimit.matching.client_address import Network, pack
-
+from ..config.values import is_among
 from ..fast.acceptor import Accepted
 from ..frontend import Port
 from ..wire import client_hello, proxy_protocol
@@ -27,12 +26,6 @@ NOT_PLAIN = (
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 50\r\nConnection: close\r\n\r\n"
     b"400 Bad Request: this port needs TLS; use https://"
 )
-
-
-def is_among(address: str, networks: tuple[Network, ...]) -> bool:
-    """Return whether `address` lies in one of the `networks`."""
-    packed = pack(address) if networks else None
-    return packed is not None and any(packed in network for network in networks)
 
 
 class ClientLeg(Leg):
@@ -92,7 +85,7 @@ class ClientLeg(Leg):
 
         now = self.now()
         settings = frontend.settings
-        self.spare_timer(frontend.shared.newcomers, now)
+        self.use_shared_timer(frontend.shared.shared_timer, now)
         self.expire_at(now + settings.head_timeout)
 
         if len(self.connections) > frontend.shared.clients_max:
@@ -224,7 +217,7 @@ class ClientLeg(Leg):
         if self.tls is not None and self.opening and isinstance(why, OSError):
             self._abort_handshake("reset by the client")
         Leg.lost(self, why)
-        self.port.frontend.shared.newcomers.legs.pop(self, None)
+        self.port.frontend.shared.shared_timer.legs.pop(self, None)
         self._step = None  # it refers to this leg, which would then wait for the garbage collector
 
     # Writing

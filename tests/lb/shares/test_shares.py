@@ -23,17 +23,17 @@ BUGS = {
     # a cell, and a bug that it catches
     "quiet_streams http round_robin": Change(BackendConnection.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
     "quiet_streams grpc round_robin": Change(BackendStream.timed_out, "Fault.UNKNOWN", "Fault.BACKEND"),
-    "one_retried http_serial round_robin": Change(Pool.choose, "if seeker.tried:", "if False:"),
+    "one_retried http_serial round_robin": Change(Pool.choose, "if request.tried:", "if False:"),
     "two_retried http round_robin": Change(Algorithm.choose_for_retry, "self.random.randrange(len(candidates))", "1"),
     "one_error_beside_streams http least_response_time": Change(
         least_response_time._correct, "* best_mean", "* backend.times.mean"
     ),
     "failing http least_response_time": Change(least_response_time._correct, "(backend.active + 1)", "backend.active"),
     "slow_in_bursts http least_response_time": Change(
-        least_response_time._correct, "not backend.times.was_asked_lately(now)", "True"
+        least_response_time._correct, "not backend.times.was_used_lately(now)", "True"
     ),
     "slow_in_rare_bursts http peak_ewma": Change(PeakEwma.choose, "not is_burst", "True"),
-    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_answer_due()", "False"),
+    "frozen http_serial peak_ewma": Change(Dispatch._abandon, "self.is_response_due()", "False"),
     "frozen_without_timeouts http peak_ewma": Change(PeakEwma.choose, "backend.unanswered > 0", "False"),
     "weights http two_choices": Change(Algorithm.draw_two, "not self._weights_differ", "True"),
     "slow_start http least_connections": Change(Pool._apply_slow_start, "(key or has_room)", "True"),
