@@ -81,7 +81,7 @@ class Follower:
     def _next_step_ms(self) -> int | None:
         """Return how long it is until the next timer, without the retries that cannot succeed."""
         now_ms = self._broker.clock.now_ms()
-        counts = [(queue.ready, queue.dead_lettered) for queue in self._broker.real_queues()]
+        counts = [(queue.ready_count, queue.dead_lettered) for queue in self._broker.real_queues()]
         if counts != self._counts:
             self._counts = counts
             self._retry_until_ms = now_ms + RETRY_MAX_MS

@@ -87,7 +87,7 @@ def restore_broker(broker: Broker, disk: Disk, folder: DataFolder | None) -> Non
     if folder is not None and folder.had_identity:
         queues = list(broker.all_queues())
         text = "Recovered from the disk: queues %d, messages %d"
-        logger.info(text, len(queues), sum(queue.ready for queue in queues), extra={"event": "recovered"})
+        logger.info(text, len(queues), sum(queue.ready_count for queue in queues), extra={"event": "recovered"})
     for line in [*warnings, *start_warnings(broker)]:
         logger.warning("%s", line)
 

@@ -113,7 +113,7 @@ BUGS = [
         Change(handlers.consume, "prefetch = prefetch or QUORUM_PREFETCH", "prefetch = QUORUM_PREFETCH"),
         verdict="more than its prefetch", needs=under("solo"), seed=3),
     Bug("count-from-replica", "A passive declare is answered by the client's own node, and so overtakes the acks before it.",
-        Change(handlers.declare, 'yield from ask(queue, "count", queue.number)', "(queue.local or queue).ready, 0"),
+        Change(handlers.declare, 'yield from ask(queue, "count", queue.number)', "(queue.local or queue).ready_count, 0"),
         verdict="it came back", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=1),
     Bug("classic-confirm-early", "A home node confirms a message before its message log is durable.",
         Change(Home._answer_publish, "if logged:", "if False:"),

@@ -48,7 +48,7 @@ class Backlog:
             return self.size_bytes
         queues = holders(replica.queues.values())
         size_bytes = sum(queue.memory_bytes for queue in queues)
-        count = sum(queue.ready + queue.unacked for queue in queues)
+        count = sum(queue.ready_count + queue.unacked for queue in queues)
 
         # Measuring the headers visits every message.  So do it only if they decide about the limit, or have grown much.
         is_decisive = size_bytes < limit <= size_bytes + count * self._header_bytes

@@ -183,7 +183,7 @@ class _Survivor:
     def rows(self, proxy: QueueProxy) -> Iterator[_Row]:
         """Yield the messages of a queue in their order, and then the dead letters that were on their way to it."""
         if (queue := self.member.replica.queues.get(proxy.number)) is not None:
-            ready = [queue.take() for _ in range(queue.ready)]  # in the order that their priorities give them
+            ready = [queue.take() for _ in range(queue.ready_count)]  # in the order that their priorities give them
             yield from self._quorum_entries(chain(self._unacked[queue.number], ready), priority=0)
             if queue.held_letters is not None:
                 yield from self._quorum_entries(queue.held_letters.in_memory(), HELD)

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 OF_THE_REPLICA = ("applied", "last_change", "cluster_id", "last_queue")
 OF_THE_QUEUE = (
-    *("used_at", "ready", "ready_bytes", "unacked", "unacked_bytes", "dead_lettered", *OF_A_QUEUE),
+    *("used_at", "ready_count", "ready_bytes", "unacked", "unacked_bytes", "dead_lettered", *OF_A_QUEUE),
     *("_last_position", "may_expire", "expiry_at_ms"),
 )
 OF_A_PROXY = ("name", "number", "home", "durable", "auto_delete")
@@ -320,7 +320,7 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         lines.high.near += next_entries(high_count)
         queue.waiting = lines
     line.returned += next_entries(returned_count)  # a sorted list is a heap
-    line.near += next_entries(queue.ready - high_count - returned_count)
+    line.near += next_entries(queue.ready_count - high_count - returned_count)
 
     # The consumers, and whose turn it is.
     subscribers = queue.subscribers

@@ -76,7 +76,7 @@ class Subscription(Consumer):
         # Pause this client's deliveries if it has had enough for one turn.
         queue = self.queue
         if unsent_bytes > TURN_BYTES or (
-            queue is not None and queue.ready and (unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES)
+            queue is not None and queue.ready_count and (unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES)
         ):
             self.set_paused(True)
             session.throttle()

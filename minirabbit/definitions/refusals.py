@@ -77,5 +77,5 @@ def refuse_deletion(queue: Queue, if_unused: bool, if_empty: bool, vhost: str) -
         )
     if if_unused and queue.consumers:
         raise PreconditionFailed(f"queue '{queue.name}' in vhost '{vhost}' in use")
-    if if_empty and queue.ready:
+    if if_empty and queue.ready_count:
         raise PreconditionFailed(f"queue '{queue.name}' in vhost '{vhost}' not empty")

@@ -105,11 +105,11 @@ def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
     """Fetch one message, if there is one.  Raises Postponed while expired messages are in the way."""
     queue = channel.vhost.queue(channel.session, asked.queue)
     entry = queue.get(asked.no_ack)
-    if entry is None and queue.ready:  # a live message may wait behind them
+    if entry is None and queue.ready_count:  # a live message may wait behind them
         raise Postponed
     if entry is None:
         return BasicGetEmpty()
-    send_got(channel, entry.message, entry, asked.no_ack, queue.ready)
+    send_got(channel, entry.message, entry, asked.no_ack, queue.ready_count)
     return None
 
 

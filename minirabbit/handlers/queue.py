@@ -43,7 +43,7 @@ def declare(channel: Channel, asked: QueueDeclare) -> QueueDeclareOk:
         arguments=asked.arguments,
     )
     channel.last_queue = queue.name
-    return QueueDeclareOk(queue.name, queue.ready, queue.consumer_count)
+    return QueueDeclareOk(queue.name, queue.ready_count, queue.consumer_count)
 
 
 @handles(QueueDelete, last_queue=True)

@@ -59,7 +59,7 @@ def broker_counters(broker: Broker) -> Counters:
     """What `Rates` samples for the broker: TOTALS, CHURN and `views.DEPTHS`, in this order."""
     queues = list(broker.all_queues())
     sums = broker.counts.totals(queues)
-    ready = sum(queue.ready for queue in queues)
+    ready = sum(queue.ready_count for queue in queues)
     unacked = sum(queue.unacked for queue in queues)
     totals = [sums[ours] for ours in TOTALS.values()]
     churn = [sums[ours] for ours in CHURN.values()]

@@ -340,7 +340,7 @@ def delete_policy(call: Call) -> int:
 def vhost_view(call: Call, host: VirtualHost) -> View:
     """A virtual host, with its metadata and the sums over its queues."""
     found = [call.counts_of(queue) for queue in host.queues.values()]
-    ready = sum(each.ready for each in found)
+    ready = sum(each.ready_count for each in found)
     unacked = sum(each.unacked for each in found)
     return {
         "name": host.name,

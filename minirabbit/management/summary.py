@@ -31,7 +31,7 @@ def summary(call: Call) -> View:
 
     # Choose the fullest queues, and show them by name.
     counts = {queue: call.counts_of(queue) for host in hosts for queue in host.queues.values()}
-    fullest = nlargest(limit, counts, key=lambda queue: counts[queue].ready + counts[queue].unacked)
+    fullest = nlargest(limit, counts, key=lambda queue: counts[queue].ready_count + counts[queue].unacked)
     fullest.sort(key=lambda queue: (queue.host.name, queue.name))
 
     exchanges = []
@@ -59,7 +59,7 @@ def summary(call: Call) -> View:
             "exchanges": len(exchanges),
             "bindings": sum(len(bindings) for _, _, bindings in exchanges),
             "queues": len(counts),
-            "ready": sum(each.ready for each in counts.values()),
+            "ready": sum(each.ready_count for each in counts.values()),
             "unacked": sum(each.unacked for each in counts.values()),
             "connections": connections,
             "published": published,
@@ -78,7 +78,7 @@ def _queue(call: Call, queue: Queue, counts: Queue | Tally) -> View:
         "type": queue.kind,
         "node": node_of(call.broker, queue),
         "state": "down" if counts is DOWN else "running",
-        "ready": counts.ready,
+        "ready": counts.ready_count,
         "unacked": counts.unacked,
         "consumers": len(counts.consumers),
         "published": counts.published,

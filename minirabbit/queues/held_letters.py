@@ -99,7 +99,7 @@ class HeldLetters(Queue):
 
         # While the disk refuses writes, forwarded letters would pile up in memory.
         may_go_on = self.store.refusing is None
-        while may_go_on and self.ready > len(failed) and timers.work_left > 0:
+        while may_go_on and self.ready_count > len(failed) and timers.work_left > 0:
             entry = None
             is_done = False
             with isolated("forwarding a held dead letter") if isolate else nullcontext():
@@ -115,18 +115,18 @@ class HeldLetters(Queue):
                 self._pause_ms = RETRY_MIN_MS
             else:
                 # The letter counts against the queue's limits again at once, but returns to the line after the loop.
-                self.ready += 1
+                self.ready_count += 1
                 self.ready_bytes += len(entry.message.body)
                 failed.append(entry)
                 may_go_on = len(failed) < FAILURES_MAX
 
-        if not self.ready:
+        if not self.ready_count:
             self._warned = False
             timers.cancel(self, HeldLetters.forward_soon)
             return
         for entry in failed:
             self.waiting.put_back(entry)
-        has_untried = may_go_on and self.ready > len(failed)
+        has_untried = may_go_on and self.ready_count > len(failed)
         delay_ms = 0 if has_untried else self._pause_ms
         timers.at(self.host.now_ms + delay_ms, self, HeldLetters.forward_soon)
         self._pause_ms = min(2 * self._pause_ms, RETRY_MAX_MS)
@@ -146,7 +146,7 @@ class HeldLetters(Queue):
         keeps = self.source.rules.at_least_once  # a policy may have ended the guarantee
         if keeps:
             self._reached[entry.place] = reached
-        drops_last_letter = not keeps and not self.ready
+        drops_last_letter = not keeps and not self.ready_count
         if obstacle != UNDER_WAY and (not self._warned or drops_last_letter):
             self._warned = True
             fate = "wait" if keeps else "are dropped, because its strategy is no longer at-least-once"

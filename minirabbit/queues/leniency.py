@@ -81,4 +81,4 @@ class Leniency:
     def _is_above(self, share: float) -> bool:
         """Return whether the ready messages exceed this share of a length limit."""
         queue = self._queue
-        return queue.rules.exceeded_by(ceil(queue.ready / share), ceil(queue.ready_bytes / share))
+        return queue.rules.exceeded_by(ceil(queue.ready_count / share), ceil(queue.ready_bytes / share))

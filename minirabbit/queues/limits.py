@@ -39,9 +39,9 @@ altogether: the pile may come from another queue, and may never end."""
 def enforce(queue: Queue, spare: int = 0) -> bool:
     """Drop messages while the queue is too long, or its head has expired.  Return whether all of them are dropped."""
     rules = queue.rules
-    if rules.overflow == DROP_HEAD and rules.exceeded_by(queue.ready, queue.ready_bytes):
+    if rules.overflow == DROP_HEAD and rules.exceeded_by(queue.ready_count, queue.ready_bytes):
         spared = _count_spared(queue)
-        while queue.ready > spared and _is_too_long(queue, spared):
+        while queue.ready_count > spared and _is_too_long(queue, spared):
             if not _drop_head(queue, MAXLEN, spare):
                 return False
     return not queue.may_expire or drop_expired(queue, spare)
@@ -69,7 +69,7 @@ def _is_too_long(queue: Queue, spared: int) -> bool:
     max_bytes = queue.rules.max_bytes
     if spared and max_bytes is not None and size_bytes > max_bytes:
         size_bytes = queue.bytes_without(spared)
-    return queue.rules.exceeded_by(queue.ready - spared, size_bytes)
+    return queue.rules.exceeded_by(queue.ready_count - spared, size_bytes)
 
 
 def drop_expired(queue: Queue, spare: int = 0) -> bool:
@@ -77,7 +77,7 @@ def drop_expired(queue: Queue, spare: int = 0) -> bool:
     now_ms = queue.host.now_ms
     if queue.expiry_at_ms <= now_ms:
         queue.expiry_at_ms = 0  # that timer is due, so none is set for the future
-    while queue.ready:
+    while queue.ready_count:
         expires_at_ms = queue.waiting.first().expires_at_ms
         if not expires_at_ms:
             break
@@ -121,7 +121,7 @@ def on_expiry(queue: Queue) -> None:
 
 def catch_up(queue: Queue) -> None:
     """Enforce the limits although no client asked, as far as this turn allows.  Then let deliveries go on."""
-    if not queue.ready:
+    if not queue.ready_count:
         return
     timers = queue.timers
     now_ms = queue.host.now_ms

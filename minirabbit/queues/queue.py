@@ -59,7 +59,7 @@ class Queue(DeclaredQueue):
     """A classic queue.  It wraps each message in an `Entry`, which has the state of that message in this queue.
 
     waiting      the ready messages themselves, in the order in which they leave
-    ready        the number of ready messages
+    ready_count  the number of ready messages
     unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers.  Its `next` returns the one whose turn it is, or None if none has room
     store        the message log on the disk.  It identifies each message and each queue by a `number`
@@ -73,9 +73,25 @@ class Queue(DeclaredQueue):
     """
 
     __slots__ = (
-        "_last_position", "expiry_at_ms", "far_bytes", "held_letters", "host", "large_headers", "logged_unacked",
-        "may_expire", "paged_unacked", "ready", "ready_bytes", "spared", "store", "subscribers", "timers", "unacked",
-        "unacked_bytes", "used_at", "waiting",
+        "_last_position",
+        "expiry_at_ms",
+        "far_bytes",
+        "held_letters",
+        "host",
+        "large_headers",
+        "logged_unacked",
+        "may_expire",
+        "paged_unacked",
+        "ready_bytes",
+        "ready_count",
+        "spared",
+        "store",
+        "subscribers",
+        "timers",
+        "unacked",
+        "unacked_bytes",
+        "used_at",
+        "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -97,7 +113,7 @@ class Queue(DeclaredQueue):
 
         # The ready messages.  Bytes are always those of the bodies.
         self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
-        self.ready = 0
+        self.ready_count = 0
         self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
 
@@ -130,7 +146,7 @@ class Queue(DeclaredQueue):
                 self._dead_letter(message, MAXLEN)
             return False
 
-        consumer = None if self.ready else self.subscribers.next()  # a new message must not overtake older ones
+        consumer = None if self.ready_count else self.subscribers.next()  # a new message must not overtake older ones
         if consumer is not None and consumer.no_ack:  # no ack will come, so there is nothing to remember
             self.delivered_no_ack += 1
             consumer.deliver(message, False, None)  # not redelivered, and without an entry
@@ -175,7 +191,7 @@ class Queue(DeclaredQueue):
 
     def _append(self, entry: Entry) -> None:
         """Let a message wait behind all others."""
-        self.ready += 1
+        self.ready_count += 1
         self.ready_bytes += len(entry.message.body)
         if entry.expires_at_ms:
             self.may_expire = True
@@ -185,10 +201,10 @@ class Queue(DeclaredQueue):
 
     def deliver_ready(self) -> None:
         """Deliver as long as messages are ready and a consumer has room."""
-        while self.ready:
+        while self.ready_count:
             if self.may_expire:
                 has_dropped_all = limits.drop_expired(self)  # if there are too many, a timer goes on in a later turn
-                if not has_dropped_all or not self.ready:
+                if not has_dropped_all or not self.ready_count:
                     return
             consumer = self.subscribers.next()
             if consumer is None:
@@ -204,9 +220,9 @@ class Queue(DeclaredQueue):
     def take(self) -> Entry:
         """Remove the first ready message, and return it."""
         entry = self.waiting.take()
-        self.ready -= 1
+        self.ready_count -= 1
         self.ready_bytes -= len(entry.message.body)
-        if not self.ready:
+        if not self.ready_count:
             self.may_expire = False
         return entry
 
@@ -237,12 +253,12 @@ class Queue(DeclaredQueue):
     def get(self, no_ack: bool) -> Entry | None:
         """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
 
-        The result is None too if more messages have expired than this turn may drop.  Then `ready` is not 0.
+        The result is None too if more messages have expired than this turn may drop.  Then `ready_count` is not 0.
         """
         self.touch()
         if self.may_expire and not limits.drop_expired(self):
             return None
-        if not self.ready:
+        if not self.ready_count:
             self.get_empty += 1
             return None
         entry = self.take()
@@ -350,7 +366,7 @@ class Queue(DeclaredQueue):
         `lost` is only for the quorum queue, where it helps to decide whether the message goes to the front or to the end.
         """
         self._note_return(entry)
-        self.ready += 1
+        self.ready_count += 1
         self.ready_bytes += len(entry.message.body)
         if entry.expires_at_ms:
             self.may_expire = True
@@ -369,7 +385,7 @@ class Queue(DeclaredQueue):
         """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
         if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
             return True
-        messages = self.ready
+        messages = self.ready_count
         size_bytes = self.ready_bytes
 
         # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
@@ -377,7 +393,7 @@ class Queue(DeclaredQueue):
             messages += 1
             size_bytes += len(message.body)
         if self.held_letters is not None:
-            messages += self.held_letters.ready
+            messages += self.held_letters.ready_count
             size_bytes += self.held_letters.ready_bytes
         return not self.rules.exceeded_by(messages, size_bytes)
 
@@ -404,7 +420,7 @@ class Queue(DeclaredQueue):
 
     def bytes_without(self, spared: int) -> int:
         """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
-        return counted_bytes(self.waiting.all_lines(), self.ready, self.ready_bytes, spared)
+        return counted_bytes(self.waiting.all_lines(), self.ready_count, self.ready_bytes, spared)
 
     def _choose_line(self, priority: int) -> int:
         """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
@@ -429,7 +445,7 @@ class Queue(DeclaredQueue):
         self.subscribers.remove(consumer)
         self.recount_spared(consumer)
         self.deliver_ready()  # another one may have become the single active consumer
-        if self.kind == CLASSIC and self.rules.exceeded_by(self.ready, self.ready_bytes):
+        if self.kind == CLASSIC and self.rules.exceeded_by(self.ready_count, self.ready_bytes):
             limits.enforce(self)  # the messages that were spared for this consumer count again
         if not self.subscribers.consumers:
             self.touch()
@@ -466,9 +482,9 @@ class Queue(DeclaredQueue):
 
     def purge(self) -> int:
         """Forget the ready messages, and return how many there were.  They do not become dead letters."""
-        ready_count = self.ready
+        ready_count = self.ready_count
         log_purge(self, self.waiting.clear())
-        self.ready = 0
+        self.ready_count = 0
         self.ready_bytes = 0
         self.may_expire = False
         return ready_count
@@ -493,10 +509,10 @@ class Queue(DeclaredQueue):
 
     def delete(self) -> int:
         """Forget the messages and cancel the consumers of a queue that is gone.  Return how many messages were ready."""
-        ready_count = self.ready
+        ready_count = self.ready_count
         self.deleted = True
         self.waiting.clear()
-        self.ready = 0
+        self.ready_count = 0
         self.ready_bytes = 0
         self.store.drop_queue(self.number)
 
@@ -520,11 +536,11 @@ class Queue(DeclaredQueue):
         """Take over what the log held for this queue when the server stopped."""
         for priority, numbers in recovered.numbers.items():
             self.waiting.recover(numbers, min(priority, self.max_priority))
-            self.ready += len(numbers)
+            self.ready_count += len(numbers)
         self.ready_bytes = recovered.bytes
         self.far_bytes = recovered.bytes
-        self.persistent_count = self.ready
-        self.may_expire = self.ready > 0  # a message's time to live is unknown until it is read back
+        self.persistent_count = self.ready_count
+        self.may_expire = self.ready_count > 0  # a message's time to live is unknown until it is read back
         limits.catch_up(self)  # drops the messages that have expired meanwhile
 
     def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
@@ -568,6 +584,6 @@ class Queue(DeclaredQueue):
     def memory_bytes(self) -> int:
         """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
         only_in_log = self.waiting.count_far()
-        in_memory = self.ready - only_in_log + self.unacked
+        in_memory = self.ready_count - only_in_log + self.unacked
         body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES

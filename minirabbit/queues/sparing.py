@@ -65,12 +65,12 @@ class SizedLine(Protocol):
     def bytes_behind(self, count: int) -> int: ...
 
 
-def counted_bytes(lines: Iterable[SizedLine], ready: int, ready_bytes: int, spared: int) -> int:
+def counted_bytes(lines: Iterable[SizedLine], ready_count: int, ready_bytes: int, spared: int) -> int:
     """Return the bytes of a queue's ready messages, without `spared` of them."""
     filled = [line for line in lines if line.length]
 
     # Returned messages leave first.  If only some of them are spared, these count at the average size of all returned ones.
-    returned = ready - sum(line.length for line in filled)
+    returned = ready_count - sum(line.length for line in filled)
     if spared <= returned:
         returned_bytes = ready_bytes - sum(line.bytes_behind(0) for line in filled)
         return ready_bytes - returned_bytes * spared // returned

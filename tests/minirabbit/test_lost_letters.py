@@ -100,7 +100,7 @@ def test_a_letter_that_skips_a_cycle_and_reaches_another_queue_is_not_reported(h
         host.bind_queue(None, name, "amq.fanout", "")
     publish(host, "work")
     pass_time(host.broker, 10)
-    assert (drops(caplog), dead.ready) == ([], 1)
+    assert (drops(caplog), dead.ready_count) == ([], 1)
 
 
 def test_a_letter_whose_policy_is_removed_on_its_way_is_reported(host, caplog):
@@ -124,7 +124,7 @@ def test_a_full_target_that_passes_the_letter_on_is_not_reported(host, caplog):
     passes_on = {"x-max-length": 1, "x-overflow": "reject-publish-dlx", "x-dead-letter-routing-key": "last"}
     declare(host, "dead", TO_DEAD | passes_on)
     reject(declare(host, "work", TO_DEAD))
-    assert (drops(caplog), last.ready) == ([], 2)
+    assert (drops(caplog), last.ready_count) == ([], 2)
 
 
 @pytest.mark.parametrize("arguments", [MISSING, TO_DEAD], ids=["no exchange", "full target"])
@@ -203,7 +203,7 @@ def test_each_node_that_has_a_full_target_warns_once_of_the_held_letters(caplog,
     reject_through(client)
     cluster.wait(3000)
     assert letter_warnings(caplog) == [WAITING] * nodes
-    assert [node.queue("work").held_letters.ready for node in cluster] == [3] * 3
+    assert [node.queue("work").held_letters.ready_count for node in cluster] == [3] * 3
 
 
 def test_a_held_letter_that_has_itself_filled_its_target_is_not_reported(caplog):
@@ -214,7 +214,7 @@ def test_a_held_letter_that_has_itself_filled_its_target_is_not_reported(caplog)
     cluster.c.is_muted = True  # so the log does not learn that the target has the letter
     reject_through(client, count=1)
     cluster.wait(2000)
-    assert (cluster.c.queue("work").held_letters.ready, cluster.c.queue("dead").ready) == (1, 1)
+    assert (cluster.c.queue("work").held_letters.ready_count, cluster.c.queue("dead").ready_count) == (1, 1)
     assert letter_warnings(caplog) == []
 
 

@@ -20,10 +20,10 @@ def test_an_operator_policy_limits_a_queue_until_it_is_deleted():
     for _ in range(5):
         publish(host, "q")
     limit(broker, {"max-length": 2})
-    assert queue.ready == 2
+    assert queue.ready_count == 2
     broker.delete_parameter(OPERATOR_POLICY, "/", "limits")
     publish(host, "q")
-    assert queue.ready == 3
+    assert queue.ready_count == 3
 
 
 @pytest.mark.parametrize(("argument", "policy", "operator"), [(1, 2, 3), (3, 1, 2), (2, 3, 1)])
@@ -90,4 +90,4 @@ async def test_a_stored_policy_that_had_no_effect_drops_messages_only_with_the_f
             async with live_server(dir=str(tmp_path)):
                 pass
     async with live_server(dir=str(tmp_path), accept_data_loss=True) as live:
-        assert live.broker.virtual_hosts["/"].queues["jobs"].ready == 2
+        assert live.broker.virtual_hosts["/"].queues["jobs"].ready_count == 2

@@ -115,7 +115,7 @@ async def test_a_change_over_amqp_is_refused_until_the_disk_takes_it(disk, chang
 def declared_and_ready(live):
     """Return all stored definitions, and the number of ready messages in each queue."""
     queues = live.broker.virtual_hosts["/"].queues
-    return list(live.broker.definitions.everything()), {name: queue.ready for name, queue in queues.items()}
+    return list(live.broker.definitions.everything()), {name: queue.ready_count for name, queue in queues.items()}
 
 
 async def prepared_client(live):

@@ -54,7 +54,7 @@ def test_consumers_stop_when_the_right_to_read_their_queue_is_taken_away():
     text = "ACCESS_REFUSED - access to queue 'secret' in vhost '/' refused for user 'guest'"
     assert client.received() == [ChannelClose(403, text, 60, 20), (2, ChannelClose(403, text, 60, 20))]
     queues = broker.virtual_hosts["/"].queues
-    assert (queues["secret"].ready, len(queues["public"].consumers)) == (1, 1)
+    assert (queues["secret"].ready_count, len(queues["public"].consumers)) == (1, 1)
 
     broker.delete_permission("guest", "/")
     assert not queues["public"].consumers

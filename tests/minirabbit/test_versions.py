@@ -144,6 +144,6 @@ def test_a_snapshot_has_the_version_the_two_priorities_and_a_yielding_consumer()
         replica.restore(snapshot)
         (queue,) = replica.queues.values()
         assert (replica.broker.version.name, queue.subscribers.is_yielding) == ("4.2", True)
-        assert b"".join(queue.take().message.body for _ in range(queue.ready)) == b"91590"
+        assert b"".join(queue.take().message.body for _ in range(queue.ready_count)) == b"91590"
 
     on_three_nodes(scenario, "--rabbitmq_version 4.2")

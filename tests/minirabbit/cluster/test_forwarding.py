@@ -148,7 +148,7 @@ def test_a_publisher_waits_while_the_outbox_is_full_and_loses_nothing(cluster, c
     assert client.call(m.TxCommit() if in_a_transaction else m.BasicQos()) == []
     cluster.c.is_frozen = False
     cluster.c.turn()
-    assert cluster.c.queue("q").ready == 2
+    assert cluster.c.queue("q").ready_count == 2
     hold_up(cluster, False)
     assert (client.received(), client.drain("q")) == ([m.TxCommitOk() if in_a_transaction else m.BasicQosOk()], bodies)
 

@@ -179,6 +179,6 @@ def test_a_home_reads_back_only_a_part_of_many_rejected_deliveries_in_one_turn(c
     cluster.wait(2000)
     home.is_frozen = False
     home.turn()
-    assert 0 < home.queue("dead").ready < 150
+    assert 0 < home.queue("dead").ready_count < 150
     cluster.wait(2000)
-    assert home.queue("dead").ready == 300
+    assert home.queue("dead").ready_count == 300

@@ -26,7 +26,7 @@ def reject(client, *bodies):
 
 
 def held(cluster):
-    return [node.queue("source").held_letters.ready for node in cluster]
+    return [node.queue("source").held_letters.ready_count for node in cluster]
 
 
 @pytest.mark.parametrize(
@@ -40,7 +40,7 @@ def test_each_kind_of_target_gets_each_dead_letter_once(cluster, source):
     client = cluster.b.client()
     reject(client, b"1", b"2")
     cluster.wait(2000)
-    assert [node.queue("quorum").ready for node in cluster] == [2] * 3
+    assert [node.queue("quorum").ready_count for node in cluster] == [2] * 3
     assert [client.drain(name) for name in targets] == [[b"1", b"2"]] * 3
 
 
@@ -83,10 +83,10 @@ def test_a_letter_is_held_and_not_offered_again_until_the_log_knows_that_its_tar
     c.is_muted, c.proposed = True, []
     reject(client, b"x")
     cluster.wait(2000)
-    assert (held(cluster), c.queue("target").ready, commands_of(c.proposed[0])[0][2:]) == ([1] * 3, 1, (1, 1, 2))
+    assert (held(cluster), c.queue("target").ready_count, commands_of(c.proposed[0])[0][2:]) == ([1] * 3, 1, (1, 1, 2))
     c.is_muted = False
     cluster.wait(1000)
-    assert (held(cluster), c.queue("target").ready) == ([0] * 3, 1)
+    assert (held(cluster), c.queue("target").ready_count) == ([0] * 3, 1)
 
 
 def test_a_letter_is_offered_again_if_a_pause_has_lost_the_report_that_its_target_has_it(cluster):
@@ -98,7 +98,7 @@ def test_a_letter_is_offered_again_if_a_pause_has_lost_the_report_that_its_targe
     c.is_muted = False
     c.member.pause("of a test")
     cluster.wait(1000)
-    assert (held(cluster), c.queue("target").ready) == ([0] * 3, 2)
+    assert (held(cluster), c.queue("target").ready_count) == ([0] * 3, 2)
 
 
 def test_a_letter_is_held_while_the_home_of_its_target_is_away(cluster):

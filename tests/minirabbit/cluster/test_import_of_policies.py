@@ -41,12 +41,12 @@ def queue():
 def test_only_the_strongest_policy_is_applied_and_only_once(queue, load, document):
     queue.host.apply_policies = passes = Mock(wraps=queue.host.apply_policies)
     load(queue.host.broker, document)
-    assert (queue.ready, passes.call_count) == (15, 1)
+    assert (queue.ready_count, passes.call_count) == (15, 1)
 
 
 def test_an_import_in_an_older_log_drops_the_same_messages_again(queue):
     in_pieces(queue.host.broker, {"policies": POLICIES[-2:]}, "import")
-    assert queue.ready == 5
+    assert queue.ready_count == 5
 
 
 @pytest.mark.parametrize("load", [import_definitions, in_pieces, at_a_join])

@@ -76,7 +76,7 @@ def test_an_upgraded_member_no_longer_counts_as_older(cluster):
 
 
 def test_the_overlapping_policies_of_a_join_take_effect_together(cluster, orders):
-    assert (restart_with(cluster.b, OVERLAPPING), orders.ready) == (["join_batch"], 3)
+    assert (restart_with(cluster.b, OVERLAPPING), orders.ready_count) == (["join_batch"], 3)
 
 
 def pause(node):

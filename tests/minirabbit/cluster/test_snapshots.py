@@ -40,7 +40,7 @@ def entry_state(entry):
 
 def queue_state(queue):
     counts = "published delivered delivered_no_ack redelivered acked got got_no_ack get_empty dead_lettered"
-    names = "name used_at ready ready_bytes unacked unacked_bytes _last_position may_expire expiry_at_ms"
+    names = "name used_at ready_count ready_bytes unacked unacked_bytes _last_position may_expire expiry_at_ms"
     held = queue.held_letters
     return {
         **fields(queue, f"{counts} {names}"),

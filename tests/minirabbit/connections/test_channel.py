@@ -48,7 +48,7 @@ def client():
 
 def counts(client):
     queue = client.broker.virtual_hosts["/"].queues["q"]
-    return queue.ready, queue.unacked
+    return queue.ready_count, queue.unacked
 
 
 def test_messages_are_delivered_in_order_and_numbered(client):

@@ -83,7 +83,7 @@ def test_a_stop_finishes_the_acknowledgements(client):
     client.session.close(320, "shutdown")
     assert queue.unacked == COUNT
     client.broker.finish_work()
-    assert (queue.unacked, queue.ready) == (0, 1)
+    assert (queue.unacked, queue.ready_count) == (0, 1)
 
 
 def test_postponed_publishes_keep_their_order_and_are_counted_once(client):
@@ -119,4 +119,4 @@ def test_an_exclusive_queue_outlives_its_connection_until_a_large_nack_has_made_
     owner.send(BasicNack(0, True, False))
     ENDS[end](owner.session)
     turns_until_idle(client.broker)
-    assert (queues["dead"].ready, "own" in queues) == (len(BODIES), False)
+    assert (queues["dead"].ready_count, "own" in queues) == (len(BODIES), False)

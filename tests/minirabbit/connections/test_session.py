@@ -275,7 +275,7 @@ def test_an_ack_during_a_commit_is_refused_and_its_delivery_is_requeued(multiple
     client.publish(b"1", "q", delivery_mode=2)
     (close,) = client.call(TxCommit(), BasicAck(1, multiple))
     jobs = client.broker.virtual_hosts["/"].queues["jobs"]
-    assert (close.reply_code, jobs.ready, jobs.unacked) == (504, 1, 0)
+    assert (close.reply_code, jobs.ready_count, jobs.unacked) == (504, 1, 0)
 
 
 def test_when_the_disk_is_full_publishers_are_told():

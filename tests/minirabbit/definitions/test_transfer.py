@@ -65,7 +65,7 @@ def test_an_operator_policy_limits_the_queues_of_its_document():
     assert import_definitions(broker, document) == []
     for _ in range(5):
         publish(broker.virtual_hosts["/"], "q")
-    assert broker.virtual_hosts["/"].queues["q"].ready == 2
+    assert broker.virtual_hosts["/"].queues["q"].ready_count == 2
 
 
 def test_the_parameter_of_a_plugin_is_kept_and_named():

@@ -126,7 +126,7 @@ def test_direct_replies_need_no_right_to_read(client):
 def test_an_impersonator_may_publish_with_the_name_of_another_user(client):
     client.broker.put_user("guest", "guest", tags=["impersonator"])
     assert client.publish(b"hello", "q", user_id="ann") == []
-    assert client.broker.virtual_hosts["/"].queues["q"].ready == 1
+    assert client.broker.virtual_hosts["/"].queues["q"].ready_count == 1
 
 
 def test_direct_replies_need_no_queue(client):

@@ -41,7 +41,7 @@ def client():
 
 
 def ready(client):
-    return client.broker.virtual_hosts["/"].queues["q"].ready
+    return client.broker.virtual_hosts["/"].queues["q"].ready_count
 
 
 def test_an_exchange_hands_messages_to_another_until_it_is_unbound(client):

@@ -140,7 +140,7 @@ def test_waking_a_consumer_that_left_gives_it_nothing(host):
     queue.remove_consumer(client)
     client.ack("a")
     queue.wake(client)
-    assert (client.seen, queue.ready) == (["a"], 1)
+    assert (client.seen, queue.ready_count) == (["a"], 1)
 
 
 class TestASingleActiveConsumer:

@@ -48,7 +48,7 @@ def test_letters_wait_for_room_in_their_target(host, caplog):
     work = declare(host, "work", SAFE | TO_DEAD)
     declare(host, "dead", ONLY_ONE)
     reject(work, b"1", b"22", b"333")
-    assert (work.ready, work.held_letters.ready, work.held_letters.ready_bytes) == (0, 2, 5)
+    assert (work.ready_count, work.held_letters.ready_count, work.held_letters.ready_bytes) == (0, 2, 5)
     assert caplog.text.count("Dead letters of queue 'work' in vhost '/' wait: queue 'dead' is full") == 1
     assert (collect(host, "dead"), host.store.held, len(host.timers)) == ([b"1", b"22", b"333"], {}, 0)
 
@@ -59,7 +59,7 @@ def test_letters_wait_for_their_exchange_and_for_a_route_and_die_only_once(host)
     pass_time(host.broker, 10)
     host.declare_exchange("late")
     declare(host, "dead")
-    assert (collect(host, "dead"), work.held_letters.ready) == ([], 1)
+    assert (collect(host, "dead"), work.held_letters.ready_count) == ([], 1)
     host.bind_queue(None, "dead", "late", "work")
     pass_time(host.broker, 1000)
     letter = take(host, "dead")
@@ -77,7 +77,7 @@ def test_a_routing_key_that_no_delivery_can_carry_counts_as_no_route(host, caplo
     assert collect(host, "dead") == [b"fits"]
     assert caplog.text.count("its dead-letter routing key has more than 255 bytes") == 1
     if strategy:
-        assert host.queues["too long"].held_letters.ready == 1
+        assert host.queues["too long"].held_letters.ready_count == 1
 
 
 def test_a_target_that_has_a_letter_does_not_get_it_again(host):
@@ -102,7 +102,7 @@ def test_a_letter_without_a_route_does_not_delay_the_next(host):
 def test_held_letters_count_against_the_limit_and_go_only_with_their_queue(host):
     work = declare(host, "work", SAFE | TO_DEAD | {"x-max-length": 2})
     reject(work, b"1", b"2")
-    assert (publish(host, "work"), work.purge(), work.held_letters.ready) == ((["work"], False), 0, 2)
+    assert (publish(host, "work"), work.purge(), work.held_letters.ready_count) == ((["work"], False), 0, 2)
     host.delete_queue(None, "work")
     assert (host.store.held, len(host.timers)) == ({}, 0)
 
@@ -110,7 +110,7 @@ def test_held_letters_count_against_the_limit_and_go_only_with_their_queue(host)
 def test_a_letter_can_return_to_its_own_full_queue(host):
     work = declare(host, "work", SAFE | ONLY_ONE | {"x-dead-letter-exchange": ""})
     reject(work, b"1")
-    assert (work.ready, work.held_letters.ready) == (1, 0)
+    assert (work.ready_count, work.held_letters.ready_count) == (1, 0)
 
 
 def test_a_policy_can_redirect_held_letters_or_end_the_guarantee(host, caplog):
@@ -154,7 +154,7 @@ async def test_held_letters_survive_a_crash_and_reach_no_consumer_of_their_queue
 
     host = broker_on(disk).virtual_hosts["/"]
     work = host.queues["work"]
-    assert (work.ready, work.ready_bytes, work.held_letters.ready_bytes) == (1, 5, 10_005)
+    assert (work.ready_count, work.ready_bytes, work.held_letters.ready_bytes) == (1, 5, 10_005)
     declare(host, "dead")
     pass_time(host.broker, 1000)
     disk.crash()

@@ -61,7 +61,7 @@ def test_basic_get_with_a_single_active_consumer_is_served(kind, warnings, caplo
 def test_a_queue_that_was_full_warns_if_it_accepts_above_80_percent(version, limit, sent, left, warnings, caplog):
     queue = new_queue(version=version, overflow="reject-publish", **{limit: 10})
     publish(queue, *"x" * sent)
-    while queue.ready > left:
+    while queue.ready_count > left:
         queue.get(no_ack=True)
     assert (publish(queue, "y"), caplog.text.count(PUBLISH_REFUSED)) == ([True], warnings)
 

@@ -18,18 +18,18 @@ class TestTimeToLive:
         queue = host.queue(dead_letter_exchange="dead", **of_queue)
         publish(queue, "a", **of_message)
         host.pass_time(99)
-        before = queue.ready
+        before = queue.ready_count
         host.pass_time(1)
-        assert (before, queue.ready, host.dead_letters) == (1, 0, [("jobs", "a", "expired")])
+        assert (before, queue.ready_count, host.dead_letters) == (1, 0, [("jobs", "a", "expired")])
 
     def test_the_shorter_ttl_of_queue_and_message_counts(self, host):
         queue = host.queue(message_ttl=100)
         publish(queue, "a", expiration="30")
         publish(queue, "b", expiration="3000")
         host.pass_time(30)
-        before = queue.ready
+        before = queue.ready_count
         host.pass_time(70)
-        assert (before, queue.ready) == (1, 0)
+        assert (before, queue.ready_count) == (1, 0)
 
     def test_an_expired_message_behind_a_living_one_is_counted_but_never_delivered(self, host):
         queue = host.queue()
@@ -37,7 +37,7 @@ class TestTimeToLive:
         publish(queue, "dies", expiration="10")
         publish(queue, "stays")
         host.pass_time(500)
-        assert (queue.ready, drain(queue)) == (3, ["lives", "stays"])
+        assert (queue.ready_count, drain(queue)) == (3, ["lives", "stays"])
 
     def test_with_a_ttl_of_zero_a_message_is_delivered_at_once_or_never(self, host):
         queue, client = host.queue(message_ttl=0), Client(prefetch=1)
@@ -45,7 +45,7 @@ class TestTimeToLive:
         queue.add_consumer(client)
         publish(queue, "b", "c")
         client.ack()
-        assert (client.seen, queue.ready) == (["b"], 0)
+        assert (client.seen, queue.ready_count) == (["b"], 0)
 
     def test_time_goes_on_while_a_consumer_holds_the_message(self, host):
         queue, client = host.queue(message_ttl=100, dead_letter_exchange="dead"), Client(prefetch=1)
@@ -62,14 +62,14 @@ class TestTimeToLive:
         publish(queue, "b", expiration="200")
         queue.get(no_ack=True)
         host.pass_time(200)
-        assert queue.ready == 0
+        assert queue.ready_count == 0
 
     def test_a_message_also_expires_if_the_clock_begins_at_zero(self, host):
         host.now_ms = 0
         queue = host.queue(message_ttl=0)
         publish(queue, "a")
         host.pass_time(1)
-        assert queue.ready == 0
+        assert queue.ready_count == 0
 
 
 class TestLength:
@@ -87,7 +87,7 @@ class TestLength:
         queue, client = host.queue(max_length=1), Client(prefetch=2)
         queue.add_consumer(client)
         publish(queue, "a", "b", "c")
-        assert (client.seen, queue.ready) == (["a", "b"], 1)
+        assert (client.seen, queue.ready_count) == (["a", "b"], 1)
 
     def test_a_full_queue_can_reject_what_comes(self, host):
         queue = host.queue(max_length=1, overflow="reject-publish", dead_letter_exchange="dead")
@@ -102,7 +102,7 @@ class TestLength:
         queue.add_consumer(client)
         publish(queue, "a", "b")
         client.nack("a")
-        assert (client.seen, queue.ready) == (["a", "b"], 0)
+        assert (client.seen, queue.ready_count) == (["a", "b"], 0)
 
     def test_a_quorum_queue_delivers_returned_messages_before_its_limit_drops_any(self, host):
         queue = host.queue(durable=True, queue_type="quorum", max_length=1)
@@ -204,7 +204,7 @@ class TestPolicies:
         queue.use_policy({"message-ttl": 10})
         publish(queue, "new")
         host.pass_time(20)
-        assert (queue.ready, drain(queue)) == (2, ["old"])
+        assert (queue.ready_count, drain(queue)) == (2, ["old"])
 
     def test_the_queue_expiry_of_a_new_policy_starts_at_once(self, host):
         queue = host.queue()

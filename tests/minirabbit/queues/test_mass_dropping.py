@@ -34,9 +34,9 @@ def test_a_lower_limit_takes_effect_in_several_turns(names):
     _, _, dead = backlog(broker, names)
     broker.put_policy(Policy("/", "p", "^work", {"max-length": 1}))
     broker.end_turn()
-    assert 0 < dead.ready < MOST
+    assert 0 < dead.ready_count < MOST
     pass_time(broker, 100)
-    assert dead.ready == COUNT - len(names)
+    assert dead.ready_count == COUNT - len(names)
 
 
 def test_a_consumer_gets_no_expired_message_and_then_the_one_behind_them():
@@ -48,9 +48,9 @@ def test_a_consumer_gets_no_expired_message_and_then_the_one_behind_them():
     assert work.get(no_ack=True) is None
     work.add_consumer(consumer := Client())
     publish(host, "work", b"later")  # it must not overtake the waiting messages
-    assert (consumer.seen, work.ready > COUNT - 2 * MOST) == ([], True)
+    assert (consumer.seen, work.ready_count > COUNT - 2 * MOST) == ([], True)
     pass_time(broker, 100)
-    assert (consumer.seen, dead.ready) == (["fresh", "later"], COUNT)
+    assert (consumer.seen, dead.ready_count) == (["fresh", "later"], COUNT)
 
 
 def test_other_queues_keep_their_limits_meanwhile():
@@ -60,7 +60,7 @@ def test_other_queues_keep_their_limits_meanwhile():
     broker.put_policy(Policy("/", "p", "^work", {"max-length": 1}))
     for number in range(5000):
         publish(host, "short", b"%d" % number)
-    assert (short.ready, take(host, "short").body) == (1, b"4999")
+    assert (short.ready_count, take(host, "short").body) == (1, b"4999")
 
 
 def test_transient_dead_letters_do_not_fill_the_memory():
@@ -68,7 +68,7 @@ def test_transient_dead_letters_do_not_fill_the_memory():
     broker.alarms.memory_limit = TURN_WORK
     _, _, dead = backlog(broker, expiration="5")
     pass_time(broker, 100)
-    assert (dead.ready, broker.memory_bytes() < TURN_WORK) == (COUNT, True)
+    assert (dead.ready_count, broker.memory_bytes() < TURN_WORK) == (COUNT, True)
 
 
 @pytest.mark.heavy
@@ -76,11 +76,11 @@ async def test_a_start_after_the_time_to_live_is_bounded_and_may_be_interrupted(
     disk = SimulatedDisk(Random(1), DiskOptions())
     backlog(broker_on(disk), expiration="5", delivery_mode=2)
     disk.crash()
-    assert 0 < broker_on(disk, after_ms=10).virtual_hosts["/"].queues["dead"].ready < MOST
+    assert 0 < broker_on(disk, after_ms=10).virtual_hosts["/"].queues["dead"].ready_count < MOST
     disk.crash()
     broker = broker_on(disk, after_ms=10)
     pass_time(broker, 100)
-    assert [queue.ready for queue in broker.all_queues()] == [COUNT, 0]
+    assert [queue.ready_count for queue in broker.all_queues()] == [COUNT, 0]
 
 
 def test_basic_get_waits_for_the_live_message_behind_expired_ones():
@@ -90,7 +90,7 @@ def test_basic_get_waits_for_the_live_message_behind_expired_ones():
     broker.clock.ms += 10
     client = Connection(broker)
     assert client.call(*[BasicGet(queue="work", no_ack=True)] * 2) == []
-    assert 0 < dead.ready <= MOST
+    assert 0 < dead.ready_count <= MOST
     broker.finish_work()
     (_, body), empty = client.received()
-    assert (body, empty, dead.ready, work.get_empty) == (b"fresh", BasicGetEmpty(), COUNT, 1)
+    assert (body, empty, dead.ready_count, work.get_empty) == (b"fresh", BasicGetEmpty(), COUNT, 1)

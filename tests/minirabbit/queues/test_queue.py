@@ -24,7 +24,7 @@ def test_a_message_goes_straight_to_a_consumer_that_waits(host):
     queue, client = host.queue(), Client(no_ack=True)
     queue.add_consumer(client)
     publish(queue, "a")
-    assert (client.seen, queue.ready, queue.unacked) == (["a"], 0, 0)
+    assert (client.seen, queue.ready_count, queue.unacked) == (["a"], 0, 0)
 
 
 def test_a_new_consumer_gets_the_waiting_messages_before_newer_ones(host):
@@ -39,7 +39,7 @@ def test_deliveries_count_as_unacknowledged_until_the_ack(host):
     queue, client = host.queue(), Client()
     queue.add_consumer(client)
     publish(queue, "a", "bcd")
-    before = (queue.ready, queue.unacked, queue.unacked_bytes)
+    before = (queue.ready_count, queue.unacked, queue.unacked_bytes)
     client.ack("a")
     assert (before, queue.unacked, queue.unacked_bytes) == ((0, 2, 4), 1, 3)
 
@@ -78,7 +78,7 @@ def test_a_rejected_message_becomes_a_dead_letter_and_an_acknowledged_one_does_n
     publish(queue, "a", "b")
     client.ack("a")
     client.reject("b")
-    assert (host.dead_letters, queue.ready, queue.unacked) == ([("jobs", "b", "rejected")], 0, 0)
+    assert (host.dead_letters, queue.ready_count, queue.unacked) == ([("jobs", "b", "rejected")], 0, 0)
 
 
 def test_purge_leaves_what_is_unacknowledged(host):
@@ -87,7 +87,7 @@ def test_purge_leaves_what_is_unacknowledged(host):
     publish(queue, "a", "b", "c")
     purged = queue.purge()
     client.nack("a")
-    assert (purged, client.seen, queue.ready) == (2, ["a", "a*"], 0)
+    assert (purged, client.seen, queue.ready_count) == (2, ["a", "a*"], 0)
 
 
 def test_a_deleted_queue_cancels_its_consumers_and_forgets_late_answers(host):
@@ -99,7 +99,7 @@ def test_a_deleted_queue_cancels_its_consumers_and_forgets_late_answers(host):
     client.ack("a")
     client.reject("b")
     client.nack("c")
-    assert (client.was_cancelled, queue.ready, queue.unacked, host.store.held) == (True, 0, 0, {})
+    assert (client.was_cancelled, queue.ready_count, queue.unacked, host.store.held) == (True, 0, 0, {})
     assert host.dead_letters == []
 
 

@@ -211,7 +211,7 @@ class QueueMachine(RuleBasedStateMachine):
             else:
                 self.queue.acknowledge(entry)
 
-    @precondition(lambda self: self.queue.ready)
+    @precondition(lambda self: self.queue.ready_count)
     @rule(no_ack=st.sampled_from([False, False, True]), times=st.integers(1, 6))
     def get_some(self, no_ack: bool, times: int) -> None:
         for _ in range(times):
@@ -258,7 +258,7 @@ class QueueMachine(RuleBasedStateMachine):
         for _ in range(count):
             self.queue.page_out()
 
-    @precondition(lambda self: self.queue.ready > 12)
+    @precondition(lambda self: self.queue.ready_count > 12)
     @rule()
     def purge(self) -> None:
         assert self.queue.purge() == len(self.model.waiting)
@@ -269,7 +269,7 @@ class QueueMachine(RuleBasedStateMachine):
     @invariant()
     def both_hold_the_same_messages(self) -> None:
         queue, model = self.queue, self.model
-        found = (queue.ready, queue.ready_bytes, queue.unacked, queue.unacked_bytes)
+        found = (queue.ready_count, queue.ready_bytes, queue.unacked, queue.unacked_bytes)
         assert found == (len(model.waiting), sum(map(len, model.waiting)), len(model.held), sum(map(len, model.held)))
 
     @invariant()
@@ -285,7 +285,7 @@ class QueueMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_message_waits_while_a_consumer_has_room(self) -> None:
-        assert not self.queue.ready or all(consumer.is_full for consumer in self.consumers)
+        assert not self.queue.ready_count or all(consumer.is_full for consumer in self.consumers)
 
     @invariant()
     def the_log_holds_what_must_survive_and_nothing_that_is_gone(self) -> None:

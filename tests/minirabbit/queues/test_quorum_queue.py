@@ -62,7 +62,7 @@ def test_minus_one_is_no_limit(host):
     publish(queue, "a")
     for _ in range(30):
         queue.requeue([queue.get(no_ack=False)])
-    assert queue.ready == 1
+    assert queue.ready_count == 1
 
 
 def test_with_a_limit_returned_messages_come_first_in_the_order_of_their_return(host):
@@ -101,7 +101,7 @@ def test_a_consumer_without_a_prefetch_limit_holds_at_most_2000_deliveries(host,
     queue = quorum(host)
     queue.add_consumer(Client(**options))
     publish(queue, *"x" * 2001)
-    assert queue.ready == left
+    assert queue.ready_count == left
 
 
 def test_a_common_limit_of_the_channel_is_refused(host):

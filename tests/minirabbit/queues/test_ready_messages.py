@@ -103,7 +103,7 @@ def test_paged_out_messages_expire_too(host):
     queue = host.queue(durable=True, message_ttl=100)
     publish(queue, *bodies(20), persistent=True)
     host.pass_time(100)
-    assert (queue.ready, host.store.held) == (0, {})
+    assert (queue.ready_count, host.store.held) == (0, {})
 
 
 def test_each_priority_has_a_long_line_of_its_own(host):
@@ -151,7 +151,7 @@ class TestAfterARestart:
         old = host.queue(durable=True)
         publish(old, *bodies(20), persistent=True)
         queue = self.restart(host, old)
-        assert (queue.ready, queue.ready_bytes, drain(queue)) == (20, 60, bodies(20))
+        assert (queue.ready_count, queue.ready_bytes, drain(queue)) == (20, 60, bodies(20))
 
     def test_after_a_crash_each_may_have_been_delivered(self, host):
         old = host.queue(durable=True)
@@ -174,9 +174,9 @@ class TestAfterARestart:
         publish(old, "b", persistent=True)
         host.now_ms += 50
         queue = self.restart(host, old)
-        before = queue.ready
+        before = queue.ready_count
         host.pass_time(50)
-        assert (before, queue.ready) == (1, 0)
+        assert (before, queue.ready_count) == (1, 0)
 
 
 def test_a_message_that_nobody_has_to_keep_is_never_written(host):
@@ -212,12 +212,12 @@ def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, 
         queue = host.queue(durable=True, **arguments)
         for body in bodies(random.randrange(20)):
             publish(queue, body, persistent=True, priority=random.choice([0, 1, 9]))
-        delivered = [queue.get(no_ack=False) for _ in range(random.randint(0, queue.ready // 2))]
+        delivered = [queue.get(no_ack=False) for _ in range(random.randint(0, queue.ready_count // 2))]
         queue.requeue(random.sample(delivered, random.randint(0, len(delivered))))
         for _ in range(random.randrange(20)):
             queue.page_out()
 
-        ready = queue.ready
+        ready = queue.ready_count
         first_few = [entry.message.body.decode() + "*" * entry.redelivered for entry in queue.waiting.first_few(5)]
         drained = drain(queue)
         assert (first_few, len(drained), queue.far_bytes) == (drained[:5], ready, 0), seed

@@ -78,7 +78,7 @@ def test_a_classic_queue_spares_nothing_for_a_closing_consumer():
     queue.add_consumer(closing)
     closing.begin_to_close()
     publish(queue, *"abc")
-    assert queue.ready == 1
+    assert queue.ready_count == 1
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -111,7 +111,7 @@ def test_a_publish_into_a_full_queue_visits_no_consumer(kind):
     publish(queue, *"abcdefg")
     with patch.object(type(queue), "spared_for") as visit:
         publish(queue, "h")
-    assert (queue.ready, visit.call_count) == (1, 0)
+    assert (queue.ready_count, visit.call_count) == (1, 0)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -139,5 +139,5 @@ def test_the_running_totals_equal_a_new_count_also_while_messages_are_paged_out(
                 publish(queue, str(number).zfill(sizes[-1]), persistent=True)
         spared = sum(map(queue.spared_for, queue.consumers))
         assert limits._count_spared(queue) == spared
-        if 0 < spared < queue.ready:
-            assert queue.bytes_without(spared) == sum(sizes[spared - queue.ready :]) <= 100
+        if 0 < spared < queue.ready_count:
+            assert queue.bytes_without(spared) == sum(sizes[spared - queue.ready_count :]) <= 100

@@ -80,7 +80,7 @@ def test_the_message_of_a_blocked_publisher_does_not_keep_the_alarm_on():
     broker.look_at_alarms(LIMIT, None)  # the server looked while most of the message had arrived
     client.publish(bytes(LIMIT), "q")
     assert client.session.blocked
-    assert (look(broker), host.queues["q"].ready) == (False, 1)
+    assert (look(broker), host.queues["q"].ready_count) == (False, 1)
 
 
 # -- unacknowledged messages --------------------------------------------------------------------------------------------
@@ -120,7 +120,7 @@ async def test_deliveries_leave_memory_and_an_ack_reads_nothing(disk):
     client.call(BasicAck(0, multiple=True))
     assert (broker.memory_bytes(), broker.store.read_bytes, host.queues["q"].persistent_count) == (0, 0, 0)
     broker.store.close()
-    assert broker_on(disk).virtual_hosts["/"].queues["q"].ready == 0
+    assert broker_on(disk).virtual_hosts["/"].queues["q"].ready_count == 0
 
 
 async def test_deliveries_leave_memory_in_several_turns_even_if_the_disk_is_low(disk, monkeypatch):
@@ -159,7 +159,7 @@ async def test_a_paged_out_delivery_becomes_a_whole_dead_letter(disk, arguments,
     broker.store.close()
     host = broker_on(disk).virtual_hosts["/"]
     letters = drained(host, "dead")
-    assert ([letter.body for letter in letters], host.queues["q"].ready) == (BODIES, 0)
+    assert ([letter.body for letter in letters], host.queues["q"].ready_count) == (BODIES, 0)
     assert {properties_of(letter.header).headers["trace"] for letter in letters} == {"t" * 500}
 
 
@@ -186,7 +186,7 @@ async def test_a_rejected_delivery_that_cannot_be_read_is_requeued(disk, monkeyp
 
     monkeypatch.setattr(broker.store, "read", fail_once)
     [(again, body)] = client.call(BasicReject(3, requeue=False))
-    assert (again.redelivered, body, failures, host.queues["dead"].ready) == (True, BODIES[2], [errno.EIO], 0)
+    assert (again.redelivered, body, failures, host.queues["dead"].ready_count) == (True, BODIES[2], [errno.EIO], 0)
 
 
 async def test_a_purge_keeps_paged_out_deliveries_in_their_order(disk):
