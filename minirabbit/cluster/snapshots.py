@@ -164,7 +164,7 @@ def _number_of(consumer: Any) -> int:
 
 def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: list[Entry]) -> tuple[Any, ...]:
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
-    line = queue.waiting
+    line = queue.ready
     subscribers = queue.subscribers
     extras: dict[str, Any] = {}  # what only RabbitMQ 4.2 has
     if subscribers.is_yielding:
@@ -309,7 +309,7 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         return [_entry(queue, row) for row in islice(rows, count)]
 
     # The messages: the high ones, the returned ones, and all others.
-    line = cast(Line, queue.waiting)
+    line = cast(Line, queue.ready)
     high_count = 0
     if "high" in extras:
         turn, normal_taken, comes_after = extras["high"]
@@ -318,7 +318,7 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         lines.normal_taken = normal_taken
         lines.comes_after = deque(comes_after)
         lines.high.near += next_entries(high_count)
-        queue.waiting = lines
+        queue.ready = lines
     line.returned += next_entries(returned_count)  # a sorted list is a heap
     line.near += next_entries(queue.ready_count - high_count - returned_count)
 

@@ -125,7 +125,7 @@ class HeldLetters(Queue):
             timers.cancel(self, HeldLetters.forward_soon)
             return
         for entry in failed:
-            self.waiting.put_back(entry)
+            self.ready.put_back(entry)
         has_untried = may_go_on and self.ready_count > len(failed)
         delay_ms = 0 if has_untried else self._pause_ms
         timers.at(self.host.now_ms + delay_ms, self, HeldLetters.forward_soon)

@@ -78,7 +78,7 @@ def drop_expired(queue: Queue, spare: int = 0) -> bool:
     if queue.expiry_at_ms <= now_ms:
         queue.expiry_at_ms = 0  # that timer is due, so none is set for the future
     while queue.ready_count:
-        expires_at_ms = queue.waiting.first().expires_at_ms
+        expires_at_ms = queue.ready.first().expires_at_ms
         if not expires_at_ms:
             break
         if expires_at_ms > now_ms:

@@ -58,7 +58,7 @@ NUMBER_BYTES = 8
 class Queue(DeclaredQueue):
     """A classic queue.  It wraps each message in an `Entry`, which has the state of that message in this queue.
 
-    waiting      the ready messages themselves, in the order in which they leave
+    ready        the ready messages themselves, in the order in which they leave
     ready_count  the number of ready messages
     unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers.  Its `next` returns the one whose turn it is, or None if none has room
@@ -112,7 +112,7 @@ class Queue(DeclaredQueue):
         self.large_headers = host.large_headers
 
         # The ready messages.  Bytes are always those of the bodies.
-        self.waiting: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
+        self.ready: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
         self.ready_count = 0
         self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
@@ -195,7 +195,7 @@ class Queue(DeclaredQueue):
         self.ready_bytes += len(entry.message.body)
         if entry.expires_at_ms:
             self.may_expire = True
-        self.waiting.add(entry)
+        self.ready.add(entry)
 
     # -- it is delivered ----------------------------------------------------------------------------------------------
 
@@ -219,7 +219,7 @@ class Queue(DeclaredQueue):
 
     def take(self) -> Entry:
         """Remove the first ready message, and return it."""
-        entry = self.waiting.take()
+        entry = self.ready.take()
         self.ready_count -= 1
         self.ready_bytes -= len(entry.message.body)
         if not self.ready_count:
@@ -370,7 +370,7 @@ class Queue(DeclaredQueue):
         self.ready_bytes += len(entry.message.body)
         if entry.expires_at_ms:
             self.may_expire = True
-        self.waiting.put_back(entry)
+        self.ready.put_back(entry)
 
     def _note_return(self, entry: Entry) -> None:
         """Mark a message as redelivered, and count its failed delivery in `deliveries`.  The log records that too."""
@@ -420,7 +420,7 @@ class Queue(DeclaredQueue):
 
     def bytes_without(self, spared: int) -> int:
         """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
-        return counted_bytes(self.waiting.all_lines(), self.ready_count, self.ready_bytes, spared)
+        return counted_bytes(self.ready.all_lines(), self.ready_count, self.ready_bytes, spared)
 
     def _choose_line(self, priority: int) -> int:
         """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
@@ -483,7 +483,7 @@ class Queue(DeclaredQueue):
     def purge(self) -> int:
         """Forget the ready messages, and return how many there were.  They do not become dead letters."""
         ready_count = self.ready_count
-        log_purge(self, self.waiting.clear())
+        log_purge(self, self.ready.clear())
         self.ready_count = 0
         self.ready_bytes = 0
         self.may_expire = False
@@ -511,7 +511,7 @@ class Queue(DeclaredQueue):
         """Forget the messages and cancel the consumers of a queue that is gone.  Return how many messages were ready."""
         ready_count = self.ready_count
         self.deleted = True
-        self.waiting.clear()
+        self.ready.clear()
         self.ready_count = 0
         self.ready_bytes = 0
         self.store.drop_queue(self.number)
@@ -535,7 +535,7 @@ class Queue(DeclaredQueue):
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for this queue when the server stopped."""
         for priority, numbers in recovered.numbers.items():
-            self.waiting.recover(numbers, min(priority, self.max_priority))
+            self.ready.recover(numbers, min(priority, self.max_priority))
             self.ready_count += len(numbers)
         self.ready_bytes = recovered.bytes
         self.far_bytes = recovered.bytes
@@ -559,7 +559,7 @@ class Queue(DeclaredQueue):
 
     def page_out(self) -> Message | None:
         """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
-        return self.waiting.page_out()
+        return self.ready.page_out()
 
     def _drop_paged_out(self, entry: Entry, reason: str) -> None:
         """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
@@ -572,18 +572,18 @@ class Queue(DeclaredQueue):
 
     def in_memory(self) -> Iterator[Entry]:
         """Return the entries of the ready messages that are in memory."""
-        return self.waiting.in_memory()
+        return self.ready.in_memory()
 
     @property
     def head(self) -> Message | None:
         """The ready message that leaves next, if it is in memory."""
-        entry = self.waiting.peek()
+        entry = self.ready.peek()
         return None if entry is None else entry.message
 
     @property
     def memory_bytes(self) -> int:
         """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
-        only_in_log = self.waiting.count_far()
+        only_in_log = self.ready.count_far()
         in_memory = self.ready_count - only_in_log + self.unacked
         body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES

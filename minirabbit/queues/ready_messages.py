@@ -291,7 +291,7 @@ class Line:
         """
         if self._sizes is None:
             queue = self._queue
-            far_size = queue.far_bytes // max(1, queue.waiting.count_far())
+            far_size = queue.far_bytes // max(1, queue.ready.count_far())
             near_sizes = (len(entry.message.body) for entry in self.near)
             self._sizes = Sizes(chain(near_sizes, repeat(far_size, self.far.count)))
         return self._sizes.of_last(self.length - count)

@@ -45,27 +45,27 @@ class Record:
 class Model:
     """The queue as one would explain it on a blackboard."""
 
-    waiting: dict[str, Record] = field(default_factory=dict)
+    ready: dict[str, Record] = field(default_factory=dict)
     held: dict[str, Record] = field(default_factory=dict)
     dead: list[tuple[str, str]] = field(default_factory=list)
     max_length: int | None = None
     rejects: bool = False
 
     def first(self) -> Record:
-        return min(self.waiting.values(), key=lambda record: record.key)
+        return min(self.ready.values(), key=lambda record: record.key)
 
     def drop_expired(self, now_ms: int) -> None:
-        while self.waiting and (expires := self.first().expires_at_ms) is not None and expires <= now_ms:
+        while self.ready and (expires := self.first().expires_at_ms) is not None and expires <= now_ms:
             self.die("expired")
 
     def tidy(self, now_ms: int) -> None:
-        while self.max_length is not None and not self.rejects and len(self.waiting) > self.max_length:
+        while self.max_length is not None and not self.rejects and len(self.ready) > self.max_length:
             self.die("maxlen")
         self.drop_expired(now_ms)
 
     def die(self, reason: str) -> None:
         body = self.first().body
-        del self.waiting[body]
+        del self.ready[body]
         self.dead.append((body, reason))
 
 
@@ -122,7 +122,7 @@ class QueueMachine(RuleBasedStateMachine):
             self.model.drop_expired(self.host.now_ms)
         self.last = self.model.first()
         assert (body, redelivered) == (self.last.body, self.last.redelivered)
-        del self.model.waiting[body]
+        del self.model.ready[body]
 
     def key_of_new(self, priority: int) -> tuple[int, ...]:
         return (-priority, self.count)
@@ -131,7 +131,7 @@ class QueueMachine(RuleBasedStateMachine):
         """A delivery goes back to its old place."""
         record = self.model.held.pop(body)
         record.redelivered = True
-        self.model.waiting[body] = record
+        self.model.ready[body] = record
 
     def requeue(self, in_the_queue: Callable[[], None]) -> None:
         """The length limit drops messages before the returned ones are delivered again."""
@@ -151,11 +151,11 @@ class QueueMachine(RuleBasedStateMachine):
         for _ in range(times):
             self.count += 1
             model, now_ms, body = self.model, self.host.now_ms, f"m{self.count}"
-            full = model.rejects and model.max_length is not None and len(model.waiting) >= model.max_length
+            full = model.rejects and model.max_length is not None and len(model.ready) >= model.max_length
             if not full:
                 level = min(priority, self.queue.max_priority)
                 expires = None if expiration is None else now_ms + expiration
-                model.waiting[body] = Record(body, self.key_of_new(level), level, expires, persistent)
+                model.ready[body] = Record(body, self.key_of_new(level), level, expires, persistent)
             text = None if expiration is None else str(expiration)
             mode = 2 if persistent else None
             trace = "t" * (self.count % 200)  # some headers are large, and some only with a delivery count
@@ -221,7 +221,7 @@ class QueueMachine(RuleBasedStateMachine):
         entry = self.queue.get(no_ack)
         self.model.drop_expired(self.host.now_ms)
         if entry is None:
-            assert not self.model.waiting
+            assert not self.model.ready
             return
         body = entry.message.body.decode()
         self.leaves(body, entry.redelivered)
@@ -261,8 +261,8 @@ class QueueMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.queue.ready_count > 12)
     @rule()
     def purge(self) -> None:
-        assert self.queue.purge() == len(self.model.waiting)
-        self.model.waiting.clear()
+        assert self.queue.purge() == len(self.model.ready)
+        self.model.ready.clear()
 
     # -- what is always true ------------------------------------------------------------------------------------------
 
@@ -270,7 +270,7 @@ class QueueMachine(RuleBasedStateMachine):
     def both_hold_the_same_messages(self) -> None:
         queue, model = self.queue, self.model
         found = (queue.ready_count, queue.ready_bytes, queue.unacked, queue.unacked_bytes)
-        assert found == (len(model.waiting), sum(map(len, model.waiting)), len(model.held), sum(map(len, model.held)))
+        assert found == (len(model.ready), sum(map(len, model.ready)), len(model.held), sum(map(len, model.held)))
 
     @invariant()
     def the_large_headers_in_memory_are_counted(self) -> None:
@@ -290,7 +290,7 @@ class QueueMachine(RuleBasedStateMachine):
     @invariant()
     def the_log_holds_what_must_survive_and_nothing_that_is_gone(self) -> None:
         logged = {message.body.decode() for message, _, _ in self.host.store.held.values()}
-        alive = self.model.waiting | self.model.held
+        alive = self.model.ready | self.model.held
         assert {body for body, record in alive.items() if record.persistent} <= logged <= alive.keys()
 
 
@@ -307,9 +307,9 @@ class RestartedQueueMachine(QueueMachine):
                 recovered.bytes += len(message.body)
         self.host.store.held = {key: kept for key, kept in self.host.store.held.items() if kept[0].persistent}
         self.host.store.doubtful_below = self.host.store.last_number + 1
-        alive = self.model.waiting | self.model.held
-        self.model.waiting = {body: record for body, record in alive.items() if record.persistent}
-        for record in self.model.waiting.values():
+        alive = self.model.ready | self.model.held
+        self.model.ready = {body: record for body, record in alive.items() if record.persistent}
+        for record in self.model.ready.values():
             record.redelivered = True
         self.model.held, self.model.max_length, self.model.rejects = {}, None, False
         self.consumers, self.taken = [], {}
@@ -321,7 +321,7 @@ class RestartedQueueMachine(QueueMachine):
         self.model.drop_expired(self.host.now_ms)
 
     def model_record(self, message: Message) -> Record:
-        return (self.model.waiting | self.model.held)[message.body.decode()]
+        return (self.model.ready | self.model.held)[message.body.decode()]
 
 
 class QuorumQueueMachine(QueueMachine):
@@ -341,9 +341,9 @@ class QuorumQueueMachine(QueueMachine):
         super().returns(body, lost)
         self.returned[body] = self.returned.get(body, 0) + 1
         self.return_number += 1
-        self.model.waiting[body].key = (0, self.return_number)
+        self.model.ready[body].key = (0, self.return_number)
         if self.returned[body] > 1:
-            del self.model.waiting[body]
+            del self.model.ready[body]
             self.model.dead.append((body, "delivery_limit"))
 
     def requeue(self, in_the_queue: Callable[[], None]) -> None:

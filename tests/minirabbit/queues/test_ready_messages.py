@@ -33,7 +33,7 @@ def bodies(count: int, first: int = 0) -> list[str]:
 
 def far(queue: Queue) -> int:
     """How many messages wait as numbers."""
-    return queue.waiting.count_far()
+    return queue.ready.count_far()
 
 
 def test_a_long_queue_keeps_only_numbers_and_gives_everything_back_in_order(host):
@@ -218,6 +218,6 @@ def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, 
             queue.page_out()
 
         ready = queue.ready_count
-        first_few = [entry.message.body.decode() + "*" * entry.redelivered for entry in queue.waiting.first_few(5)]
+        first_few = [entry.message.body.decode() + "*" * entry.redelivered for entry in queue.ready.first_few(5)]
         drained = drain(queue)
         assert (first_few, len(drained), queue.far_bytes) == (drained[:5], ready, 0), seed

@@ -119,7 +119,7 @@ def test_the_running_totals_equal_a_new_count_also_while_messages_are_paged_out(
     monkeypatch.setattr(ready_messages, "NEAR_MAX", 3)
     random = Random(1)
     queue = Host().queue(durable=True, queue_type=kind, max_length_bytes=100)
-    queue.waiting.bytes_behind(0)  # the sizes are recorded from here on
+    queue.ready.bytes_behind(0)  # the sizes are recorded from here on
     clients = [Client(prefetch=prefetch) for prefetch in (1, 2, 5)]
     sizes = []
     for number in range(1000):
