@@ -18,7 +18,7 @@ from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.limits import drop_expired
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.ready_messages import FarNumbers, Line
+from minirabbit.queues.ready_messages import FarNumbers, ReadyMessages
 from minirabbit.routing.matchers import FanoutMatcher
 from minirabbit.routing.topic_tree import TopicMatcher
 from minirabbit.store.housekeeping import Housekeeping
@@ -121,7 +121,7 @@ BUGS = [
 
     # Order, and the flag `redelivered`
     Bug("requeued-at-tail", "A requeued message goes to the tail of the queue instead of its old position.",
-        Change(Line.put_back, "heappush(self.returned, entry)", "self.near.append(entry)"),
+        Change(ReadyMessages.put_back, "heappush(self.returned, entry)", "self.near.append(entry)"),
         verdict="came before it", needs=under(routes=("news",)), seed=1),
     Bug("paged-out-at-tail", "A message that is paged out goes to the tail of the queue.",
         Change(FarNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),

@@ -31,8 +31,8 @@ from minirabbit.queues import limits
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.ready_messages import Line
-from minirabbit.queues.weighted_lines import WeightedLines
+from minirabbit.queues.ready_messages import ReadyMessages
+from minirabbit.queues.weighted_messages import WeightedMessages
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.store.definitions import DEPTH_MAX
@@ -171,11 +171,11 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
         extras["is_yielding"] = True
 
     # The messages: the high ones, the returned ones, and all others.
-    if isinstance(line, WeightedLines):
+    if isinstance(line, WeightedMessages):
         extras["high"] = line.turn, line.normal_taken, list(line.comes_after)
         entries += line.high.near
         line = line.normal
-    assert isinstance(line, Line)
+    assert isinstance(line, ReadyMessages)
     entries += sorted(line.returned)
     entries += line.near
 
@@ -309,12 +309,12 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         return [_entry(queue, row) for row in islice(rows, count)]
 
     # The messages: the high ones, the returned ones, and all others.
-    line = cast(Line, queue.ready)
+    line = cast(ReadyMessages, queue.ready)
     high_count = 0
     if "high" in extras:
         turn, normal_taken, comes_after = extras["high"]
         high_count = len(comes_after)
-        lines = WeightedLines(queue, line, turn)
+        lines = WeightedMessages(queue, line, turn)
         lines.normal_taken = normal_taken
         lines.comes_after = deque(comes_after)
         lines.high.near += next_entries(high_count)

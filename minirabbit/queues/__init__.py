@@ -10,7 +10,7 @@ In reading order:
     rules.py          limits, from the declaration and from policies;  limits.py: dropping what exceeds them
     sparing.py       the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles
-    quorum_queue.py   a queue with a delivery limit;  weighted_lines.py: its two priorities in RabbitMQ 4.2
+    quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
     timers.py         what has to be done at a certain moment;  purging.py: how the log learns of a purge

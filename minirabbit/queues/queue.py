@@ -40,14 +40,14 @@ from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
 from minirabbit.queues.purging import log_purge
-from minirabbit.queues.ready_messages import Line, PriorityLines
+from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
 from minirabbit.queues.rules import DROP_HEAD, REJECT_AND_DEAD_LETTER
 from minirabbit.queues.sparing import UNSENT_MAX, Room, counted_bytes
 from serving.garbage import count_ended
 
 if TYPE_CHECKING:
     from minirabbit.queues.held_letters import HeldLetters
-    from minirabbit.queues.weighted_lines import WeightedLines
+    from minirabbit.queues.weighted_messages import WeightedMessages
     from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
@@ -112,7 +112,9 @@ class Queue(DeclaredQueue):
         self.large_headers = host.large_headers
 
         # The ready messages.  Bytes are always those of the bodies.
-        self.ready: Line | PriorityLines | WeightedLines = PriorityLines(self) if self.max_priority else Line(self)
+        self.ready: ReadyMessages | PriorityMessages | WeightedMessages = (
+            PriorityMessages(self) if self.max_priority else ReadyMessages(self)
+        )
         self.ready_count = 0
         self.ready_bytes = 0
         self.far_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log

@@ -105,7 +105,7 @@ class FarNumbers:
         self.count = 0
 
 
-class Line:
+class ReadyMessages:
     """The waiting messages of a queue, or of one priority in it."""
 
     __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "far", "near", "returned", "returned_far")
@@ -275,7 +275,7 @@ class Line:
         """How many messages wait as numbers."""
         return self.far.count + len(self.returned_far)
 
-    def all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""
         return [self]
 
@@ -312,7 +312,7 @@ class Line:
         return numbers
 
 
-class PriorityLines:
+class PriorityMessages:
     """A line for each priority.  The next message comes from the highest line that is not empty.
 
     filled   a bit for each priority that has messages, so that the highest one is found in one step
@@ -322,15 +322,15 @@ class PriorityLines:
 
     def __init__(self, queue: Queue) -> None:
         self._queue = queue
-        self.lines: dict[int, Line] = {}
+        self.lines: dict[int, ReadyMessages] = {}
         self.filled = 0
 
-    def _line(self, priority: int) -> Line:
+    def _line(self, priority: int) -> ReadyMessages:
         """The line of that priority, which is about to get a message."""
         self.filled |= 1 << priority
         line = self.lines.get(priority)
         if line is None:
-            line = Line(self._queue, priority)
+            line = ReadyMessages(self._queue, priority)
             self.lines[priority] = line
         return line
 
@@ -387,7 +387,7 @@ class PriorityLines:
         """How many messages wait as numbers."""
         return sum(line.count_far() for line in self.lines.values())
 
-    def all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""
         return list(self.lines.values())
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.ready_messages import Line
+from minirabbit.queues.ready_messages import ReadyMessages
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
@@ -35,8 +35,8 @@ def _is_normal_turn(turn: int, normal_taken: int, high_comes_after: int) -> bool
     return turn % TURNS == TURNS - 1 and normal_taken < high_comes_after
 
 
-class WeightedLines:
-    """The ready messages of a quorum queue, with the methods of a `Line`.
+class WeightedMessages:
+    """The ready messages of a quorum queue, with the methods of a `ReadyMessages`.
 
     normal        the queue's own line, which also has all returned messages
     turn          counts the messages that leave, modulo TURNS
@@ -46,15 +46,15 @@ class WeightedLines:
 
     __slots__ = ("_queue", "comes_after", "high", "normal", "normal_taken", "turn")
 
-    def __init__(self, queue: Queue, normal: Line, turn: int) -> None:
+    def __init__(self, queue: Queue, normal: ReadyMessages, turn: int) -> None:
         self._queue = queue
         self.normal = normal
-        self.high = Line(queue, HIGH)
+        self.high = ReadyMessages(queue, HIGH)
         self.turn = turn % TURNS
         self.normal_taken = 0
         self.comes_after: deque[int] = deque()
 
-    def _next_line(self) -> Line:
+    def _next_line(self) -> ReadyMessages:
         """Return the line whose first message leaves next."""
         if self.normal.returned or self.normal.returned_far or not self.comes_after:
             return self.normal
@@ -133,7 +133,7 @@ class WeightedLines:
         """How many messages wait as numbers."""
         return self.normal.count_far() + self.high.count_far()
 
-    def all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""
         return [self.high, self.normal]
 
