@@ -18,7 +18,7 @@ from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.limits import drop_expired
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.ready_messages import FarNumbers, ReadyMessages
+from minirabbit.queues.ready_messages import PagedOutNumbers, ReadyMessages
 from minirabbit.routing.matchers import FanoutMatcher
 from minirabbit.routing.topic_tree import TopicMatcher
 from minirabbit.store.housekeeping import Housekeeping
@@ -121,10 +121,10 @@ BUGS = [
 
     # Order, and the flag `redelivered`
     Bug("requeued-at-tail", "A requeued message goes to the tail of the queue instead of its old position.",
-        Change(ReadyMessages.put_back, "heappush(self.returned, entry)", "self.near.append(entry)"),
+        Change(ReadyMessages.put_back, "heappush(self.returned, entry)", "self.resident.append(entry)"),
         verdict="came before it", needs=under(routes=("news",)), seed=1),
     Bug("paged-out-at-tail", "A message that is paged out goes to the tail of the queue.",
-        Change(FarNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
+        Change(PagedOutNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
         verdict="came before it", needs=under(routes=("news",), pace=HASTY), seed=1),
     Bug("priorities-forgotten", "Recovery gives all messages the lowest priority.",
         Change(Queue.recover, "min(priority, self.max_priority)", "0"),

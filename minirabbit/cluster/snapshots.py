@@ -173,11 +173,11 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
     # The messages: the high ones, the returned ones, and all others.
     if isinstance(line, WeightedMessages):
         extras["high"] = line.turn, line.normal_taken, list(line.comes_after)
-        entries += line.high.near
+        entries += line.high.resident
         line = line.normal
     assert isinstance(line, ReadyMessages)
     entries += sorted(line.returned)
-    entries += line.near
+    entries += line.resident
 
     # The consumers, and whose turn it is.
     by_age = [consumers[each] for each in subscribers.consumers]
@@ -317,10 +317,10 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         lines = WeightedMessages(queue, line, turn)
         lines.normal_taken = normal_taken
         lines.comes_after = deque(comes_after)
-        lines.high.near += next_entries(high_count)
+        lines.high.resident += next_entries(high_count)
         queue.ready = lines
     line.returned += next_entries(returned_count)  # a sorted list is a heap
-    line.near += next_entries(queue.ready_count - high_count - returned_count)
+    line.resident += next_entries(queue.ready_count - high_count - returned_count)
 
     # The consumers, and whose turn it is.
     subscribers = queue.subscribers

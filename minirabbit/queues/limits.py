@@ -125,7 +125,7 @@ def catch_up(queue: Queue) -> None:
         return
     timers = queue.timers
     now_ms = queue.host.now_ms
-    far_bytes = queue.far_bytes  # of the ready messages that are only on the disk
+    paged_out_bytes = queue.paged_out_bytes  # of the ready messages that are only on the disk
     has_dead_letter_exchange = queue.rules.dead_letter_exchange is not None
 
     if has_dead_letter_exchange and (queue.store.refusing or timers.letters_must_wait):
@@ -138,5 +138,5 @@ def catch_up(queue: Queue) -> None:
         else:
             timers.at(now_ms + FULL_DISK_MS, queue, catch_up)
     elif enforce(queue, WORK_FOR_CLIENTS):
-        timers.work_left -= far_bytes - queue.far_bytes  # reading the new head from the log was work too
+        timers.work_left -= paged_out_bytes - queue.paged_out_bytes  # reading the new head from the log was work too
         queue.deliver_ready()

@@ -75,12 +75,12 @@ class Queue(DeclaredQueue):
     __slots__ = (
         "_last_position",
         "expiry_at_ms",
-        "far_bytes",
         "held_letters",
         "host",
         "large_headers",
         "logged_unacked",
         "may_expire",
+        "paged_out_bytes",
         "paged_unacked",
         "ready_bytes",
         "ready_count",
@@ -117,7 +117,7 @@ class Queue(DeclaredQueue):
         )
         self.ready_count = 0
         self.ready_bytes = 0
-        self.far_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
+        self.paged_out_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
 
         # The consumers, and the deliveries that they have not acknowledged.
         single_active = bool(self.arguments.get("x-single-active-consumer"))
@@ -540,7 +540,7 @@ class Queue(DeclaredQueue):
             self.ready.recover(numbers, min(priority, self.max_priority))
             self.ready_count += len(numbers)
         self.ready_bytes = recovered.bytes
-        self.far_bytes = recovered.bytes
+        self.paged_out_bytes = recovered.bytes
         self.persistent_count = self.ready_count
         self.may_expire = self.ready_count > 0  # a message's time to live is unknown until it is read back
         limits.catch_up(self)  # drops the messages that have expired meanwhile
@@ -585,7 +585,7 @@ class Queue(DeclaredQueue):
     @property
     def memory_bytes(self) -> int:
         """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
-        only_in_log = self.ready.count_far()
+        only_in_log = self.ready.count_paged_out()
         in_memory = self.ready_count - only_in_log + self.unacked
-        body_bytes = self.ready_bytes - self.far_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
+        body_bytes = self.ready_bytes - self.paged_out_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
         return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES

@@ -1,15 +1,15 @@
 """The messages of a queue that wait for a consumer, in the order in which they will leave.
 
-    returned           near                          far
+    returned           resident                      paged_out
     a heap of Entry    a deque of Entry              numbers of the message log, 8 bytes each
     [3 5]              [7 8 9 ... 4,000 more]        [4711 4712 4713 ... ten million more]
-    came back          next in line                  read back by some hundreds when `near` is empty
+    came back          next in line                  read back by some hundreds when `resident` is empty
 
 A message gets its position (`Entry.place`) when it is delivered for the first time.  Messages leave in order, so such a
 message comes before all that were never delivered.  A requeued message therefore only has to find its position among the
 other requeued ones, and the long line behind them is never searched.
 
-When memory is short, `page_out` moves messages from the end of `near` to the beginning of `far`.  A returned message is
+When memory is short, `page_out` moves messages from the end of `resident` to the beginning of `paged_out`.  A returned message is
 paged out together with its position, into a second heap.
 
 RabbitMQ's classic queue has the same two parts (`rabbit_variable_queue`: a list of messages in memory before a queue index
@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     from minirabbit.message import Message
     from minirabbit.queues.queue import Queue
 
-NEAR_MAX = 4096
+RESIDENT_MAX = 4096
 """Messages that a long queue keeps in memory as objects; the log holds the others."""
-NEAR_BYTES_MAX = 16 * 1024 * 1024
+RESIDENT_BYTES_MAX = 16 * 1024 * 1024
 """The limit for the total size of the bodies that a long queue keeps in memory."""
 ASK_EVERY = 64
 """Messages that a queue takes into memory before it asks whether memory is short."""
@@ -51,7 +51,7 @@ BLOCK = 8192
 """Numbers in one array.  Memory is given back block by block."""
 
 
-class FarNumbers:
+class PagedOutNumbers:
     """A line of message numbers that grows at its end and is read from its beginning."""
 
     __slots__ = ("_blocks", "_start", "count")
@@ -108,99 +108,99 @@ class FarNumbers:
 class ReadyMessages:
     """The waiting messages of a queue, or of one priority in it."""
 
-    __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "far", "near", "returned", "returned_far")
+    __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "paged_out", "resident", "returned", "returned_paged_out")
 
     def __init__(self, queue: Queue, priority: int = 0) -> None:
         self._queue = queue
         self._priority = priority
         self._at_once = READ_MIN
         self.returned: list[Entry] = []
-        self.returned_far: list[tuple[int, int]] = []  # a heap of the positions and numbers of those paged out
-        self.near: deque[Entry] = deque()
-        self.far = FarNumbers()
-        self._sizes: Sizes | None = None  # of `near` and `far`; None until a limit of bytes needs them
+        self.returned_paged_out: list[tuple[int, int]] = []  # a heap of the positions and numbers of those paged out
+        self.resident: deque[Entry] = deque()
+        self.paged_out = PagedOutNumbers()
+        self._sizes: Sizes | None = None  # of `resident` and `paged_out`; None until a limit of bytes needs them
 
     def add(self, entry: Entry) -> None:
         """Put a message at the end of the queue.
 
-        It stays in memory (`near`), unless the queue is long or memory is short.  Then it may be paged out: only its
-        number in the log is kept (`far`).
+        It stays in memory (`resident`), unless the queue is long or memory is short.  Then it may be paged out: only its
+        number in the log is kept (`paged_out`).
         """
         if self._sizes is not None:
             self._sizes.add(len(entry.message.body), self.length)
 
-        near = len(self.near)
-        far = self.far
+        resident = len(self.resident)
+        paged_out = self.paged_out
         queue = self._queue
-        is_long = near >= NEAR_MAX or queue.ready_bytes - queue.far_bytes > NEAR_BYTES_MAX
+        is_long = resident >= RESIDENT_MAX or queue.ready_bytes - queue.paged_out_bytes > RESIDENT_BYTES_MAX
 
         # Memory use changes slowly, so a short line checks it only every ASK_EVERY messages.
-        checks_memory = is_long or near % ASK_EVERY == ASK_EVERY - 1
-        if far.count or entry.is_paged_out or (checks_memory and queue.host.memory_is_short):
-            # Once messages wait in `far`, every later one must go there too, or it would overtake them.
+        checks_memory = is_long or resident % ASK_EVERY == ASK_EVERY - 1
+        if paged_out.count or entry.is_paged_out or (checks_memory and queue.host.memory_is_short):
+            # Once messages wait in `paged_out`, every later one must go there too, or it would overtake them.
             if not entry.number:
                 queue.log(entry)
         elif not is_long:
-            self.near.append(entry)
+            self.resident.append(entry)
             return
 
         # Only a message that the log holds can leave memory.
         if entry.number:
-            far.append(entry.number)
-            queue.far_bytes += len(entry.message.body)
+            paged_out.append(entry.number)
+            queue.paged_out_bytes += len(entry.message.body)
             if entry.large_header is not None:
                 queue.large_headers.remove(entry)
         else:
-            self.near.append(entry)
+            self.resident.append(entry)
 
     def put_back(self, entry: Entry) -> None:
         """Put a message that was delivered before at its old position."""
         if entry.is_paged_out:
-            heappush(self.returned_far, (entry.place, entry.number))
-            self._queue.far_bytes += len(entry.message.body)
+            heappush(self.returned_paged_out, (entry.place, entry.number))
+            self._queue.paged_out_bytes += len(entry.message.body)
         else:
             heappush(self.returned, entry)
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:
         """Take over what the log held when the server stopped."""
-        self.far.extend(numbers)
+        self.paged_out.extend(numbers)
 
     def first(self) -> Entry:
         """Return the message that leaves next.  The line must not be empty."""
-        if self.returned_far:
+        if self.returned_paged_out:
             self._fetch_returned()
         if self.returned:
             return self.returned[0]
-        if not self.near:
+        if not self.resident:
             self._fetch()
-        return self.near[0]
+        return self.resident[0]
 
     def take(self) -> Entry:
         """Remove the message that leaves next, and return it.  The line must not be empty."""
-        if self.returned_far:
+        if self.returned_paged_out:
             self._fetch_returned()
         if self.returned:
             return heappop(self.returned)
-        if not self.near:
+        if not self.resident:
             self._fetch()
-        return self.near.popleft()
+        return self.resident.popleft()
 
     def _fetch(self) -> None:
         """Read the next messages back from the log; fewer than we ask for if they are large."""
-        entries = self._read(self.far.first(self._at_once))
-        self.far.drop(len(entries))
-        self.near += entries
+        entries = self._read(self.paged_out.first(self._at_once))
+        self.paged_out.drop(len(entries))
+        self.resident += entries
 
     def _is_next_returned_in_memory(self) -> bool:
-        """Return whether a returned message in memory comes before all of `returned_far`, which must not be empty."""
-        first_far_position, _ = self.returned_far[0]
-        return bool(self.returned) and self.returned[0].place < first_far_position
+        """Return whether a returned message in memory comes before all of `returned_paged_out`, which must not be empty."""
+        first_paged_position, _ = self.returned_paged_out[0]
+        return bool(self.returned) and self.returned[0].place < first_paged_position
 
     def _fetch_returned(self) -> None:
         """Read returned messages back from the log, if one of them leaves next."""
         if self._is_next_returned_in_memory():
             return
-        paged = self.returned_far
+        paged = self.returned_paged_out
         count = min(self._at_once, len(paged))
         to_read = [heappop(paged) for _ in range(count)]
         entries: list[Entry] = []
@@ -218,13 +218,13 @@ class ReadyMessages:
         queue = self._queue
         read = queue.host.store.read(numbers, queue.number, self._at_once * READ_BYTES_EACH)
         self._at_once = min(2 * self._at_once, READ_MAX)
-        queue.far_bytes -= sum(len(message.body) for message, _, _ in read)
+        queue.paged_out_bytes -= sum(len(message.body) for message, _, _ in read)
         return [queue.read_back(message, expiry, deliveries, self._priority) for message, expiry, deliveries in read]
 
     def page_out(self) -> Message | None:
         """Keep only the number of a message that will leave late, and return the message, or None if none can go."""
         queue = self._queue
-        entries = self.near or self.returned  # the last item of a heap can be removed without reordering the others
+        entries = self.resident or self.returned  # the last item of a heap can be removed without reordering the others
         if not entries:
             return None
         entry = entries[-1]
@@ -236,11 +236,11 @@ class ReadyMessages:
                 queue.host.store.note_delivery(entry.number, queue.number, entry.deliveries)
 
         entries.pop()
-        if entries is self.near:
-            self.far.prepend(entry.number)
+        if entries is self.resident:
+            self.paged_out.prepend(entry.number)
         else:
-            heappush(self.returned_far, (entry.place, entry.number))
-        queue.far_bytes += len(entry.message.body)
+            heappush(self.returned_paged_out, (entry.place, entry.number))
+        queue.paged_out_bytes += len(entry.message.body)
         if entry.large_header is not None:
             queue.large_headers.remove(entry)
         self._at_once = READ_MIN
@@ -248,11 +248,11 @@ class ReadyMessages:
 
     def in_memory(self) -> Iterator[Entry]:
         """Return the entries that are in memory."""
-        return chain(self.returned, self.near)
+        return chain(self.returned, self.resident)
 
     def peek(self) -> Entry | None:
         """Return the message that leaves next, or None if there is none or if only the log holds it."""
-        if self.returned_far and not self._is_next_returned_in_memory():
+        if self.returned_paged_out and not self._is_next_returned_in_memory():
             return None
         return next(self.in_memory(), None)
 
@@ -260,20 +260,20 @@ class ReadyMessages:
         """Return the `count` messages that leave next, or all if there are fewer.  They stay in the line."""
         returned: list[Entry] = []
         try:
-            while len(returned) < count and (self.returned or self.returned_far):
+            while len(returned) < count and (self.returned or self.returned_paged_out):
                 returned.append(self.take())  # a heap shows its order only as it is emptied
         finally:  # a read that fails must lose no message
             for entry in returned:
                 heappush(self.returned, entry)
 
         missing = count - len(returned)
-        while len(self.near) < missing and self.far.count:
+        while len(self.resident) < missing and self.paged_out.count:
             self._fetch()
-        return [*returned, *islice(self.near, missing)]
+        return [*returned, *islice(self.resident, missing)]
 
-    def count_far(self) -> int:
+    def count_paged_out(self) -> int:
         """How many messages wait as numbers."""
-        return self.far.count + len(self.returned_far)
+        return self.paged_out.count + len(self.returned_paged_out)
 
     def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""
@@ -282,7 +282,7 @@ class ReadyMessages:
     @property
     def length(self) -> int:
         """The number of messages, without the returned ones."""
-        return len(self.near) + self.far.count
+        return len(self.resident) + self.paged_out.count
 
     def bytes_behind(self, count: int) -> int:
         """Return the bytes of the messages behind the first `count`, without the returned ones.
@@ -291,23 +291,23 @@ class ReadyMessages:
         """
         if self._sizes is None:
             queue = self._queue
-            far_size = queue.far_bytes // max(1, queue.ready.count_far())
-            near_sizes = (len(entry.message.body) for entry in self.near)
-            self._sizes = Sizes(chain(near_sizes, repeat(far_size, self.far.count)))
+            paged_size = queue.paged_out_bytes // max(1, queue.ready.count_paged_out())
+            resident_sizes = (len(entry.message.body) for entry in self.resident)
+            self._sizes = Sizes(chain(resident_sizes, repeat(paged_size, self.paged_out.count)))
         return self._sizes.of_last(self.length - count)
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
         in_memory = map(attrgetter("number"), self.in_memory())
         numbers = array("Q", filter(None, in_memory))  # the number is 0 unless the log holds the message
-        numbers.extend(number for _, number in self.returned_far)
-        self.far.move_into(numbers)
-        self._queue.far_bytes = 0
+        numbers.extend(number for _, number in self.returned_paged_out)
+        self.paged_out.move_into(numbers)
+        self._queue.paged_out_bytes = 0
         for entry in filter(attrgetter("large_header"), self.in_memory()):
             self._queue.large_headers.remove(entry)
         self.returned.clear()
-        self.returned_far.clear()
-        self.near.clear()
+        self.returned_paged_out.clear()
+        self.resident.clear()
         self._sizes = None
         return numbers
 
@@ -356,13 +356,15 @@ class PriorityMessages:
         highest = self.filled.bit_length() - 1
         line = self.lines[highest]
         entry = line.take()
-        if not (line.near or line.returned or line.far.count or line.returned_far):
+        if not (line.resident or line.returned or line.paged_out.count or line.returned_paged_out):
             self.filled ^= 1 << highest  # the line is empty now, so its bit is cleared
         return entry
 
     def page_out(self) -> Message | None:
         """Page out one message of the lowest priority that has any in memory.  Return it, or None if there is none."""
-        lowest = min((priority for priority, line in self.lines.items() if line.near or line.returned), default=None)
+        lowest = min(
+            (priority for priority, line in self.lines.items() if line.resident or line.returned), default=None
+        )
         return None if lowest is None else self.lines[lowest].page_out()
 
     def in_memory(self) -> Iterator[Entry]:
@@ -383,9 +385,9 @@ class PriorityMessages:
             entries += self.lines[priority].first_few(count - len(entries))
         return entries
 
-    def count_far(self) -> int:
+    def count_paged_out(self) -> int:
         """How many messages wait as numbers."""
-        return sum(line.count_far() for line in self.lines.values())
+        return sum(line.count_paged_out() for line in self.lines.values())
 
     def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""

@@ -56,14 +56,14 @@ class WeightedMessages:
 
     def _next_line(self) -> ReadyMessages:
         """Return the line whose first message leaves next."""
-        if self.normal.returned or self.normal.returned_far or not self.comes_after:
+        if self.normal.returned or self.normal.returned_paged_out or not self.comes_after:
             return self.normal
         return self.normal if _is_normal_turn(self.turn, self.normal_taken, self.comes_after[0]) else self.high
 
     def add(self, entry: Entry) -> None:
         """Put a message at the end of its line."""
         if entry.priority == HIGH:
-            self.comes_after.append(self.normal_taken + len(self.normal.near) + self.normal.far.count)
+            self.comes_after.append(self.normal_taken + len(self.normal.resident) + self.normal.paged_out.count)
             self.high.add(entry)
         else:
             self.normal.add(entry)
@@ -88,7 +88,7 @@ class WeightedMessages:
     def take(self) -> Entry:
         """Remove the message that leaves next, and return it.  At least one must be waiting."""
         line = self._next_line()
-        if not (line.returned or line.returned_far):
+        if not (line.returned or line.returned_paged_out):
             self.turn = (self.turn + 1) % TURNS
             if line is self.high:
                 self.comes_after.popleft()
@@ -113,7 +113,7 @@ class WeightedMessages:
     def first_few(self, count: int) -> list[Entry]:
         """Return the `count` messages that leave next, or all if there are fewer.  They stay in their lines."""
         of_normal_line = self.normal.first_few(count)
-        returned_count = len(self.normal.returned) + len(self.normal.returned_far)
+        returned_count = len(self.normal.returned) + len(self.normal.returned_paged_out)
         entries = of_normal_line[:returned_count]
         normal = deque(of_normal_line[returned_count:])
 
@@ -129,9 +129,9 @@ class WeightedMessages:
             turn += 1
         return [*entries, *normal][:count]
 
-    def count_far(self) -> int:
+    def count_paged_out(self) -> int:
         """How many messages wait as numbers."""
-        return self.normal.count_far() + self.high.count_far()
+        return self.normal.count_paged_out() + self.high.count_paged_out()
 
     def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""

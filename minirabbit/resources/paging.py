@@ -48,7 +48,7 @@ def memory_of_messages(all_queues: Iterable[Queue], delivered: Iterable[Iterable
         return size_bytes
 
     # Large bodies matter most, so their queues are searched first.
-    queues.sort(key=lambda queue: (queue.ready_bytes - queue.far_bytes) / (queue.ready_count or 1), reverse=True)
+    queues.sort(key=lambda queue: (queue.ready_bytes - queue.paged_out_bytes) / (queue.ready_count or 1), reverse=True)
     waiting = (queue.in_memory() for queue in queues)
     return size_bytes - _counted_twice(chain.from_iterable(chain(waiting, delivered)))
 

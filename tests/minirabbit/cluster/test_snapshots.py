@@ -45,7 +45,7 @@ def queue_state(queue):
     return {
         **fields(queue, f"{counts} {names}"),
         "rules": fields(queue.rules, "expires delivery_limit dead_letter_exchange overflow"),
-        "ready": [*map(entry_state, sorted(queue.ready.returned)), *map(entry_state, queue.ready.near)],
+        "ready": [*map(entry_state, sorted(queue.ready.returned)), *map(entry_state, queue.ready.resident)],
         "consumers": [consumer_state(each) for each in (queue.active, *queue.consumers)],
         "turns": [consumer_state(each) for line in queue.subscribers._lines for each in line],
         "held": held and (held._pause_ms, held._reached, queue_state(held)),

@@ -190,5 +190,5 @@ def test_a_message_from_the_log_is_redelivered_only_after_a_delivery_or_a_crash(
 def test_a_message_that_is_only_in_the_log_takes_just_the_memory_of_its_number(host):
     queue = host.queue()
     publish(queue, "")
-    with patch.object(type(queue.ready), "count_far", return_value=1):
+    with patch.object(type(queue.ready), "count_paged_out", return_value=1):
         assert queue.memory_bytes == NUMBER_BYTES

@@ -100,8 +100,18 @@ class QueueMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.limits = (ready_messages.ASK_EVERY, ready_messages.NEAR_MAX, ready_messages.READ_MIN, ready_messages.BLOCK)
-        ready_messages.ASK_EVERY, ready_messages.NEAR_MAX, ready_messages.READ_MIN, ready_messages.BLOCK = 2, 3, 2, 4
+        self.limits = (
+            ready_messages.ASK_EVERY,
+            ready_messages.RESIDENT_MAX,
+            ready_messages.READ_MIN,
+            ready_messages.BLOCK,
+        )
+        ready_messages.ASK_EVERY, ready_messages.RESIDENT_MAX, ready_messages.READ_MIN, ready_messages.BLOCK = (
+            2,
+            3,
+            2,
+            4,
+        )
         self.host = Host()
         self.queue = self.host.queue(durable=True, dead_letter_exchange="dead", **self.arguments)
         self.model = Model()
@@ -112,7 +122,9 @@ class QueueMachine(RuleBasedStateMachine):
         self.last: Record
 
     def teardown(self) -> None:
-        ready_messages.ASK_EVERY, ready_messages.NEAR_MAX, ready_messages.READ_MIN, ready_messages.BLOCK = self.limits
+        ready_messages.ASK_EVERY, ready_messages.RESIDENT_MAX, ready_messages.READ_MIN, ready_messages.BLOCK = (
+            self.limits
+        )
 
     # -- what the queue is compared with ------------------------------------------------------------------------------
 

@@ -134,6 +134,6 @@ def test_normal_messages_outside_memory_keep_every_third_turn():
     publish(queue, *"abc")
     while queue.page_out():
         pass
-    assert queue.ready.count_far() == 3
+    assert queue.ready.count_paged_out() == 3
     publish(queue, *"123456", priority=9)
     assert "".join(drain(queue)) == "12a34b56c"

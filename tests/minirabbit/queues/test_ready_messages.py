@@ -17,7 +17,7 @@ from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_messag
 def short_lines(monkeypatch):
     """Lines that are long after four messages, in blocks of five."""
     monkeypatch.setattr(ready_messages, "ASK_EVERY", 2)
-    monkeypatch.setattr(ready_messages, "NEAR_MAX", 4)
+    monkeypatch.setattr(ready_messages, "RESIDENT_MAX", 4)
     monkeypatch.setattr(ready_messages, "READ_MIN", 2)
     monkeypatch.setattr(ready_messages, "BLOCK", 5)
 
@@ -31,16 +31,16 @@ def bodies(count: int, first: int = 0) -> list[str]:
     return [f"{number:03}" for number in range(first, first + count)]
 
 
-def far(queue: Queue) -> int:
+def paged_out(queue: Queue) -> int:
     """How many messages wait as numbers."""
-    return queue.ready.count_far()
+    return queue.ready.count_paged_out()
 
 
 def test_a_long_queue_keeps_only_numbers_and_gives_everything_back_in_order(host):
     queue = host.queue(durable=True)
     publish(queue, *bodies(100), persistent=True)
-    as_numbers = far(queue)
-    assert (as_numbers, drain(queue), host.store.held, queue.far_bytes) == (96, bodies(100), {}, 0)
+    as_numbers = paged_out(queue)
+    assert (as_numbers, drain(queue), host.store.held, queue.paged_out_bytes) == (96, bodies(100), {}, 0)
 
 
 def test_messages_come_back_by_many_at_a_time(host):
@@ -61,14 +61,14 @@ def test_a_transient_message_behind_numbers_waits_in_the_log_too(host):
 def test_transient_messages_stay_in_memory_while_there_is_enough(host):
     queue = host.queue()
     publish(queue, *bodies(50))
-    assert (far(queue), host.store.held) == (0, {})
+    assert (paged_out(queue), host.store.held) == (0, {})
 
 
 def test_a_few_large_messages_are_enough_to_make_a_line_long(host, monkeypatch):
-    monkeypatch.setattr(ready_messages, "NEAR_BYTES_MAX", 2000)
+    monkeypatch.setattr(ready_messages, "RESIDENT_BYTES_MAX", 2000)
     queue = host.queue(durable=True)
     publish(queue, *("x" * 1000 for _ in range(4)), persistent=True)
-    assert (far(queue), queue.far_bytes) == (2, 2000)
+    assert (paged_out(queue), queue.paged_out_bytes) == (2, 2000)
 
 
 def test_transient_messages_go_to_the_log_when_memory_is_short(host):
@@ -76,7 +76,7 @@ def test_transient_messages_go_to_the_log_when_memory_is_short(host):
     publish(queue, *bodies(3))
     host.memory_is_short = True
     publish(queue, *bodies(20, first=3))
-    as_numbers = far(queue)
+    as_numbers = paged_out(queue)
     assert (as_numbers, drain(queue), host.store.held) == (20, bodies(23), {})
 
 
@@ -118,7 +118,7 @@ def test_without_a_log_everything_stays_in_memory(host):
     host.store = NoLog()
     queue = host.queue(durable=True)
     publish(queue, *bodies(50), persistent=True)
-    assert (far(queue), drain(queue)) == (0, bodies(50))
+    assert (paged_out(queue), drain(queue)) == (0, bodies(50))
 
 
 def test_memory_is_counted_by_what_lies_in_it(host):
@@ -220,4 +220,4 @@ def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, 
         ready = queue.ready_count
         first_few = [entry.message.body.decode() + "*" * entry.redelivered for entry in queue.ready.first_few(5)]
         drained = drain(queue)
-        assert (first_few, len(drained), queue.far_bytes) == (drained[:5], ready, 0), seed
+        assert (first_few, len(drained), queue.paged_out_bytes) == (drained[:5], ready, 0), seed

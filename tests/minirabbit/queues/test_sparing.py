@@ -116,7 +116,7 @@ def test_a_publish_into_a_full_queue_visits_no_consumer(kind):
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_running_totals_equal_a_new_count_also_while_messages_are_paged_out(kind, monkeypatch):
-    monkeypatch.setattr(ready_messages, "NEAR_MAX", 3)
+    monkeypatch.setattr(ready_messages, "RESIDENT_MAX", 3)
     random = Random(1)
     queue = Host().queue(durable=True, queue_type=kind, max_length_bytes=100)
     queue.ready.bytes_behind(0)  # the sizes are recorded from here on
