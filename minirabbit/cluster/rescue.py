@@ -195,7 +195,7 @@ class _Survivor:
 
     def _quorum_entries(self, entries: Iterable[Entry], priority: int) -> Iterator[_Row]:
         """Yield the entries of a quorum queue.  Those that were delivered have a place, and come first."""
-        for entry in sorted(entries, key=lambda entry: entry.place or inf):
+        for entry in sorted(entries, key=lambda entry: entry.position or inf):
             expires_at_ms = entry.expires_at_ms
             if expires_at_ms:
                 expires_at_ms -= self.member.replica.ahead_ms  # from the log's time to the wall clock's

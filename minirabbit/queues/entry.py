@@ -25,7 +25,7 @@ class Entry:
     consumer       the consumer that holds it; None while it waits, and for one that Basic.Get took
     number         its number in the message log, if this queue asked the log to keep it; else 0
     priority       0 in a queue without priorities
-    place          its position among the messages of its priority, given at the first delivery; 0 before that
+    position       its order among the messages of its priority, given at the first delivery; 0 before that
     expires_at_ms  when its time to live ends; 0 if it has none
     redelivered    whether it may have been delivered before
     deliveries     how many deliveries failed
@@ -41,7 +41,7 @@ class Entry:
         "large_header",
         "message",
         "number",
-        "place",
+        "position",
         "priority",
         "queue",
         "redelivered",
@@ -53,7 +53,7 @@ class Entry:
         self.consumer: Consumer | None = None
         self.number = 0
         self.priority = priority
-        self.place = 0
+        self.position = 0
         self.expires_at_ms = expires_at_ms
         self.redelivered = False
         self.deliveries = 0
@@ -62,4 +62,4 @@ class Entry:
 
     def __lt__(self, other: Entry) -> bool:
         """Whether this message comes before another one of the same priority.  The heap of requeued messages uses this."""
-        return self.place < other.place
+        return self.position < other.position

@@ -133,19 +133,19 @@ class HeldLetters(Queue):
 
     def _try_forward(self, entry: Entry) -> bool:
         """Offer a letter to the targets that do not have it yet.  Return whether it need not be held any longer."""
-        if not entry.place:
+        if not entry.position:
             self._last_position += 1
-            entry.place = self._last_position
-        self.offered = entry.place
-        reached = self._reached.setdefault(entry.place, set())  # it stays there if the next line raises
+            entry.position = self._last_position
+        self.offered = entry.position
+        reached = self._reached.setdefault(entry.position, set())  # it stays there if the next line raises
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
-        del self._reached[entry.place]
+        del self._reached[entry.position]
         if not obstacle:
             return True
 
         keeps = self.source.rules.at_least_once  # a policy may have ended the guarantee
         if keeps:
-            self._reached[entry.place] = reached
+            self._reached[entry.position] = reached
         drops_last_letter = not keeps and not self.ready_count
         if obstacle != UNDER_WAY and (not self._warned or drops_last_letter):
             self._warned = True

@@ -235,10 +235,10 @@ class Queue(DeclaredQueue):
         if entry.number:  # the message is logged
             self.logged_unacked[entry.number] = entry
 
-        # The first delivery sets `place`, the message's position in the queue.  A requeue puts the message back there.
-        if not entry.place:
+        # The first delivery sets the message's position in the queue.  A requeue puts the message back there.
+        if not entry.position:
             self._last_position += 1
-            entry.place = self._last_position
+            entry.position = self._last_position
 
         if entry.redelivered:
             self.redelivered += 1

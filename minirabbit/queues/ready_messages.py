@@ -5,7 +5,7 @@
     [3 5]              [7 8 9 ... 4,000 more]        [4711 4712 4713 ... ten million more]
     came back          next in line                  read back by some hundreds when `resident` is empty
 
-A message gets its position (`Entry.place`) when it is delivered for the first time.  Messages leave in order, so such a
+A message gets its `Entry.position` when it is delivered for the first time.  Messages leave in order, so such a
 message comes before all that were never delivered.  A requeued message therefore only has to find its position among the
 other requeued ones, and the long line behind them is never searched.
 
@@ -156,7 +156,7 @@ class ReadyMessages:
     def put_back(self, entry: Entry) -> None:
         """Put a message that was delivered before at its old position."""
         if entry.is_paged_out:
-            heappush(self.returned_paged_out, (entry.place, entry.number))
+            heappush(self.returned_paged_out, (entry.position, entry.number))
             self._queue.paged_out_bytes += len(entry.message.body)
         else:
             heappush(self.returned, entry)
@@ -194,7 +194,7 @@ class ReadyMessages:
     def _is_next_returned_in_memory(self) -> bool:
         """Return whether a returned message in memory comes before all of `returned_paged_out`, which must not be empty."""
         first_paged_position, _ = self.returned_paged_out[0]
-        return bool(self.returned) and self.returned[0].place < first_paged_position
+        return bool(self.returned) and self.returned[0].position < first_paged_position
 
     def _fetch_returned(self) -> None:
         """Read returned messages back from the log, if one of them leaves next."""
@@ -210,7 +210,7 @@ class ReadyMessages:
             for unread in to_read[len(entries) :]:
                 heappush(paged, unread)
         for entry, (position, _) in zip(entries, to_read, strict=False):
-            entry.place = position
+            entry.position = position
             heappush(self.returned, entry)
 
     def _read(self, numbers: Sequence[int]) -> list[Entry]:
@@ -239,7 +239,7 @@ class ReadyMessages:
         if entries is self.resident:
             self.paged_out.prepend(entry.number)
         else:
-            heappush(self.returned_paged_out, (entry.place, entry.number))
+            heappush(self.returned_paged_out, (entry.position, entry.number))
         queue.paged_out_bytes += len(entry.message.body)
         if entry.large_header is not None:
             queue.large_headers.remove(entry)
