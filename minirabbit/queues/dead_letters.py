@@ -151,7 +151,7 @@ def _cc_keys(properties: Properties) -> list[str]:
 # -- the end of a cycle ------------------------------------------------------------------------------------------------
 
 
-def is_circle(letter: Message, queue: str, reason: str) -> bool:
+def is_cycle(letter: Message, queue: str, reason: str) -> bool:
     """Return whether entering `queue` closes a cycle: that queue dead-lettered the message, and no client rejected it since.
 
     Without this rule two queues that expire into each other would pass a message back and forth forever.  A rejection is a

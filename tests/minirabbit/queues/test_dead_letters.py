@@ -8,7 +8,7 @@ from minirabbit.queues.dead_letters import (
     addressed,
     dead_letter_of,
     deaths_of,
-    is_circle,
+    is_cycle,
     is_too_long,
     marked_as_published,
 )
@@ -160,25 +160,25 @@ def test_a_dead_letter_does_not_inherit_the_count_of_failed_deliveries():
 
 class TestCycles:
     def test_a_message_does_not_expire_back_into_its_queue(self):
-        assert is_circle(die(a_message(), ("jobs", "expired")), "jobs", "expired")
+        assert is_cycle(die(a_message(), ("jobs", "expired")), "jobs", "expired")
 
     def test_a_dead_letter_cycle_over_two_queues_is_ended(self):
-        assert is_circle(die(a_message(), ("one", "expired"), ("two", "maxlen")), "one", "maxlen")
+        assert is_cycle(die(a_message(), ("one", "expired"), ("two", "maxlen")), "one", "maxlen")
 
     def test_a_dead_letter_may_enter_a_queue_in_which_it_has_never_died(self):
-        assert not is_circle(die(a_message(), ("jobs", "expired")), "other", "expired")
+        assert not is_cycle(die(a_message(), ("jobs", "expired")), "other", "expired")
 
     def test_a_retry_loop_with_a_rejection_goes_on(self):
         """Work queue, rejected; waiting queue, expired; work queue again."""
-        assert not is_circle(die(a_message(), ("work", "rejected"), ("wait", "expired")), "work", "expired")
+        assert not is_cycle(die(a_message(), ("work", "rejected"), ("wait", "expired")), "work", "expired")
 
     def test_a_rejection_before_a_cycle_does_not_keep_that_cycle_going(self):
         letter = die(a_message(), ("work", "rejected"), ("one", "expired"), ("two", "expired"))
-        assert is_circle(letter, "one", "expired")
+        assert is_cycle(letter, "one", "expired")
 
     def test_an_incomplete_history_is_no_cycle(self):
         forged = {"x-death": [{"queue": "jobs", "reason": "expired", "count": 1}]}
-        assert not is_circle(a_message(headers=forged), "jobs", "expired")
+        assert not is_cycle(a_message(headers=forged), "jobs", "expired")
 
 
 def test_the_routing_key_of_a_dead_letter_has_at_most_255_bytes():
