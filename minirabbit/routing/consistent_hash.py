@@ -31,7 +31,7 @@ from xxhash import xxh64_intdigest
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding, Q
 from minirabbit.routing.exchanges import Exchange
-from minirabbit.routing.matchers import Asked, D
+from minirabbit.routing.matchers import D, RoutingProperties
 from minirabbit.wire.erlang_terms import term
 
 PROPERTIES = ("correlation_id", "message_id", "timestamp")
@@ -86,13 +86,13 @@ class HashMatcher(Generic[Q]):
         if not bindings:
             del self._bindings[binding.destination]
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """The one destination whose bucket the key falls into, in O(log buckets)."""
         if not self._bindings:
             return ()
         return (self.row.find(self._hash_input(keys, properties)),)
 
-    def _hash_input(self, keys: Sequence[str], properties: Asked) -> str:
+    def _hash_input(self, keys: Sequence[str], properties: RoutingProperties) -> str:
         """Return the text to hash: the first routing key, a header or a property."""
         if isinstance(self._header, str):
             return str(properties.headers.get(self._header))

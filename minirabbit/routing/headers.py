@@ -27,7 +27,7 @@ from typing import Generic
 from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding, Q, comparable
 from minirabbit.routing.exchanges import Exchange
-from minirabbit.routing.matchers import Asked, Destinations
+from minirabbit.routing.matchers import Destinations, RoutingProperties
 from minirabbit.wire.erlang_terms import term, type_name
 
 MODES = ("all", "any", "all-with-x", "any-with-x")
@@ -81,7 +81,7 @@ class HeadersMatcher(Generic[Q]):
             if not self._waiting[mark]:
                 del self._waiting[mark]
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """The destinations whose arguments the headers fulfil.
 
         The cost is O(headers, and the bindings that wait under their marks).

@@ -29,7 +29,7 @@ D = TypeVar("D")
 """The type of a destination."""
 
 
-class Asked(Protocol):
+class RoutingProperties(Protocol):
     """The properties of a message that a matcher may ask for.  `wire.properties.Properties` has them."""
 
     @property
@@ -59,7 +59,7 @@ class Matcher(Protocol[Q]):
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding that was added."""
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations that take a message with these routing keys, each once."""
 
 
@@ -103,7 +103,7 @@ class DirectMatcher(Generic[Q]):
         if not destinations:
             del self._destinations_of_key[binding.key]
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations bound with one of the keys: one dict lookup for each key."""
         if len(keys) == 1:
             return self._destinations_of_key.get(keys[0], ())
@@ -132,6 +132,6 @@ class FanoutMatcher(Generic[Q]):
         """Remove a binding, in O(1)."""
         self._destinations.remove(binding.destination)
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return all destinations of the exchange."""
         return self._destinations

@@ -26,7 +26,7 @@ from minirabbit.routing.bindings import Binding, Q, identity
 from minirabbit.routing.consistent_hash import HashMatcher
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.headers import HeadersMatcher
-from minirabbit.routing.matchers import Asked, DirectMatcher, FanoutMatcher, Matcher
+from minirabbit.routing.matchers import DirectMatcher, FanoutMatcher, Matcher, RoutingProperties
 from minirabbit.routing.topic_tree import PlainTopicMatcher, TopicMatcher
 from minirabbit.wire.erlang_terms import type_name
 
@@ -198,7 +198,9 @@ class Routing(Generic[Q]):
 
     # -- messages -----------------------------------------------------------------------------------------------------
 
-    def route(self, exchange: Exchange, key: str, properties: Asked, extra_keys: Sequence[str] = ()) -> Route[Q]:
+    def route(
+        self, exchange: Exchange, key: str, properties: RoutingProperties, extra_keys: Sequence[str] = ()
+    ) -> Route[Q]:
         """Return the queues that a message reaches from `exchange`.  `extra_keys` come from its headers CC and BCC."""
         keys = (key, *extra_keys)
         by_key = not extra_keys

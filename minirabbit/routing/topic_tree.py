@@ -27,7 +27,7 @@ out, and it tries them all.
 
 Read `fits` first: it is the whole rule, for one pattern.  The two matchers apply it to all bindings of an exchange.  Their
 `match` returns *destinations*, which are queues (the type `Q`) or other exchanges.  It also gets the message's properties
-(the type `Asked`), but ignores them: `by_key` says that only the routing key matters.
+(the type `RoutingProperties`), but ignores them: `by_key` says that only the routing key matters.
 
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
@@ -39,7 +39,7 @@ from typing import Generic
 
 from minirabbit.routing.bindings import Binding, Q
 from minirabbit.routing.exchanges import Exchange
-from minirabbit.routing.matchers import Asked, Destinations
+from minirabbit.routing.matchers import Destinations, RoutingProperties
 
 NO_WORDS = 0b1
 """The set of counts {0}, as bits: no word of the key is matched yet."""
@@ -87,7 +87,7 @@ class PlainTopicMatcher(Generic[Q]):
         if not destinations:
             del self._destinations_of_pattern[binding.key]
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations whose patterns fit one of the keys."""
         matched: dict[Exchange | Q, int] = {}
         for key in keys:
@@ -188,7 +188,7 @@ class TopicMatcher(Generic[Q]):
             parent.cut(word)
             node = parent
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations whose patterns fit one of the keys.
 
         Each key costs at most O(its words + nodes); usually its words lead to a few nodes only.

@@ -9,7 +9,7 @@ class NamedQueue:
 
 
 @dataclass
-class Asked:
+class RoutingProperties:
     """What routing looks at in the properties of a message."""
 
     headers: dict[str, object] = field(default_factory=dict)
@@ -18,4 +18,4 @@ class Asked:
     timestamp: int | None = None
 
 
-PLAIN = Asked()
+PLAIN = RoutingProperties()

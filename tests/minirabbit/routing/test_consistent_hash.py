@@ -11,7 +11,7 @@ from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding
 from minirabbit.routing.consistent_hash import HashMatcher, jump_hash
 from minirabbit.routing.exchanges import Exchange
-from tests.minirabbit.routing.messages import PLAIN, Asked, NamedQueue
+from tests.minirabbit.routing.messages import PLAIN, NamedQueue, RoutingProperties
 
 KEYS = [f"user.{number}" for number in range(3000)]
 
@@ -33,7 +33,7 @@ class Ring:
     def places(self) -> dict[str, str]:
         return {key: self.place(key) for key in KEYS}
 
-    def place(self, key: str, properties: Asked = PLAIN) -> str:
+    def place(self, key: str, properties: RoutingProperties = PLAIN) -> str:
         (queue,) = self.matcher.match([key], properties)
         return queue.name
 
@@ -117,10 +117,10 @@ def test_an_exchange_without_bindings_matches_nothing():
 @pytest.mark.parametrize(
     ("arguments", "properties"),
     [
-        ({"hash_header": "user"}, [Asked(headers={"user": key}) for key in KEYS]),
-        ({"hash_property": "message_id"}, [Asked(message_id=key) for key in KEYS]),
-        ({"hash_property": "correlation_id"}, [Asked(correlation_id=key) for key in KEYS]),
-        ({"hash_property": "timestamp"}, [Asked(timestamp=number) for number in range(3000)]),
+        ({"hash_header": "user"}, [RoutingProperties(headers={"user": key}) for key in KEYS]),
+        ({"hash_property": "message_id"}, [RoutingProperties(message_id=key) for key in KEYS]),
+        ({"hash_property": "correlation_id"}, [RoutingProperties(correlation_id=key) for key in KEYS]),
+        ({"hash_property": "timestamp"}, [RoutingProperties(timestamp=number) for number in range(3000)]),
     ],
 )
 def test_a_header_or_a_property_can_decide_instead_of_the_routing_key(arguments, properties):

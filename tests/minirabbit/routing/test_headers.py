@@ -8,7 +8,7 @@ from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.bindings import Binding
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.headers import HeadersMatcher
-from tests.minirabbit.routing.messages import Asked, NamedQueue
+from tests.minirabbit.routing.messages import NamedQueue, RoutingProperties
 
 HEADERS = Exchange("h", "headers")
 
@@ -38,7 +38,7 @@ def matcher_of(*arguments: dict[str, object]) -> tuple[HeadersMatcher[NamedQueue
 
 
 def matching(matcher: HeadersMatcher[NamedQueue], headers: dict[str, object]) -> list[int]:
-    return sorted(int(queue.name) for queue in matcher.match([""], Asked(headers)))
+    return sorted(int(queue.name) for queue in matcher.match([""], RoutingProperties(headers)))
 
 
 VALUES = st.sampled_from([1, 2, 1.0, True, "1", "a", None])

@@ -4,7 +4,7 @@ import pytest
 
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.routes import Routing, extra_keys
-from tests.minirabbit.routing.messages import Asked, NamedQueue
+from tests.minirabbit.routing.messages import NamedQueue, RoutingProperties
 from tests.minirabbit.routing.recorded_routes import FILE, QUEUES, SEEDS, Topology
 
 
@@ -25,6 +25,6 @@ def test_messages_reach_the_queues_that_rabbitmq_chose(seed, recorded):
 
     reached = []
     for exchange, key, headers in topology.messages:
-        route = routing.route(routing.exchanges[exchange], key, Asked(headers), extra_keys(headers))
+        route = routing.route(routing.exchanges[exchange], key, RoutingProperties(headers), extra_keys(headers))
         reached.append("".join(sorted(queue.name for queue in route.queues)) or "-")
     assert reached == recorded.split()

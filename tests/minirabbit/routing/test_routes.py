@@ -10,7 +10,7 @@ from minirabbit.errors import PreconditionFailed
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.matchers import DirectMatcher
 from minirabbit.routing.routes import Routing, extra_keys
-from tests.minirabbit.routing.messages import PLAIN, Asked, NamedQueue
+from tests.minirabbit.routing.messages import PLAIN, NamedQueue, RoutingProperties
 
 
 def routing_of(*exchanges: Exchange, queues: str = "") -> tuple[Routing[NamedQueue], dict[str, NamedQueue]]:
@@ -26,7 +26,7 @@ def routing_of(*exchanges: Exchange, queues: str = "") -> tuple[Routing[NamedQue
 
 def names(routing: Routing[NamedQueue], exchange: str, key: str = "", *extra: str, **headers: object) -> str:
     """The queues that a message reaches, as one text."""
-    route = routing.route(routing.exchanges[exchange], key, Asked(headers), extra)
+    route = routing.route(routing.exchanges[exchange], key, RoutingProperties(headers), extra)
     return "".join(sorted(queue.name for queue in route.queues))
 
 
