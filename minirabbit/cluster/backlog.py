@@ -7,7 +7,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.resources.paging import holders
 
@@ -36,7 +36,7 @@ class Backlog:
         """Add the size of newly published messages to the backlog.  Each of them went to `copies` queues."""
         header_bytes = sum(map(len, headers))
         body_bytes = sum(map(len, bodies))
-        overhead_bytes = len(bodies) * ENTRY_OCTETS
+        overhead_bytes = len(bodies) * ENTRY_BYTES
         self.added_bytes += (header_bytes + body_bytes + overhead_bytes) * copies
         if header_bytes > len(headers) * SMALL_HEADER_BYTES:
             self._new_header_bytes += header_bytes * copies

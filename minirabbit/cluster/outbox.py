@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from minirabbit.cluster.answers import Answer
 from minirabbit.cluster.commands import Command, Event, NodeDown
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 
 if TYPE_CHECKING:
     from minirabbit.errors import AmqpError
@@ -124,7 +124,7 @@ class Outbox:
             self._publishers.append(on_answer)
 
         # Backpressure: closing no channel changes nothing, but its answer shows that the bytes before it were handled.
-        self._unmarked_bytes += len(header) + (len(body) + ENTRY_OCTETS) * len(queues)
+        self._unmarked_bytes += len(header) + (len(body) + ENTRY_BYTES) * len(queues)
         if self._unmarked_bytes >= MARK_BYTES:
             self._marks.append((self._unmarked_bytes, self.ask("close", ())))
             self._unanswered_bytes += self._unmarked_bytes

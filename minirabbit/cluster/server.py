@@ -279,7 +279,7 @@ class ClusterServer(Server):
             self._consensus.receive(payload)
             return
         self.begin_turn()
-        self.octets += len(payload)
+        self.received_bytes += len(payload)
         self.broker.cluster.receive(member, payload)
         self._consensus.start_if_safe()
 

@@ -37,7 +37,7 @@ from typing import Any
 from minirabbit.cluster.commands import Command, Event, unpack
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.queue_server import Origin, QueueServer
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 from raft.frames import NEWER, UnknownEntry
 
 logger = logging.getLogger("minirabbit")
@@ -103,7 +103,7 @@ class StateMachine(QueueServer, ABC):
         But UnknownEntry and MemoryError may happen on this node alone.  They are raised, or its state would differ.
         """
         self.applied = index
-        self.work += len(data) + ENTRY_OCTETS  # its bytes, and a fixed overhead
+        self.work += len(data) + ENTRY_BYTES  # its bytes, and a fixed overhead
         try:
             self._apply_entry(data)
         except UnknownEntry as unknown:

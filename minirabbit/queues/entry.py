@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.consumers import Consumer
     from minirabbit.queues.queue import Queue
 
-ENTRY_OCTETS = 400
+ENTRY_BYTES = 400
 """What a message costs in memory beside its body: three Python objects, a small header and its address."""
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry
 
 SMALL_HEADER_BYTES = 128
-"""ENTRY_OCTETS has room for a content header of this size."""
+"""ENTRY_BYTES has room for a content header of this size."""
 
 
 class LargeHeaders:

@@ -11,7 +11,7 @@ from array import array
 from typing import TYPE_CHECKING
 
 from minirabbit.message import Message
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 
 if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def log_purge(queue: Queue, numbers: array[int]) -> None:
     """Record in the log that the queue no longer holds the ready messages with these numbers."""
-    unacked_bytes = queue.unacked_bytes + queue.unacked * ENTRY_OCTETS
+    unacked_bytes = queue.unacked_bytes + queue.unacked * ENTRY_BYTES
     list_bytes = len(numbers) * numbers.itemsize
     if unacked_bytes < list_bytes and not queue.paged_unacked.count:  # only a message in memory can be written again
         numbers.extend(queue.logged_unacked)

@@ -35,7 +35,7 @@ from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
 from minirabbit.queues.declared import DeclaredQueue
-from minirabbit.queues.entry import ENTRY_OCTETS, Entry
+from minirabbit.queues.entry import ENTRY_BYTES, Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
@@ -588,4 +588,4 @@ class Queue(DeclaredQueue):
         only_in_log = self.ready.count_paged_out()
         in_memory = self.ready_count - only_in_log + self.unacked
         body_bytes = self.ready_bytes - self.paged_out_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
-        return body_bytes + in_memory * ENTRY_OCTETS + only_in_log * NUMBER_BYTES
+        return body_bytes + in_memory * ENTRY_BYTES + only_in_log * NUMBER_BYTES

@@ -87,11 +87,11 @@ class Rules:
         """
         return self.wants_at_least_once and self.overflow == REJECT and self.dead_letter_exchange is not None
 
-    def exceeded_by(self, messages: int, octets: int) -> bool:
+    def exceeded_by(self, messages: int, size_bytes: int) -> bool:
         """Whether this number of ready messages, or this total size of their bodies, exceeds a limit."""
         if self.max_length is not None and messages > self.max_length:
             return True
-        return self.max_bytes is not None and octets > self.max_bytes
+        return self.max_bytes is not None and size_bytes > self.max_bytes
 
     def expiry_of(self, properties: Properties, now_ms: int) -> int:
         """Return when a new message expires, or 0 for never.  The shorter time to live counts: its own or the queue's."""

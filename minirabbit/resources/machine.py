@@ -42,7 +42,7 @@ def total_memory() -> int:
     return total
 
 
-def free_octets_at(folder: str) -> Callable[[], int | None]:
+def free_bytes_at(folder: str) -> Callable[[], int | None]:
     """A function that says how much of the disk that holds `folder` is free, or None if nobody knows."""
 
     def free() -> int | None:
@@ -55,7 +55,7 @@ def free_octets_at(folder: str) -> Callable[[], int | None]:
     return free
 
 
-def resident_octets() -> int:
+def resident_bytes() -> int:
     """The memory that the process holds, as the kernel counts it."""
     return resident_bytes()
 

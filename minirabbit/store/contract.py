@@ -19,7 +19,7 @@ from typing import Protocol
 
 from minirabbit.message import Message
 
-READ_OCTETS_MAX = 4 * 1024 * 1024
+READ_BYTES_MAX = 4 * 1024 * 1024
 """The bytes of bodies after which one `read` stops."""
 
 Read = tuple[Message, int, int]
@@ -87,10 +87,10 @@ class Store(Protocol):
     def drop_queue(self, queue: int) -> None:
         """Settle all messages of a deleted queue.  The cost does not depend on their number."""
 
-    def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
+    def read(self, numbers: Sequence[int], queue: int, bytes_max: int = READ_BYTES_MAX) -> list[Read]:
         """The messages with these numbers, in this order.  Neighbours in the log are read together, so ask for hundreds.
 
-        The result is shorter than `numbers`, but never empty, if headers and bodies exceed `octets_max` bytes.
+        The result is shorter than `numbers`, but never empty, if headers and bodies exceed `bytes_max` bytes.
         """
 
     def flush(self) -> None:

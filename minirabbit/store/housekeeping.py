@@ -76,7 +76,7 @@ class Housekeeping:
         # A segment whose count has changed since the last look is being drained, and needs no copy.
         finished = self._log.segments[:-1] if is_low else []
         partly_dead = [each for each in finished if each.alive_before == each.alive < each.messages]
-        self._to_shrink = sorted(partly_dead, key=octets_alive, reverse=True)
+        self._to_shrink = sorted(partly_dead, key=bytes_alive, reverse=True)
         group = self._group_to_copy()
         if self._to_shrink:
             self.wake()
@@ -151,7 +151,7 @@ class Housekeeping:
             segment.alive_before = segment.alive
 
             # A group ends where its copy would grow too large, and at each segment that is not to be copied.
-            alive_bytes = octets_alive(segment)
+            alive_bytes = bytes_alive(segment)
             size_bytes += alive_bytes
             if not is_steady or size_bytes > bytes_max:
                 groups.append([])
@@ -215,7 +215,7 @@ class Housekeeping:
         self._ledger.wanted = is_durable  # segments with notes about the group may be unneeded now
 
 
-def octets_alive(segment: Segment) -> int:
+def bytes_alive(segment: Segment) -> int:
     """Estimate the size of a copy of the segment, in bytes.  Its `fixed` bytes do not shrink with the messages."""
     part = min(1.0, segment.alive / segment.messages) if segment.messages else 0.0
     return segment.fixed + int((segment.size - segment.fixed) * part)
@@ -225,7 +225,7 @@ def is_worth_a_copy(group: list[Segment]) -> bool:
     """Whether a copy frees three quarters of the space, or merges four or more files of which none is over half the data."""
     if not group:
         return False
-    alive_bytes = [octets_alive(segment) for segment in group]
+    alive_bytes = [bytes_alive(segment) for segment in group]
     size_before = sum(segment.size for segment in group)
     size_after = sum(alive_bytes)
     if size_before >= 4 * size_after:

@@ -48,9 +48,9 @@ from minirabbit.store.batch import (
     encode_note,
 )
 from minirabbit.store.batch_builder import Gathering
-from minirabbit.store.contract import READ_OCTETS_MAX, Read, Recovered
+from minirabbit.store.contract import READ_BYTES_MAX, Read, Recovered
 from minirabbit.store.definitions import Definitions
-from minirabbit.store.housekeeping import LOOK_EVERY_S, Housekeeping, octets_alive
+from minirabbit.store.housekeeping import LOOK_EVERY_S, Housekeeping, bytes_alive
 from minirabbit.store.ledger import Ledger
 from minirabbit.store.log_end import LogEnd
 from minirabbit.store.log_reader import LogReader
@@ -225,7 +225,7 @@ class MessageLog:
         self._ledger.drop_queue(queue, self.batch)
         self._queue_dropped = True
 
-    def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
+    def read(self, numbers: Sequence[int], queue: int, bytes_max: int = READ_BYTES_MAX) -> list[Read]:
         """The messages with these numbers, or the first of them if they are large."""
         found: list[Read] = []
         size_bytes = 0
@@ -239,7 +239,7 @@ class MessageLog:
                 expires_at_ms = max(1, expires_at_ms - self._ahead_ms)
             found.append((message, expires_at_ms, returned.get(number, 0)))
             size_bytes += len(message.header) + len(message.body)
-            if size_bytes > octets_max:
+            if size_bytes > bytes_max:
                 break
         self.read_bytes += size_bytes
         return found
@@ -512,7 +512,7 @@ class MessageLog:
         """Look for space to give back.  A disk alarm stops publishers, so the last segment may never become full."""
         last = self.segments[-1]
         is_low = self.has_disk_alarm or self.refusing is not None
-        is_nearly_dead = 4 * octets_alive(last) <= last.size
+        is_nearly_dead = 4 * bytes_alive(last) <= last.size
         is_partly_dead = last.alive < last.messages
         has_waste = is_nearly_dead or (is_low and is_partly_dead)
         if last.size > self.reserve.size and has_waste:

@@ -10,7 +10,7 @@ from array import array
 from collections.abc import Callable, Collection, Sequence
 
 from minirabbit.message import Message
-from minirabbit.store.contract import READ_OCTETS_MAX, Read, Recovered
+from minirabbit.store.contract import READ_BYTES_MAX, Read, Recovered
 
 
 class NoLog:
@@ -45,7 +45,7 @@ class NoLog:
     def drop_queue(self, queue: int) -> None:
         """Do nothing: no message is stored."""
 
-    def read(self, numbers: Sequence[int], queue: int, octets_max: int = READ_OCTETS_MAX) -> list[Read]:
+    def read(self, numbers: Sequence[int], queue: int, bytes_max: int = READ_BYTES_MAX) -> list[Read]:
         """No message has a number, so a queue has none to ask for."""
         raise LookupError(f"a store without a log was asked for the messages {list(numbers[:3])} of queue {queue}")
 

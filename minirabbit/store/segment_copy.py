@@ -38,7 +38,7 @@ from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.segment import Segment, Segments
 
 NUMBERS_AT_ONCE = 10_000
-OCTETS_AT_ONCE = 64 * 1024
+BYTES_AT_ONCE = 64 * 1024
 """The bytes that are copied in one step."""
 
 Deliveries = Mapping[int, Mapping[int, int]]
@@ -110,7 +110,7 @@ class SegmentCopy:
                     self._copy_messages(source.pread(size, position), index, gone)
                     position += size
                     copied += size
-                    if copied >= OCTETS_AT_ONCE:
+                    if copied >= BYTES_AT_ONCE:
                         copied = 0
                         yield
             finally:
@@ -204,7 +204,7 @@ class SegmentCopy:
                 self.contents.add_kept(queue, priority, array("Q", (number, body_size)))
                 if deliveries := self._deliveries.get(queue, {}).get(number):
                     self.contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
-        if self._data_bytes >= OCTETS_AT_ONCE:
+        if self._data_bytes >= BYTES_AT_ONCE:
             self._end_batch()
 
     def _end_batch(self) -> None:

@@ -4,7 +4,7 @@ Walking the declaration for each method would ask the same questions again and a
 use of a method writes the function that a patient person would write by hand, and compiles it.  For Queue.Purge:
 
     def decode(payload):                                      def encode(value):
-        try:                                                      queue = text_octets(value.queue)
+        try:                                                      queue = encode_text(value.queue)
             value = new(cls)                                      return b"".join((
             value.ticket, size = unpack_HB(payload, 4)                pack_4sHB(ID, value.ticket, len(queue)),
             start = 7                                                 queue,
@@ -58,7 +58,7 @@ def compile_decoder(cls: type[Method]) -> Callable[[bytes], Any]:
 
 def compile_encoder(cls: type[Method]) -> Callable[[Any], bytes]:
     """The function from an instance to the payload of its frame; it raises ValueError for what cannot be written."""
-    names: dict[str, Any] = {"ID": cls.ID, "encode_table": encode_table, "text_octets": text_octets}
+    names: dict[str, Any] = {"ID": cls.ID, "encode_table": encode_table, "encode_text": encode_text}
     encode: Callable[[Any], bytes] = _compiled("encode", cls, _encoder_source(cls), names)
     return encode
 
@@ -68,7 +68,7 @@ def source_of(cls: type[Method]) -> str:
     return f"{_decoder_source(cls)}\n\n{_encoder_source(cls)}"
 
 
-def text_octets(text: str) -> bytes:
+def encode_text(text: str) -> bytes:
     """The bytes of a short string without their length.  Raises ValueError for more than 255."""
     raw = text.encode("utf-8", "surrogateescape")
     if len(raw) > 255:
@@ -169,7 +169,7 @@ def _encoder_source(cls: type[Method]) -> str:
             end_run()
             parts.append(f"encode_table(value.{name})")
         else:
-            raw = f"text_octets(value.{name})" if kind == "ShortString" else f"value.{name}"
+            raw = f"encode_text(value.{name})" if kind == "ShortString" else f"value.{name}"
             strings.append(f"    {name} = {raw}")
             run.append(f"len({name})")
             letters += LENGTHS[kind]

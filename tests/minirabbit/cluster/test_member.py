@@ -15,7 +15,7 @@ from minirabbit.cluster.state_machine import LEADER
 from minirabbit.errors import ConnectionForced
 from minirabbit.management.views import cluster_view
 from minirabbit.message import Message
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header, properties_of
 from tests.minirabbit.cluster.memory_cluster import LEASE_MS, QUORUM, Cluster, commands_of
@@ -402,7 +402,7 @@ def test_a_full_backlog_is_an_alarm_on_every_node_at_once_until_it_has_shrunk(ex
     client = cluster.b.client()
     client.declare("q", QUORUM)
     for _ in range(2):
-        client.fill("q", bytes(10_000 - ENTRY_OCTETS + excess))
+        client.fill("q", bytes(10_000 - ENTRY_BYTES + excess))
         assert [list(node.broker.alarms) for node in cluster] == [alarms] * 3
         assert cluster.a.broker.timers.letters_must_wait == bool(alarms)
         client.drain("q")

@@ -7,7 +7,7 @@ import pytest
 from minirabbit.cluster.commands import NodeDown
 from minirabbit.cluster.outbox import END_OF_BATCH, FULL_BYTES, MARK_BYTES, PUBLISHES_MAX, RETURNS_MAX, Outbox
 from minirabbit.message import Message
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 
 ROW = (b"address", b"header", b"body", True)
 MESSAGE = Message(*ROW)
@@ -31,7 +31,7 @@ def outbox():
 
 def costing(size_bytes):
     """Return a message that counts with this size if it goes to one queue."""
-    return Message(b"", b"header", bytes(size_bytes - len(b"header") - ENTRY_OCTETS))
+    return Message(b"", b"header", bytes(size_bytes - len(b"header") - ENTRY_BYTES))
 
 
 # -- neighbours -----------------------------------------------------------------------------------------------------------
@@ -127,7 +127,7 @@ def test_acks_do_not_end_a_batch(outbox):
 @pytest.mark.parametrize(("excess", "marks"), [(-1, []), (0, [("close", 1, ())]), (1, [("close", 1, ())])])
 def test_a_mark_follows_when_enough_bytes_were_published_and_a_body_counts_for_each_queue(outbox, excess, marks):
     outbox.publish((7, 8, 9), Message(b"", b"header", bytes(1000)))
-    outbox.publish((7,), costing(MARK_BYTES + excess - len(b"header") - 3 * (1000 + ENTRY_OCTETS)))
+    outbox.publish((7,), costing(MARK_BYTES + excess - len(b"header") - 3 * (1000 + ENTRY_BYTES)))
     assert outbox.take()[2:] == marks
 
 

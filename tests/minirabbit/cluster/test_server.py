@@ -13,7 +13,7 @@ from minirabbit.cluster import consensus
 from minirabbit.cluster.changes import encode_change
 from minirabbit.definitions.access import Users
 from minirabbit.errors import ConnectionForced
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 from serving.program import StartError
 from tests.contracts.subject import Refused, play
 from tests.minirabbit.cluster.whole_nodes import Nodes, on_three_nodes
@@ -318,7 +318,7 @@ def test_a_full_backlog_blocks_the_next_publish_at_once_and_takes_room_on_the_di
         await asyncio.sleep(0.01)
         assert channel.connection.blocked == "low on room for quorum queues"
         await asyncio.sleep(1)
-        half = pytest.approx((10_000 + ENTRY_OCTETS) / 2, abs=100)
+        half = pytest.approx((10_000 + ENTRY_BYTES) / 2, abs=100)
         assert disk.room() - nodes.member("n2").broker.alarms.disk_free == half
         assert disk.size("data/.reserve") - nodes.servers["n2"].reserve_bytes == half
         await nodes.drain("q", "n3")

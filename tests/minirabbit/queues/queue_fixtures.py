@@ -61,13 +61,13 @@ class MemoryLog(NoLog):
     def drop_queue(self, queue: int) -> None:
         self.held = {key: value for key, value in self.held.items() if key[0] != queue}
 
-    def read(self, numbers: Sequence[int], queue: int, octets_max: int = 1000) -> list[tuple[Message, int, int]]:
+    def read(self, numbers: Sequence[int], queue: int, bytes_max: int = 1000) -> list[tuple[Message, int, int]]:
         self.reads += 1
         found: list[tuple[Message, int, int]] = []
         for number in numbers:
             found.append(self.held[queue, number])
-            octets_max -= len(found[-1][0].body)
-            if octets_max < 0:
+            bytes_max -= len(found[-1][0].body)
+            if bytes_max < 0:
                 break
         return found
 

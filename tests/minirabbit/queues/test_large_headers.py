@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from minirabbit.queues.entry import ENTRY_OCTETS
+from minirabbit.queues.entry import ENTRY_BYTES
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header
@@ -57,7 +57,7 @@ def test_headers_count_for_the_broker_but_not_for_the_sizes_and_limits_of_a_queu
     fill(client)
     client.call(m.BasicGet(queue="q"))
     (queue,) = client.broker.all_queues()
-    assert (queue.ready_bytes, queue.unacked_bytes, queue.memory_bytes) == (3, 1, 4 + 4 * ENTRY_OCTETS)
+    assert (queue.ready_bytes, queue.unacked_bytes, queue.memory_bytes) == (3, 1, 4 + 4 * ENTRY_BYTES)
     assert client.broker.memory_bytes() == queue.memory_bytes + 4 * EXCESS
 
 
@@ -65,7 +65,7 @@ def test_headers_count_for_the_broker_but_not_for_the_sizes_and_limits_of_a_queu
 def test_a_header_counts_by_what_it_exceeds_a_small_one(size_bytes, excess):
     client = declared({})
     client.publish(b"", "q", message_id="i" * (size_bytes - len(make_header(0, message_id=""))))
-    assert client.broker.memory_bytes() == ENTRY_OCTETS + excess
+    assert client.broker.memory_bytes() == ENTRY_BYTES + excess
 
 
 def test_a_header_in_many_queues_counts_once_until_the_last_queue_lets_it_go():
@@ -83,7 +83,7 @@ def test_a_header_in_many_queues_counts_once_until_the_last_queue_lets_it_go():
 def test_repeated_messages_share_one_header_which_counts_once():
     client = declared({})
     client.write(publishing(b"x", "q", headers=TRACE, delivery_mode=2, priority=0) * 100)
-    assert client.broker.memory_bytes() == 100 * (1 + ENTRY_OCTETS) + EXCESS
+    assert client.broker.memory_bytes() == 100 * (1 + ENTRY_BYTES) + EXCESS
 
 
 def test_a_shared_body_still_counts_once_if_only_the_headers_make_memory_short():
@@ -92,7 +92,7 @@ def test_a_shared_body_still_counts_once_if_only_the_headers_make_memory_short()
         client.call(m.QueueDeclare(queue=name), m.QueueBind(queue=name, exchange="amq.fanout"))
     client.publish(bytes(500), "", "amq.fanout", headers=TRACE, delivery_mode=2, priority=0)
     client.broker.alarms.memory_limit = 2 * EXCESS
-    assert client.broker.memory_bytes() == 500 + 2 * ENTRY_OCTETS + EXCESS
+    assert client.broker.memory_bytes() == 500 + 2 * ENTRY_BYTES + EXCESS
 
 
 # -- every way out ------------------------------------------------------------------------------------------------------
@@ -252,7 +252,7 @@ def test_in_a_cluster_each_node_counts_the_headers_of_the_queues_that_it_has(kin
     cluster.a.client().declare("q", kind)
     client = cluster.b.client()
     fill(client)
-    assert [node.broker.memory_bytes() / (1 + ENTRY_OCTETS + EXCESS) for node in cluster] == copies
+    assert [node.broker.memory_bytes() / (1 + ENTRY_BYTES + EXCESS) for node in cluster] == copies
     for method in methods:
         client.call(method)
     cluster.tick()
@@ -266,6 +266,6 @@ def test_the_headers_of_a_snapshot_replace_those_that_a_node_has_counted():
     fill(client)
     client.call(m.BasicGet(queue="q"))
     cluster.c.member.restore(cluster.a.snapshot())
-    assert cluster.c.broker.memory_bytes() == 4 * (1 + ENTRY_OCTETS + EXCESS)
+    assert cluster.c.broker.memory_bytes() == 4 * (1 + ENTRY_BYTES + EXCESS)
     client.call(ACK_ALL, PURGE)
     assert cluster.c.broker.memory_bytes() == 0

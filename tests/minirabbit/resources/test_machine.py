@@ -20,9 +20,9 @@ def test_a_container_may_have_less_memory_than_its_machine(tmp_path, monkeypatch
 
 
 def test_free_space_is_unknown_without_a_folder(tmp_path):
-    free = machine.free_octets_at(str(tmp_path))()
+    free = machine.free_bytes_at(str(tmp_path))()
     assert free is not None and free > 0
-    assert machine.free_octets_at(str(tmp_path / "missing"))() is None
+    assert machine.free_bytes_at(str(tmp_path / "missing"))() is None
 
 
 def test_the_clock_does_not_follow_when_somebody_sets_the_machines(monkeypatch):

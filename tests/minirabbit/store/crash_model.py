@@ -126,7 +126,7 @@ class Life:
         """The messages as the log gives them back."""
         held = []
         while len(held) < len(numbers):
-            for message, expires_at_ms, deliveries in self.log.read(numbers[len(held) :], queue, octets_max=6000):
+            for message, expires_at_ms, deliveries in self.log.read(numbers[len(held) :], queue, bytes_max=6000):
                 held.append(as_held(message, priority, expires_at_ms, deliveries))
         return held
 

@@ -86,7 +86,7 @@ async def test_what_is_left_of_many_segments_becomes_one(folder):
 
 
 async def test_a_copy_goes_in_small_pieces(folder, monkeypatch):
-    monkeypatch.setattr("minirabbit.store.segment_copy.OCTETS_AT_ONCE", 2000)
+    monkeypatch.setattr("minirabbit.store.segment_copy.BYTES_AT_ONCE", 2000)
     log = folder.open(segment_bytes=20_000, look_every_s=0.01)
     numbers = (await fill(folder, [1], 400))[1]
     pauses = []

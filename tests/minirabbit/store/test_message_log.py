@@ -172,7 +172,7 @@ async def test_large_messages_are_read_a_few_at_a_time(folder):
         log.keep(each, 1)
     log.flush()
     numbers = [each.number for each in kept]
-    assert [len(log.read(numbers, 1, octets_max=most)) for most in (0, 2500, 10**6)] == [1, 3, 10]
+    assert [len(log.read(numbers, 1, bytes_max=most)) for most in (0, 2500, 10**6)] == [1, 3, 10]
 
 
 async def test_a_message_that_a_queue_does_not_hold_cannot_be_read(folder):

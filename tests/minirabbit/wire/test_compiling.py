@@ -21,7 +21,7 @@ def decode(payload):
 
 
 def encode(value):
-    queue = text_octets(value.queue)
+    queue = encode_text(value.queue)
     return b"".join((
         pack_4sHB(ID, value.ticket, len(queue)),
         queue,
