@@ -52,7 +52,7 @@ class Setup:
 
 DEFAULTS = Setup()
 REQUESTS: dict[str, Callable[[Broker, Any], object]] = {
-    "set_policy": lambda broker, asked: broker.put_policy(Policy("/", asked[0], f"^{asked[0]}$", asked[1])),
+    "set_policy": lambda broker, request: broker.put_policy(Policy("/", request[0], f"^{request[0]}$", request[1])),
     "clear_policy": lambda broker, name: broker.delete_policy("/", name),
     "import_definitions": lambda broker, document: import_definitions(broker, document, "/"),
 }

@@ -71,20 +71,20 @@ def ask(queue: QueueProxy, *command: Any) -> Steps:
 
 
 @handles(m.ExchangeDeclare, m.ExchangeDelete, m.ExchangeBind, m.ExchangeUnbind, m.QueueBind, m.QueueUnbind)
-def define(node: Forwarder, channel: Channel, asked: Method) -> Steps:
+def define(node: Forwarder, channel: Channel, method: Method) -> Steps:
     """Let every node carry out the method, in the order of the log."""
-    if getattr(asked, "passive", False) or _may_only_redeclare(channel, asked):
-        return HANDLERS[asked.ID].run(channel, asked)
-    if isinstance(asked, m.ExchangeDelete | m.ExchangeUnbind | m.QueueUnbind):
+    if getattr(method, "passive", False) or _may_only_redeclare(channel, method):
+        return HANDLERS[method.ID].run(channel, method)
+    if isinstance(method, m.ExchangeDelete | m.ExchangeUnbind | m.QueueUnbind):
         # The client's earlier rejections may still be on their way, and their dead letters need the route.  The answer to
         # an empty "close" says that all earlier commands are carried out.
         channels = cast("Session", channel.session).channels.values()
         used = [outbox for outbox in node.outboxes.values() if any(each in outbox.channels for each in channels)]
         yield all_of([outbox.ask("close", ()) for outbox in used])
-    return (yield node.define(channel, asked))
+    return (yield node.define(channel, method))
 
 
-def _may_only_redeclare(channel: Channel, asked: Method) -> bool:
+def _may_only_redeclare(channel: Channel, method: Method) -> bool:
     """Return whether the user may declare this only because it exists.  Raises AccessRefused if it no longer does.
 
     Such a declaration must stay out of the log.  A deletion could get there first, and then it would create something.
@@ -92,62 +92,62 @@ def _may_only_redeclare(channel: Channel, asked: Method) -> bool:
     user = channel.session.user
     assert user is not None
     try:
-        check(user, channel.vhost.name, asked)
+        check(user, channel.vhost.name, method)
     except AccessRefused:
-        if not channel.vhost.has_declared(asked):
+        if not channel.vhost.has_declared(method):
             raise
         return True
     return False
 
 
 @handles(m.QueueDeclare)
-def declare(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> Steps:
+def declare(node: Forwarder, channel: Channel, method: m.QueueDeclare) -> Steps:
     """Declare a queue through the log, and then ask the queue for its counts."""
     # A name for direct replies counts as a queue while its client waits, perhaps on another node.
-    if asked.queue.startswith(PSEUDO_QUEUE):
-        outbox = node.outbox_for_replies(asked.queue)
+    if method.queue.startswith(PSEUDO_QUEUE):
+        outbox = node.outbox_for_replies(method.queue)
         if outbox is not None:
             with suppress(NodeDown):
-                has_client = yield outbox.ask("reply", channel.vhost.name, asked.queue)
+                has_client = yield outbox.ask("reply", channel.vhost.name, method.queue)
                 if has_client:
-                    return m.QueueDeclareOk(asked.queue, message_count=0, consumer_count=1)
-        return single_node.declare(channel, asked)
+                    return m.QueueDeclareOk(method.queue, message_count=0, consumer_count=1)
+        return single_node.declare(channel, method)
 
     # The queue may be deleted between the two steps.  Then both are repeated.
-    yield from wait_if_vanishing(node, channel, asked.queue)
+    yield from wait_if_vanishing(node, channel, method.queue)
     while True:
-        name = asked.queue
-        if name and _may_only_redeclare(channel, asked):
-            name = _compare_with_existing(node, channel, asked)
-        elif not asked.passive:
-            declared = yield node.define(channel, asked)
+        name = method.queue
+        if name and _may_only_redeclare(channel, method):
+            name = _compare_with_existing(node, channel, method)
+        elif not method.passive:
+            declared = yield node.define(channel, method)
             name = declared.queue
-        if asked.passive or name in channel.vhost.queues:
+        if method.passive or name in channel.vhost.queues:
             queue = node.queue(channel, name)
             try:
                 ready, consumers = yield from ask(queue, "count", queue.number)
             except QueueGone:  # its home has deleted it, and the log will soon know: then it can be declared again
-                if asked.passive:
+                if method.passive:
                     raise
-                if asked.queue and _may_only_redeclare(channel, asked):
+                if method.queue and _may_only_redeclare(channel, method):
                     yield node.member.next_tick  # the repetition would not wait for the log
                 continue
             channel.last_queue = name
             return m.QueueDeclareOk(name, ready, consumers)
-        if not asked.queue:  # a queue with a name of the server's choice has expired already
+        if not method.queue:  # a queue with a name of the server's choice has expired already
             raise NotFound(f"no queue '{name}' in vhost '{channel.vhost.name}'")
 
 
-def _compare_with_existing(node: Forwarder, channel: Channel, asked: m.QueueDeclare) -> str:
+def _compare_with_existing(node: Forwarder, channel: Channel, method: m.QueueDeclare) -> str:
     """Check a declaration against this node's copy of the queue, and return the queue's name.  Raises AmqpError."""
-    queue = node.queue(channel, without_line_ends(asked.queue))  # this refuses the queue of another connection
+    queue = node.queue(channel, without_line_ends(method.queue))  # this refuses the queue of another connection
     channel.vhost.declare_queue(
         cast("QueueOwner", queue.owner or channel.session),
         queue.name,
-        durable=asked.durable,
-        exclusive=asked.exclusive,
-        auto_delete=asked.auto_delete,
-        arguments=asked.arguments,
+        durable=method.durable,
+        exclusive=method.exclusive,
+        auto_delete=method.auto_delete,
+        arguments=method.arguments,
     )
     return queue.name
 
@@ -168,27 +168,27 @@ def wait_if_vanishing(node: Forwarder, channel: Channel, name: str) -> Steps:
 
 
 @handles(m.QueueDelete)
-def delete(node: Forwarder, channel: Channel, asked: m.QueueDelete) -> Steps:
+def delete(node: Forwarder, channel: Channel, method: m.QueueDelete) -> Steps:
     """Delete a queue.  A classic queue is deleted by its home first, which alone knows whether it is unused or empty."""
-    name = without_line_ends(asked.queue)
+    name = without_line_ends(method.queue)
     if name not in channel.vhost.queues:
         yield node.member.everywhere(Answer.of(None))  # another client's deletion may not have reached all nodes yet
         return m.QueueDeleteOk(0)
     queue = node.queue(channel, name)
     if queue.home == LOG:
-        return (yield node.define(channel, asked))
+        return (yield node.define(channel, method))
 
     count = 0
     with suppress(QueueGone):
-        count = yield from ask(queue, "delete", queue.number, asked.if_unused, asked.if_empty)
+        count = yield from ask(queue, "delete", queue.number, method.if_unused, method.if_empty)
     yield node.member.everywhere(node.outboxes[LOG].ask("remove", queue.number))
     return m.QueueDeleteOk(count)
 
 
 @handles(m.QueuePurge)
-def purge(node: Forwarder, channel: Channel, asked: m.QueuePurge) -> Steps:
+def purge(node: Forwarder, channel: Channel, method: m.QueuePurge) -> Steps:
     """Drop the ready messages of a queue."""
-    queue = node.queue(channel, asked.queue)
+    queue = node.queue(channel, method.queue)
     count = yield from ask(queue, "purge", queue.number)
     return m.QueuePurgeOk(count)
 
@@ -197,44 +197,44 @@ def purge(node: Forwarder, channel: Channel, asked: m.QueuePurge) -> Steps:
 
 
 @handles(m.BasicConsume)
-def consume(node: Forwarder, channel: Channel, asked: m.BasicConsume) -> Steps:
+def consume(node: Forwarder, channel: Channel, method: m.BasicConsume) -> Steps:
     """Start a consumer, and its stand-in at the queue."""
-    if asked.queue == PSEUDO_QUEUE or asked.consumer_tag in channel.subscriptions:
-        return basic.consume(channel, asked)
-    queue = node.queue(channel, asked.queue)
+    if method.queue == PSEUDO_QUEUE or method.consumer_tag in channel.subscriptions:
+        return basic.consume(channel, method)
+    queue = node.queue(channel, method.queue)
     prefetch = channel.prefetch
     limit = channel.global_prefetch
-    priority = check_consumer(queue.name, channel.vhost.name, queue.kind, asked.arguments)
+    priority = check_consumer(queue.name, channel.vhost.name, queue.kind, method.arguments)
     if queue.home == LOG:
         if limit:
             raise NotImplemented_(f"queue '{queue.name}' in vhost '{channel.vhost.name}' does not support global qos")
         prefetch = prefetch or QUORUM_PREFETCH  # the command names the default, so every release replays it alike
 
-    tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")
-    consumer = RemoteSubscription(channel, tag, asked, queue)
+    tag = method.consumer_tag or channel.session.broker.make_name("amq.ctag")
+    consumer = RemoteSubscription(channel, tag, method, queue)
     channel.subscriptions[tag] = consumer
     consumer.priority = priority
     if queue.home == LOG:
         consumer.exclusive = False  # a quorum queue ignores this flag
-    options = asked.no_ack, consumer.exclusive, priority, prefetch, limit
+    options = method.no_ack, consumer.exclusive, priority, prefetch, limit
     yield from ask(queue, "consume", consumer.channel_number, consumer.number, queue.number, tag, *options)
     return m.BasicConsumeOk(tag)
 
 
 @handles(m.BasicCancel)
-def cancel(node: Forwarder, channel: Channel, asked: m.BasicCancel) -> Steps:
+def cancel(node: Forwarder, channel: Channel, method: m.BasicCancel) -> Steps:
     """End a consumer.  The deliveries that are on their way still reach it, before the reply."""
-    consumer = channel.subscriptions.get(asked.consumer_tag)
+    consumer = channel.subscriptions.get(method.consumer_tag)
     if isinstance(consumer, RemoteSubscription):
         with suppress(NodeDown):
             yield cast(QueueProxy, consumer.queue).outbox.ask("cancel", consumer.channel_number, consumer.number)
-    return basic.cancel(channel, asked)
+    return basic.cancel(channel, method)
 
 
 @handles(m.BasicQos)
-def qos(node: Forwarder, channel: Channel, asked: m.BasicQos) -> Method:
+def qos(node: Forwarder, channel: Channel, method: m.BasicQos) -> Method:
     """Set a prefetch limit.  The limit of the whole channel is kept by each home node for its own queues."""
-    reply = basic.qos(channel, asked)
+    reply = basic.qos(channel, method)
     for home, outbox in node.outboxes.items():
         if home != LOG and channel in outbox.channels:
             outbox.tell("limit", outbox.channels[channel], channel.global_prefetch)
@@ -242,13 +242,13 @@ def qos(node: Forwarder, channel: Channel, asked: m.BasicQos) -> Method:
 
 
 @handles(m.BasicGet)
-def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
+def get(node: Forwarder, channel: Channel, method: m.BasicGet) -> Steps:
     """Fetch one message, if there is one."""
-    queue = node.queue(channel, asked.queue)
-    number = 0 if asked.no_ack else queue.outbox.number_of(channel)  # the queue needs the channel only for the ack
+    queue = node.queue(channel, method.queue)
+    number = 0 if method.no_ack else queue.outbox.number_of(channel)  # the queue needs the channel only for the ack
     got: Any = ASK_AGAIN
     while got == ASK_AGAIN:
-        got = yield from ask(queue, "get", number, queue.number, asked.no_ack)
+        got = yield from ask(queue, "get", number, queue.number, method.no_ack)
     if got is None:
         queue.get_empty += 1
         return m.BasicGetEmpty()
@@ -257,13 +257,13 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
     message = Message(*fields)
     entry = Delivery(message, queue, number, delivery)
     entry.redelivered = redelivered
-    if asked.no_ack:
+    if method.no_ack:
         queue.got_no_ack += 1
     else:
         queue.got += 1
         if redelivered:
             queue.redelivered += 1
-    basic.send_got(channel, message, entry, asked.no_ack, ready)
+    basic.send_got(channel, message, entry, method.no_ack, ready)
     return None
 
 
@@ -271,15 +271,15 @@ def get(node: Forwarder, channel: Channel, asked: m.BasicGet) -> Steps:
 
 
 @handles(m.ConfirmSelect)
-def select_confirms(node: Forwarder, channel: Channel, asked: m.ConfirmSelect) -> Method:
+def select_confirms(node: Forwarder, channel: Channel, method: m.ConfirmSelect) -> Method:
     """Confirm each publish from now on, when its queue servers have answered."""
     if channel.confirms is None and channel.transaction is None:
         channel.confirms = RemoteConfirms(channel, node.confirms_due)
-    return confirm.select(channel, asked)
+    return confirm.select(channel, method)
 
 
 @handles(m.TxCommit)
-def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
+def commit(node: Forwarder, channel: Channel, method: m.TxCommit) -> Steps:
     """Begin the commit of a transaction (commit.py), and wait for its end."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
@@ -291,7 +291,7 @@ def commit(node: Forwarder, channel: Channel, asked: m.TxCommit) -> Steps:
 
 
 @handles(m.ChannelClose)
-def close(node: Forwarder, channel: Channel, asked: m.ChannelClose) -> Steps:
+def close(node: Forwarder, channel: Channel, method: m.ChannelClose) -> Steps:
     """End the channel.  The reply says that its acks are carried out, and that its other deliveries are back."""
     channel.session.end_channels(channel)
     yield cast(Answer, channel.session.released)

@@ -107,8 +107,8 @@ class RemoteSubscription(Subscription):
 
     __slots__ = ("_proxy", "_used_credit", "channel_number", "number")
 
-    def __init__(self, channel: Channel, tag: str, asked: BasicConsume, queue: QueueProxy) -> None:
-        super().__init__(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
+    def __init__(self, channel: Channel, tag: str, method: BasicConsume, queue: QueueProxy) -> None:
+        super().__init__(channel, tag, no_ack=method.no_ack, exclusive=method.exclusive, arguments=method.arguments)
         self.queue = self._proxy = queue
         self.channel_number = queue.outbox.number_of(channel)
         self.number = next(queue.outbox.numbers)

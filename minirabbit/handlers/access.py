@@ -15,6 +15,6 @@ if TYPE_CHECKING:
 
 
 @handles(AccessRequest)
-def request(channel: Channel, asked: AccessRequest) -> AccessRequestOk:
+def request(channel: Channel, method: AccessRequest) -> AccessRequestOk:
     """Hand out a ticket, which is never checked."""
     return AccessRequestOk(ticket=1)

@@ -43,43 +43,45 @@ logger = logging.getLogger("minirabbit")
 
 
 @handles(BasicQos)
-def qos(channel: Channel, asked: BasicQos) -> BasicQosOk:
+def qos(channel: Channel, method: BasicQos) -> BasicQosOk:
     """Limit the deliveries that wait for an acknowledgement.
 
     With `global_` unset the limit is for each consumer that starts after this, and a limit of the channel ends.  With
     `global_` set it is for all consumers of the channel together, and holds at once.  Celery raises it by one for each
     task that it keeps for later, while it consumes.
     """
-    if asked.prefetch_size:
-        raise NotImplemented_(f"prefetch_size!=0 ({asked.prefetch_size})")
+    if method.prefetch_size:
+        raise NotImplemented_(f"prefetch_size!=0 ({method.prefetch_size})")
     broker = channel.session.broker
-    is_global = asked.global_ and not is_denied(broker.settings, GLOBAL_QOS)
+    is_global = method.global_ and not is_denied(broker.settings, GLOBAL_QOS)
 
     # If `global_` is denied, only the log says so, as in RabbitMQ.
-    if asked.global_ and not is_global and not broker.has_told_of_global_qos:
+    if method.global_ and not is_global and not broker.has_told_of_global_qos:
         broker.has_told_of_global_qos = True
         logger.warning("%s: %s", channel.session.name, refusal_of(GLOBAL_QOS).replace("\n", "  "))
     if is_global:
-        channel.limit_all_consumers(asked.prefetch_count)
+        channel.limit_all_consumers(method.prefetch_count)
     else:
-        channel.prefetch = asked.prefetch_count
+        channel.prefetch = method.prefetch_count
         if channel.global_prefetch:
             channel.limit_all_consumers(0)
     return BasicQosOk()
 
 
 @handles(BasicConsume, last_queue=True)
-def consume(channel: Channel, asked: BasicConsume) -> BasicConsumeOk:
+def consume(channel: Channel, method: BasicConsume) -> BasicConsumeOk:
     """Start a consumer.  As in RabbitMQ, `no_local` is ignored: the publisher gets its own messages."""
-    if asked.consumer_tag in channel.subscriptions:
-        raise NotAllowed(f"attempt to reuse consumer tag '{asked.consumer_tag}'")
-    tag = asked.consumer_tag or channel.session.broker.make_name("amq.ctag")
-    subscription = Subscription(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
-    if asked.queue == PSEUDO_QUEUE:
+    if method.consumer_tag in channel.subscriptions:
+        raise NotAllowed(f"attempt to reuse consumer tag '{method.consumer_tag}'")
+    tag = method.consumer_tag or channel.session.broker.make_name("amq.ctag")
+    subscription = Subscription(
+        channel, tag, no_ack=method.no_ack, exclusive=method.exclusive, arguments=method.arguments
+    )
+    if method.queue == PSEUDO_QUEUE:
         expect_replies(channel, subscription)
     else:
-        queue = channel.vhost.queue(channel.session, asked.queue)
-        subscription.priority = check_consumer(queue.name, channel.vhost.name, queue.kind, asked.arguments)
+        queue = channel.vhost.queue(channel.session, method.queue)
+        subscription.priority = check_consumer(queue.name, channel.vhost.name, queue.kind, method.arguments)
         if queue.kind == QUORUM:
             subscription.exclusive = False  # RabbitMQ ignores the flag there too
         queue.add_consumer(subscription)
@@ -88,28 +90,28 @@ def consume(channel: Channel, asked: BasicConsume) -> BasicConsumeOk:
 
 
 @handles(BasicCancel)
-def cancel(channel: Channel, asked: BasicCancel) -> BasicCancelOk:
+def cancel(channel: Channel, method: BasicCancel) -> BasicCancelOk:
     """End a consumer.  What it has not acknowledged stays with the channel.  An unknown tag is no error."""
-    subscription = channel.subscriptions.pop(asked.consumer_tag, None)
+    subscription = channel.subscriptions.pop(method.consumer_tag, None)
     if subscription is None:
         pass
     elif subscription is channel.reply_subscription:
         expect_no_replies(channel)
     elif subscription.queue is not None:
         subscription.queue.remove_consumer(subscription)
-    return BasicCancelOk(asked.consumer_tag)
+    return BasicCancelOk(method.consumer_tag)
 
 
 @handles(BasicGet, last_queue=True)
-def get(channel: Channel, asked: BasicGet) -> BasicGetEmpty | None:
+def get(channel: Channel, method: BasicGet) -> BasicGetEmpty | None:
     """Fetch one message, if there is one.  Raises Postponed while expired messages are in the way."""
-    queue = channel.vhost.queue(channel.session, asked.queue)
-    entry = queue.get(asked.no_ack)
+    queue = channel.vhost.queue(channel.session, method.queue)
+    entry = queue.get(method.no_ack)
     if entry is None and queue.ready_count:  # a live message may wait behind them
         raise Postponed
     if entry is None:
         return BasicGetEmpty()
-    send_got(channel, entry.message, entry, asked.no_ack, queue.ready_count)
+    send_got(channel, entry.message, entry, method.no_ack, queue.ready_count)
     return None
 
 
@@ -133,30 +135,30 @@ def send_got(channel: Channel, message: Message, entry: Entry, no_ack: bool, lef
 
 
 @handles(BasicNack)
-def nack(channel: Channel, asked: BasicNack) -> None:
+def nack(channel: Channel, method: BasicNack) -> None:
     """Refuse one message or all up to it: they go back to their queues, or become dead letters."""
-    outcome = Outcome.REQUEUE if asked.requeue else Outcome.REJECT
-    channel.settle(channel.take_unacked(asked.delivery_tag, asked.multiple), outcome)
+    outcome = Outcome.REQUEUE if method.requeue else Outcome.REJECT
+    channel.settle(channel.take_unacked(method.delivery_tag, method.multiple), outcome)
 
 
 @handles(BasicReject)
-def reject(channel: Channel, asked: BasicReject) -> None:
+def reject(channel: Channel, method: BasicReject) -> None:
     """Refuse one message: it goes back to its queue, or becomes a dead letter.  Basic.Nack can do that for many."""
-    outcome = Outcome.REQUEUE if asked.requeue else Outcome.REJECT
-    channel.settle(channel.take_unacked(asked.delivery_tag, multiple=False), outcome)
+    outcome = Outcome.REQUEUE if method.requeue else Outcome.REJECT
+    channel.settle(channel.take_unacked(method.delivery_tag, multiple=False), outcome)
 
 
 @handles(BasicRecover)
-def recover(channel: Channel, asked: BasicRecover) -> BasicRecoverOk:
+def recover(channel: Channel, method: BasicRecover) -> BasicRecoverOk:
     """Put everything that is unacknowledged back into its queue, to be delivered again to anybody."""
-    recover_without_answer(channel, asked)
+    recover_without_answer(channel, method)
     return BasicRecoverOk()
 
 
 @handles(BasicRecoverAsync)
-def recover_without_answer(channel: Channel, asked: BasicRecover | BasicRecoverAsync) -> None:
+def recover_without_answer(channel: Channel, method: BasicRecover | BasicRecoverAsync) -> None:
     """The older form of `recover`.  Neither of the two waits for the commit of a transaction."""
-    if not asked.requeue:
+    if not method.requeue:
         raise NotImplemented_("requeue=false")
     everything = channel.take_unacked(0, multiple=True)
     channel.settle_in_pieces(everything, Outcome.REQUEUE)

@@ -39,13 +39,13 @@ def open_channel(session: ChannelNumbers, vhost: VirtualHost, number: int) -> No
 
 
 @handles(ChannelOpen)
-def open_again(channel: Channel, asked: ChannelOpen) -> None:
+def open_again(channel: Channel, method: ChannelOpen) -> None:
     """A channel can be opened only once."""
     raise ChannelFault("second 'channel.open' seen")
 
 
 @handles(ChannelClose)
-def close(channel: Channel, asked: ChannelClose) -> None:
+def close(channel: Channel, method: ChannelClose) -> None:
     """The client ends the channel: its messages go back, and its number is free again."""
     channel.session.end_channels(channel)
     # A returned reply would overtake the channel's last confirms, and no frame may follow Channel.CloseOk.
@@ -53,8 +53,8 @@ def close(channel: Channel, asked: ChannelClose) -> None:
 
 
 @handles(ChannelFlow)
-def flow(channel: Channel, asked: ChannelFlow) -> ChannelFlowOk:
+def flow(channel: Channel, method: ChannelFlow) -> ChannelFlowOk:
     """RabbitMQ never lets a client stop deliveries this way; Basic.Qos is there for that."""
-    if not asked.active:
+    if not method.active:
         raise NotImplemented_("active=false")
     return ChannelFlowOk(active=True)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 @handles(ConfirmSelect)
-def select(channel: Channel, asked: ConfirmSelect) -> ConfirmSelectOk:
+def select(channel: Channel, method: ConfirmSelect) -> ConfirmSelectOk:
     """Confirm each publish from now on.  A second call changes nothing: the numbering does not restart."""
     if channel.transaction is not None:
         raise PreconditionFailed("cannot switch from tx to confirm mode")

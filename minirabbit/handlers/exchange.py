@@ -21,36 +21,36 @@ if TYPE_CHECKING:
 
 
 @handles(ExchangeDeclare)
-def declare(channel: Channel, asked: ExchangeDeclare) -> ExchangeDeclareOk:
+def declare(channel: Channel, method: ExchangeDeclare) -> ExchangeDeclareOk:
     """Create an exchange, or check that the one that exists is the same."""
     channel.vhost.declare_exchange(
-        asked.exchange,
-        asked.type,
-        passive=asked.passive,
-        durable=asked.durable,
-        auto_delete=asked.auto_delete,
-        internal=asked.internal,
-        arguments=asked.arguments,
+        method.exchange,
+        method.type,
+        passive=method.passive,
+        durable=method.durable,
+        auto_delete=method.auto_delete,
+        internal=method.internal,
+        arguments=method.arguments,
     )
     return ExchangeDeclareOk()
 
 
 @handles(ExchangeDelete)
-def delete(channel: Channel, asked: ExchangeDelete) -> ExchangeDeleteOk:
+def delete(channel: Channel, method: ExchangeDelete) -> ExchangeDeleteOk:
     """Delete an exchange with its bindings."""
-    channel.vhost.delete_exchange(asked.exchange, if_unused=asked.if_unused)
+    channel.vhost.delete_exchange(method.exchange, if_unused=method.if_unused)
     return ExchangeDeleteOk()
 
 
 @handles(ExchangeBind)
-def bind(channel: Channel, asked: ExchangeBind) -> ExchangeBindOk:
+def bind(channel: Channel, method: ExchangeBind) -> ExchangeBindOk:
     """Let one exchange hand its messages on to another."""
-    channel.vhost.bind_exchange(asked.source, asked.destination, asked.routing_key, asked.arguments)
+    channel.vhost.bind_exchange(method.source, method.destination, method.routing_key, method.arguments)
     return ExchangeBindOk()
 
 
 @handles(ExchangeUnbind)
-def unbind(channel: Channel, asked: ExchangeUnbind) -> ExchangeUnbindOk:
+def unbind(channel: Channel, method: ExchangeUnbind) -> ExchangeUnbindOk:
     """Undo `bind`."""
-    channel.vhost.unbind_exchange(asked.source, asked.destination, asked.routing_key, asked.arguments)
+    channel.vhost.unbind_exchange(method.source, method.destination, method.routing_key, method.arguments)
     return ExchangeUnbindOk()

@@ -26,48 +26,50 @@ if TYPE_CHECKING:
 
 
 @handles(QueueDeclare)
-def declare(channel: Channel, asked: QueueDeclare) -> QueueDeclareOk:
+def declare(channel: Channel, method: QueueDeclare) -> QueueDeclareOk:
     """Create a queue, or check that the one that exists is the same.  The channel remembers the name as its last one."""
     vhost = channel.vhost
-    if asked.queue.startswith(PSEUDO_QUEUE):
-        if not is_known(vhost, asked.queue):
-            raise NotFound(f"no queue '{asked.queue}' in vhost '{vhost.name}'")
-        return QueueDeclareOk(asked.queue, message_count=0, consumer_count=1)
+    if method.queue.startswith(PSEUDO_QUEUE):
+        if not is_known(vhost, method.queue):
+            raise NotFound(f"no queue '{method.queue}' in vhost '{vhost.name}'")
+        return QueueDeclareOk(method.queue, message_count=0, consumer_count=1)
     queue = vhost.declare_queue(
         channel.session,
-        asked.queue,
-        passive=asked.passive,
-        durable=asked.durable,
-        exclusive=asked.exclusive,
-        auto_delete=asked.auto_delete,
-        arguments=asked.arguments,
+        method.queue,
+        passive=method.passive,
+        durable=method.durable,
+        exclusive=method.exclusive,
+        auto_delete=method.auto_delete,
+        arguments=method.arguments,
     )
     channel.last_queue = queue.name
     return QueueDeclareOk(queue.name, queue.ready_count, queue.consumer_count)
 
 
 @handles(QueueDelete, last_queue=True)
-def delete(channel: Channel, asked: QueueDelete) -> QueueDeleteOk:
+def delete(channel: Channel, method: QueueDelete) -> QueueDeleteOk:
     """Delete a queue; the reply says how many messages it had."""
-    count = channel.vhost.delete_queue(channel.session, asked.queue, if_unused=asked.if_unused, if_empty=asked.if_empty)
+    count = channel.vhost.delete_queue(
+        channel.session, method.queue, if_unused=method.if_unused, if_empty=method.if_empty
+    )
     return QueueDeleteOk(count)
 
 
 @handles(QueueBind, last_queue=True)
-def bind(channel: Channel, asked: QueueBind) -> QueueBindOk:
+def bind(channel: Channel, method: QueueBind) -> QueueBindOk:
     """Let an exchange hand messages to a queue."""
-    channel.vhost.bind_queue(channel.session, asked.queue, asked.exchange, asked.routing_key, asked.arguments)
+    channel.vhost.bind_queue(channel.session, method.queue, method.exchange, method.routing_key, method.arguments)
     return QueueBindOk()
 
 
 @handles(QueueUnbind, last_queue=True)
-def unbind(channel: Channel, asked: QueueUnbind) -> QueueUnbindOk:
+def unbind(channel: Channel, method: QueueUnbind) -> QueueUnbindOk:
     """Undo `bind`."""
-    channel.vhost.unbind_queue(channel.session, asked.queue, asked.exchange, asked.routing_key, asked.arguments)
+    channel.vhost.unbind_queue(channel.session, method.queue, method.exchange, method.routing_key, method.arguments)
     return QueueUnbindOk()
 
 
 @handles(QueuePurge, last_queue=True)
-def purge(channel: Channel, asked: QueuePurge) -> QueuePurgeOk:
+def purge(channel: Channel, method: QueuePurge) -> QueuePurgeOk:
     """Forget the messages that are ready."""
-    return QueuePurgeOk(channel.vhost.purge(channel.session, asked.queue))
+    return QueuePurgeOk(channel.vhost.purge(channel.session, method.queue))

@@ -1,7 +1,7 @@
 """The dispatch table of a channel: which function handles which method.
 
     @handles(QueuePurge, last_queue=True)
-    def purge(channel: Channel, asked: QueuePurge) -> QueuePurgeOk:
+    def purge(channel: Channel, method: QueuePurge) -> QueuePurgeOk:
         ...
 
 A handler takes one method, calls the broker, and returns the reply.  What holds for many methods is done

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 @handles(TxSelect)
-def select(channel: Channel, asked: TxSelect) -> TxSelectOk:
+def select(channel: Channel, method: TxSelect) -> TxSelectOk:
     """From now on the channel always has a transaction; a new one begins when one ends."""
     if channel.confirms is not None:
         raise PreconditionFailed("cannot switch from confirm to tx mode")
@@ -27,7 +27,7 @@ def select(channel: Channel, asked: TxSelect) -> TxSelectOk:
 
 
 @handles(TxCommit)
-def commit(channel: Channel, asked: TxCommit) -> None:
+def commit(channel: Channel, method: TxCommit) -> None:
     """Commit the transaction.  `Transaction` sends the reply, once the persistent messages are durable."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
@@ -35,7 +35,7 @@ def commit(channel: Channel, asked: TxCommit) -> None:
 
 
 @handles(TxRollback)
-def rollback(channel: Channel, asked: TxRollback) -> TxRollbackOk:
+def rollback(channel: Channel, method: TxRollback) -> TxRollbackOk:
     """Forget everything.  Messages that were acknowledged since the last commit wait for an acknowledgement again."""
     if channel.transaction is None:
         raise PreconditionFailed("channel is not transactional")
