@@ -25,7 +25,7 @@ class LaterVersion(CorruptLog):
     """A segment has a format that this version of the program does not know."""
 
 
-def damaged(path: str, position: int, what: str) -> CorruptLog:
+def corrupt(path: str, position: int, what: str) -> CorruptLog:
     """Return the error for durable data that differs from what was written."""
     return CorruptLog(
         path,

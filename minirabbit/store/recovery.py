@@ -39,7 +39,7 @@ from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
-from minirabbit.store.errors import REMEDY, CorruptLog, damaged, missing
+from minirabbit.store.errors import REMEDY, CorruptLog, corrupt, missing
 from minirabbit.store.segment import GUARD, SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
@@ -196,7 +196,7 @@ class Recovery:
             path = segment_path(self._folder, serial)
             last = Examined(path, self._disk.read(path)).last_batch
         if last_durable > last:
-            raise damaged(
+            raise corrupt(
                 examined.path, examined.end, f"batch {last_durable} was on the disk, and the last one found is {last}"
             )
 

@@ -359,22 +359,22 @@ def test_a_stamp_that_comes_too_early_is_caught(plant, monkeypatch):
 
 @pytest.mark.heavy
 def test_a_power_failure_at_each_step_of_a_salvage_loses_nothing_more():
-    async def damage(machine):
+    async def corrupt_folder(machine):
         older = await two_runs(machine)
         flip(machine, b"first 1 ")
         machine.replace(DEFINITIONS, older)
         return machine.files()
 
-    damaged = simulate(damage)
+    corrupt = simulate(corrupt_folder)
     left = {"first": [body for body in BOTH["first"] if b" 1 " not in body]}
 
     async def scenario(machine, step):
-        machine.replace("data", damaged)
+        machine.replace("data", corrupt)
         await machine.run(held_by, end="power_loss", strike=step, accept_data_loss=True)
         struck = machine.struck
         assert await machine.messages() in (None, left)
         assert await machine.messages(accept_data_loss=True) == left
-        assert set(damaged.values()) <= set(machine.files().values())
+        assert set(corrupt.values()) <= set(machine.files().values())
         return struck
 
     steps = next(step for step in count(1) if not simulate(partial(scenario, step=step), step))

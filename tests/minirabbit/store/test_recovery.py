@@ -1,4 +1,4 @@
-"""Starts on files that are torn, damaged, old, new or long."""
+"""Starts on files that are torn, corrupt, old, new or long."""
 
 import asyncio
 import shutil
@@ -46,19 +46,19 @@ async def test_zeros_and_noise_behind_a_torn_tail_are_truncated(folder):
 
 
 async def test_corruption_in_the_middle_refuses_the_start_with_a_sentence(folder):
-    """Any octet that was promised to be on the disk may be the damaged one."""
+    """Any octet that was promised to be on the disk may be the corrupt one."""
     await filled(folder)
     (segment,) = folder.segments()
     content = segment.read_bytes()
     for place in range(places(segment)[1], places(segment)[-2], 7):
-        damaged = bytearray(content)
-        damaged[place] ^= 0x40
-        segment.write_bytes(damaged)
+        corrupt = bytearray(content)
+        corrupt[place] ^= 0x40
+        segment.write_bytes(corrupt)
         with pytest.raises(CorruptLog) as raised:
             folder.open()
         assert raised.value.path == str(segment)
         assert raised.value.position <= place
-        assert segment.read_bytes() == damaged, "nothing is changed in a damaged log"
+        assert segment.read_bytes() == corrupt, "nothing is changed in a corrupt log"
     assert str(segment) in str(raised.value)
     assert "Restore the folder from a backup" in str(raised.value)
 
@@ -68,9 +68,9 @@ async def test_corruption_in_a_finished_segment_is_found_at_the_start(folder):
     first = folder.segments()[0]
     content = first.read_bytes()
     for place in (0, 20, len(content) // 2, len(content) - 100, len(content) - 1):
-        damaged = bytearray(content)
-        damaged[place] ^= 1
-        first.write_bytes(damaged)
+        corrupt = bytearray(content)
+        corrupt[place] ^= 1
+        first.write_bytes(corrupt)
         with pytest.raises(CorruptLog) as raised:
             folder.open()
         assert raised.value.path == str(first)

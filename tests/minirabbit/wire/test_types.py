@@ -1,4 +1,4 @@
-"""Field tables: every value that a client can write is read, every value comes back, and damage is refused."""
+"""Field tables: every value that a client can write is read, every value comes back, and corrupt input is refused."""
 
 import struct
 from decimal import Decimal
