@@ -29,7 +29,7 @@ from serving.taken_ports import check_port
 BACKLOG = 128
 
 
-class Place(NamedTuple):
+class SiteConfig(NamedTuple):
     """The address of a site, and the module that builds it.
 
     name     what people find there, for the log
@@ -43,40 +43,40 @@ class Place(NamedTuple):
     tls: SSLContext | None = None
 
 
-def places_of(settings: RabbitSettings) -> list[Place]:
+def site_configs(settings: RabbitSettings) -> list[SiteConfig]:
     """The sites that the settings ask for.  Raises ListenError for a certificate that cannot be used."""
     management = "Management", "minirabbit.management.site"
-    places = []
+    configs = []
     if settings.management_tcp_port is not None:
-        places.append(Place(*management, settings.management_tcp_ip, settings.management_tcp_port))
+        configs.append(SiteConfig(*management, settings.management_tcp_ip, settings.management_tcp_port))
     if settings.management_ssl_port is not None:
         tls = tls_of(settings, "management.ssl")
-        places.append(Place(*management, settings.management_ssl_ip, settings.management_ssl_port, tls))
+        configs.append(SiteConfig(*management, settings.management_ssl_ip, settings.management_ssl_port, tls))
     metrics = "Metrics", "minirabbit.management.metrics"
     if settings.prometheus_tcp_port is not None:
-        places.append(Place(*metrics, settings.prometheus_tcp_ip, settings.prometheus_tcp_port))
+        configs.append(SiteConfig(*metrics, settings.prometheus_tcp_ip, settings.prometheus_tcp_port))
     if settings.prometheus_ssl_port is not None:
         tls = tls_of(settings, "prometheus.ssl")
-        places.append(Place(*metrics, settings.prometheus_ssl_ip, settings.prometheus_ssl_port, tls))
-    return places
+        configs.append(SiteConfig(*metrics, settings.prometheus_ssl_ip, settings.prometheus_ssl_port, tls))
+    return configs
 
 
 class Site:
     """One site: a bound socket, and the application that is built at the first connection."""
 
-    def __init__(self, server: object, place: Place, background: Background) -> None:
+    def __init__(self, server: object, config: SiteConfig, background: Background) -> None:
         """Listen.  Raises AddressInUse, ListenError."""
         self.server = server
-        self.place = place
+        self.config = config
         self._background = background
         self._stop: Callable[[], Any] | None = None
-        bind = EVERYWHERE.get(place.host, place.host)
+        bind = EVERYWHERE.get(config.host, config.host)
         try:
             family = socket.AF_INET6 if ":" in bind else socket.AF_INET
-            check_port(bind, place.port)
-            self._socket = socket.create_server((bind, place.port), family=family, backlog=BACKLOG)
+            check_port(bind, config.port)
+            self._socket = socket.create_server((bind, config.port), family=family, backlog=BACKLOG)
         except OSError as error:
-            raise listen_error(error, shown((place.host, place.port)), place.name.lower()) from None
+            raise listen_error(error, shown((config.host, config.port)), config.name.lower()) from None
         self._socket.setblocking(False)
         host, port = self._socket.getsockname()[:2]
         self.address: tuple[str, int] = (host, port)
@@ -90,15 +90,15 @@ class Site:
 
     async def _open(self) -> None:
         """Build the site and let it accept; the connection that woke us still waits in the kernel."""
-        module = await asyncio.to_thread(import_module, self.place.module)
+        module = await asyncio.to_thread(import_module, self.config.module)
         if self._socket.fileno() < 0:  # the server has stopped during the import
             return
         site = module.make_site(self.server)
         self._stop = site.stop
-        await site.start_on(self._socket, self.place.tls)
+        await site.start_on(self._socket, self.config.tls)
 
     def __str__(self) -> str:
-        return f"{self.place.name} on http{'s' if self.place.tls else ''}://{shown(self.address)}"
+        return f"{self.config.name} on http{'s' if self.config.tls else ''}://{shown(self.address)}"
 
     async def stop(self) -> None:
         """Close the site and its port."""
@@ -113,19 +113,19 @@ class Site:
         self._socket.close()
 
 
-def open_sites(server: object, background: Background, places: Sequence[Place]) -> list[Site]:
+def open_sites(server: object, background: Background, configs: Sequence[SiteConfig]) -> list[Site]:
     """Bind the ports of all sites; if one fails, close the others.  Raises AddressInUse, ListenError."""
     sites: list[Site] = []
     try:
-        for place in places:
-            sites.append(Site(server, place, background))
+        for config in configs:
+            sites.append(Site(server, config, background))
 
         # `localhost` also means ::1, which needs a socket of its own.
-        on_localhost = [site for site in sites if site.place.host == LOOPBACK]
+        on_localhost = [site for site in sites if site.config.host == LOOPBACK]
         for site in on_localhost:
             _, port = site.address
             with suppress(ListenError):  # the machine has no IPv6, or another program has that address
-                sites.append(Site(server, site.place._replace(host="::1", port=port), background))
+                sites.append(Site(server, site.config._replace(host="::1", port=port), background))
     except BaseException:
         for site in sites:
             site.give_up()

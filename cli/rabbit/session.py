@@ -77,7 +77,7 @@ def tell_of_alarm(reason: str | None) -> None:
     click.echo(f"The broker holds back publishers: {reason}" if reason else "The broker goes on", err=True)
 
 
-def place_of(url: str) -> str:
+def address_of_url(url: str) -> str:
     """Return the host:port of a URL."""
     address = Address.parse(url)
     return f"{address.host}:{address.port}"
@@ -111,13 +111,13 @@ class Session:
     def reason_of(self, error: BaseException) -> str:
         """Return the words for a failure."""
         if isinstance(error, TimeoutError):
-            return f"{place_of(self.url)} did not answer in time"
+            return f"{address_of_url(self.url)} did not answer in time"
         if not isinstance(error, OSError):
             return str(error)
         has_code = isinstance(error, ConnectionError) and error.errno
         cause = os.strerror(error.errno or 0) if has_code else error.strerror or error
         what = "cannot reach" if self.connection is None else "lost the connection to"
-        return f"{what} {place_of(self.url)}: {cause}"
+        return f"{what} {address_of_url(self.url)}: {cause}"
 
     # Requests
 
@@ -179,7 +179,7 @@ class Session:
         """Say for what the command waits, once for each silence of the broker."""
         is_held_back = self.connection is not None and self.connection.blocked  # `tell_of_alarm` has said so
         if not self._has_explained and not is_held_back:
-            say_waiting(f"{place_of(self.url)} has not answered yet")
+            say_waiting(f"{address_of_url(self.url)} has not answered yet")
             self._has_explained = True
 
     def note_answer(self) -> None:

@@ -90,8 +90,8 @@ def listener_views(server: Server) -> list[View]:
             _, port = address
             addresses.append(("amqp/ssl" if port in tls_ports else "amqp", address))
     for site in server.sites:
-        scheme = "https" if site.place.tls else "http"
-        _, suffix = SITES[site.place.name]
+        scheme = "https" if site.config.tls else "http"
+        _, suffix = SITES[site.config.name]
         addresses.append((scheme + suffix, site.address))
 
     node = server.settings.node_name
@@ -103,7 +103,7 @@ def contexts(server: Server) -> list[View]:
     node = server.settings.node_name
     views = []
     for site in server.sites:
-        description, _ = SITES[site.place.name]
+        description, _ = SITES[site.config.name]
         _, port = site.address
         views.append({"node": node, "description": description, "path": "/", "port": str(port)})
     return views

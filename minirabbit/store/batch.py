@@ -140,27 +140,27 @@ def encode_note(kind: int, values: array[int], queue: int = 0, priority: int = 0
 class Batch:
     """The header of a batch that was found in a file.
 
-    place, notes_place, data_place   the offsets of the batch, its notes and its data in the buffer that it was read from
+    offset, notes_offset, data_offset   the offsets of the batch, its notes and its data in the buffer that it was read from
     size                             its length
     """
 
-    __slots__ = ("data_place", "durable", "first", "notes_place", "notes_size", "number", "place", "rows", "size")
+    __slots__ = ("data_offset", "durable", "first", "notes_offset", "notes_size", "number", "offset", "rows", "size")
 
-    def __init__(self, place: int, header: tuple[bytes, int, int, int, int, int, int, int]) -> None:
+    def __init__(self, offset: int, header: tuple[bytes, int, int, int, int, int, int, int]) -> None:
         """Take the fields in the order of `Header`.  A plain tuple is faster, and a start may read very many."""
-        self.place = place
+        self.offset = offset
         _, _, self.size, self.number, self.durable, self.first, self.rows, self.notes_size = header
-        self.notes_place = place + HEADER.size + self.rows * ROW.size
-        self.data_place = self.notes_place + self.notes_size
+        self.notes_offset = offset + HEADER.size + self.rows * ROW.size
+        self.data_offset = self.notes_offset + self.notes_size
 
     def read_rows(self, buffer: memoryview) -> Iterator[Row]:
         """Return the rows of the batch."""
-        return ROW.iter_unpack(buffer[self.place + HEADER.size : self.notes_place])
+        return ROW.iter_unpack(buffer[self.offset + HEADER.size : self.notes_offset])
 
     def read_notes(self, buffer: memoryview) -> Iterator[tuple[int, int, int, array[int]]]:
         """Yield each note of the batch: its kind, queue, priority and values."""
-        offset = self.notes_place
-        end = self.data_place
+        offset = self.notes_offset
+        end = self.data_offset
         while offset < end:
             kind, priority, _, queue, count = NOTE.unpack_from(buffer, offset)
             values_start = offset + NOTE.size
@@ -170,43 +170,43 @@ class Batch:
             yield kind, queue, priority, values
 
 
-def batch_at(buffer: memoryview, place: int) -> Batch | None:
+def batch_at(buffer: memoryview, offset: int) -> Batch | None:
     """Return the batch that begins at this offset, or None if it is incomplete or corrupt."""
-    bytes_left = len(buffer) - place
+    bytes_left = len(buffer) - offset
     if bytes_left < HEADER.size:
         return None
-    header = HEADER.unpack_from(buffer, place)
+    header = HEADER.unpack_from(buffer, offset)
     magic, checksum, size = header[:3]
     if magic != MAGIC or not HEADER.size <= size <= bytes_left:
         return None
-    if crc32c(buffer[place + CHECKED_FROM : place + size]) != checksum:
+    if crc32c(buffer[offset + CHECKED_FROM : offset + size]) != checksum:
         return None
-    return Batch(place, header)
+    return Batch(offset, header)
 
 
-def whole_batches(buffer: memoryview, place: int) -> Iterator[Batch]:
+def whole_batches(buffer: memoryview, offset: int) -> Iterator[Batch]:
     """Yield the batches from this offset on, up to the first that is incomplete or corrupt."""
-    while (batch := batch_at(buffer, place)) is not None:
+    while (batch := batch_at(buffer, offset)) is not None:
         yield batch
-        place += batch.size
+        offset += batch.size
 
 
-def promised_behind(content: bytes, place: int, after: int) -> int:
+def promised_behind(content: bytes, offset: int, after: int) -> int:
     """Search for intact batches after a broken offset; return the last batch that they declare durable, or 0.
 
     after  the number of the last batch before the broken offset; the batches found must have higher numbers
     """
     last_durable = 0
     buffer = memoryview(content)
-    place = content.find(MAGIC, place)
-    while place >= 0:
+    offset = content.find(MAGIC, offset)
+    while offset >= 0:
         step = 1
-        if len(content) - place >= HEADER.size:
+        if len(content) - offset >= HEADER.size:
             # A message's body may contain MAGIC too.  The checksum decides, but only for a header that could matter.
-            header = header_at(content, place)
+            header = header_at(content, offset)
             could_matter = header.number > after and last_durable < header.durable < header.number
-            if could_matter and batch_at(buffer, place) is not None:
+            if could_matter and batch_at(buffer, offset) is not None:
                 last_durable = header.durable
                 step = header.size
-        place = content.find(MAGIC, place + step)
+        offset = content.find(MAGIC, offset + step)
     return last_durable

@@ -82,11 +82,11 @@ class Contents:
 
     # -- batches come in --------------------------------------------------------------------------------------------
 
-    def add_place(self, first: int, place: int) -> None:
-        """Add an index entry for the batch that begins at `place`, which must be at least `indexed`."""
+    def add_to_index(self, first: int, offset: int) -> None:
+        """Add an index entry for the batch that begins at `offset`, which must be at least `indexed`."""
         self.index.append(first)
-        self.index.append(place)
-        self.indexed = place + INDEX_EVERY
+        self.index.append(offset)
+        self.indexed = offset + INDEX_EVERY
 
     def add_kept(self, queue: int, priority: int, values: array[int]) -> None:
         """Record that the queue got these persistent messages: number, bytes of its body, ..."""
@@ -133,8 +133,8 @@ class Contents:
     def add_batch(self, batch: Batch, buffer: memoryview) -> None:
         """Apply a batch that was read from the file.  `buffer` must begin at the start of the file."""
         self.clean = False
-        if batch.place >= self.indexed:
-            self.add_place(batch.first, batch.place)
+        if batch.offset >= self.indexed:
+            self.add_to_index(batch.first, batch.offset)
         if batch.first > self.end:
             self.end = batch.first
         if batch.rows:
@@ -145,7 +145,7 @@ class Contents:
 
     def _add_rows(self, batch: Batch, buffer: memoryview) -> None:
         """Record which queues got the messages of a batch.  `offset` follows the data of each message."""
-        offset = batch.data_place
+        offset = batch.data_offset
         kept = self.kept
         for number, queue, head_size, body_size, _, priority, flags in batch.read_rows(buffer):
             if queue and flags & PERSISTENT:

@@ -85,11 +85,11 @@ class Ledger:
                     found.update(map(segment.body_shared_by, part))
         return found
 
-    def add_batch(self, batch: int, first: int, end: int, place: int, size: int, gathered: Gathering) -> None:
+    def add_batch(self, batch: int, first: int, end: int, offset: int, size: int, gathered: Gathering) -> None:
         """A batch was written to the last segment: count what it brings and what it settles.
 
         first, end  the numbers of its messages lie between them, `end` excluded
-        place       its offset in the file, which has `size` bytes now
+        offset      where it begins in the file, which has `size` bytes now
         """
         current = self.segments[-1]
         contents = self.contents
@@ -98,8 +98,8 @@ class Ledger:
         current.size = size
         current.end = end
         contents.end = end
-        if place >= contents.indexed:  # the index is sparse, and its next entry is due
-            contents.add_place(first, place)
+        if offset >= contents.indexed:  # the index is sparse, and its next entry is due
+            contents.add_to_index(first, offset)
 
         for queue, below in gathered.emptied.items():  # before the queue gets the messages of this batch
             contents.add_note(EMPTIED, queue, 0, array("Q", (below,)))

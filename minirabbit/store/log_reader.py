@@ -21,7 +21,7 @@ from minirabbit.store.segment import Segment, Segments
 
 READ_AHEAD = 64 * 1024
 
-Place = tuple[int, int, int, int]
+Location = tuple[int, int, int, int]
 """Where the data of a message begin in the file, the bytes of address and header, those of the body, and the flags."""
 
 
@@ -47,7 +47,7 @@ class LogReader:
         self._buffer_offset = 0  # where they begin in the file
         self._first = 0  # the lowest number that the open batch may have
         self._next_offset = 0  # where the batch begins that follows it
-        self._locations: dict[int, Place] = {}  # number -> where it is, of the messages in the open batch
+        self._locations: dict[int, Location] = {}  # number -> where it is, of the messages in the open batch
         self._expiries: dict[tuple[int, int], int] = {}  # (number, queue) -> expires_at_ms
 
     def read(self, number: int, queue: int) -> tuple[Message, int]:
@@ -99,7 +99,7 @@ class LogReader:
     def _find(self, number: int) -> None:
         """Open the batch that contains the message."""
         segment = self._segments.of(number)
-        offset = segment.place_before(number)
+        offset = segment.offset_before(number)
         if segment is not self._segment:
             self.forget()
             self._file = self._disk.open(segment.path)

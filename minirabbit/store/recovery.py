@@ -374,7 +374,7 @@ class Recovery:
             # The last batch says that the stop was clean, and that all before it is durable.  So nothing is rewritten.
             # That batch is cut off, or a crash of this run could look like a clean stop.
             with closing(self._disk.open(last.path, "a")) as file:
-                file.truncate(last.last_place)
+                file.truncate(last.last_batch_offset)
                 file.fsync_now()
             last.cut(self._disk.read(last.path))
             self.last_batch = last.before_last

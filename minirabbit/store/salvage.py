@@ -209,7 +209,7 @@ def _valid_batches(content: bytes) -> Iterator[bytes]:
         end = offset + max(HEADER.size, header_at(content, offset).size)
         batch = batch_at(buffer, offset)
         if batch is not None:
-            is_table = batch.notes_size and content[batch.notes_place] == SPAN  # the first note of a table
+            is_table = batch.notes_size and content[batch.notes_offset] == SPAN  # the first note of a table
             if not is_table:
                 yield content[offset:end]
         offset = end
@@ -239,6 +239,6 @@ def _remove_messages(disk: Disk, path: str, content: bytes, certain: set[int], l
         if numbers := sorted(unreadable.intersection(values[::2])):
             contents.add_settled(queue, array("Q", numbers))
 
-    changed = content[: batch.place] + contents.table(batch.number, batch.durable, checksum)
+    changed = content[: batch.offset] + contents.table(batch.number, batch.durable, checksum)
     if changed != content:
         replace_file(disk, path, changed)

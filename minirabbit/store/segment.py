@@ -169,7 +169,7 @@ class Segment:
 
     # -- where things are -------------------------------------------------------------------------------------------
 
-    def place_before(self, number: int) -> int:
+    def offset_before(self, number: int) -> int:
         """Return the file offset of the indexed batch at which the search for this message begins."""
         # The index is a flat list of pairs: a batch's first number, and its offset.  This is a binary search in the pairs.
         low = 0
@@ -187,13 +187,13 @@ class Segment:
 class Segments(list[Segment]):
     """All segments, the oldest first.  The last one is written to."""
 
-    def place_of(self, number: int) -> int:
+    def index_of(self, number: int) -> int:
         """Return the index of the last segment that begins at or before this message number, or -1."""
         return bisect_right(self, number, key=_first) - 1
 
     def of(self, number: int) -> Segment:
         """Return the segment that contains a message.  Raises LookupError if that segment is gone."""
-        index = self.place_of(number)
+        index = self.index_of(number)
         if index < 0 or number >= self[index].end:
             raise LookupError(f"the message log does not have message {number} any more")
         return self[index]
@@ -210,7 +210,7 @@ class Segments(list[Segment]):
         if last.first <= low and high < last.end:
             yield last, numbers
             return
-        index = self.place_of(high)
+        index = self.index_of(high)
         if index >= 0 and self[index].first <= low and high < self[index].end:
             yield self[index], numbers
             return

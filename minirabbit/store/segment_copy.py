@@ -168,7 +168,7 @@ class SegmentCopy:
         batch = Batch(0, HEADER.unpack_from(source))
         if not self._rows:
             self._first = batch.first
-        offset = batch.data_place
+        offset = batch.data_offset
         offsets: dict[int, int] = {}  # message number -> where its data begins in `source`
         copied = set()
         for number, queue, head_size, body_size, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
@@ -211,7 +211,7 @@ class SegmentCopy:
         """Write the rows that were collected as one batch."""
         if self._rows:
             if self.size >= self.contents.indexed:
-                self.contents.add_place(self._first, self.size)
+                self.contents.add_to_index(self._first, self.size)
             last = self.group[-1].last_batch  # all batches of the copy have this number
             self._append(
                 encode_batch(last, durable=last, first=self._first, rows=self._rows, notes=[], data=self._data)

@@ -34,7 +34,7 @@ class Examined:
         self.size = len(content)
         self.finished = False
         self.last_batch = self.promised = self.before_last = 0
-        self.last_place = 0  # where the last batch begins
+        self.last_batch_offset = 0  # where the last batch begins
         if not self._read_table(content):
             self._read_batches(path, content)
 
@@ -44,7 +44,7 @@ class Examined:
         if table is None:
             return False
         batch, contents, checksum = table
-        if crc32c(memoryview(content)[: batch.place]) != checksum:
+        if crc32c(memoryview(content)[: batch.offset]) != checksum:
             return False
         self.contents = contents
         self.finished = True
@@ -66,7 +66,7 @@ class Examined:
         batches = whole_batches(buffer, self.end) if has_header else ()
         contents: Contents | None = None
         for batch in batches:
-            if batch.notes_size and buffer[batch.notes_place] == SPAN:
+            if batch.notes_size and buffer[batch.notes_offset] == SPAN:
                 break  # a table without its last bytes
             if contents is None:
                 contents = Contents(batch.first)
@@ -74,8 +74,8 @@ class Examined:
             self.before_last = self.last_batch
             self.last_batch = batch.number
             self.promised = batch.durable
-            self.last_place = batch.place
-            self.end = batch.place + batch.size
+            self.last_batch_offset = batch.offset
+            self.end = batch.offset + batch.size
         self.contents = contents or Contents(0)
 
         if self.end < self.size:  # a batch behind the broken place may prove that the broken one was durable

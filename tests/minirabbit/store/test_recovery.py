@@ -22,7 +22,7 @@ async def filled(folder, batches=5, **options):
 
 def places(path: Path) -> list[int]:
     """Where the batches of a segment begin."""
-    return [batch.place for batch in whole_batches(memoryview(path.read_bytes()), len(FILE_HEADER))]
+    return [batch.offset for batch in whole_batches(memoryview(path.read_bytes()), len(FILE_HEADER))]
 
 
 async def test_a_torn_tail_is_truncated(folder):
