@@ -58,10 +58,10 @@ class Timers:
             heappop(heap)  # this timer was cancelled or moved
         return None
 
-    def at(self, when_ms: int, owner: Owner, deed: Callable[[Owner], None]) -> None:
-        """Call the function `deed` with `owner` at that time.  An earlier timer with this pair is replaced."""
+    def at(self, when_ms: int, owner: Owner, callback: Callable[[Owner], None]) -> None:
+        """Call `callback` with `owner` at that time.  An earlier timer with this pair is replaced."""
         self._last_ticket += 1
-        key = (owner, deed)
+        key = (owner, callback)
         self._tickets[key] = (when_ms, self._last_ticket)
         heappush(self._heap, (when_ms, self._last_ticket, key))
 
@@ -70,9 +70,9 @@ class Timers:
             self._heap = [(at_ms, serial, key) for key, (at_ms, serial) in self._tickets.items()]
             heapify(self._heap)
 
-    def cancel(self, owner: Owner, deed: Callable[[Owner], None]) -> None:
+    def cancel(self, owner: Owner, callback: Callable[[Owner], None]) -> None:
         """Cancel the timer with this owner and callback, if there is one."""
-        self._tickets.pop((owner, deed), None)
+        self._tickets.pop((owner, callback), None)
 
     def pending(self) -> list[tuple[int, Any, Callable[[Any], None]]]:
         """Return the time, the owner and the callback of each timer, in the order in which they will run."""
