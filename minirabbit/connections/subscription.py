@@ -49,7 +49,7 @@ class Subscription(Consumer):
             no_ack=no_ack,
             exclusive=exclusive,
             prefetch=channel.prefetch,
-            budget=channel.budget,
+            channel_prefetch=channel.channel_prefetch,
             arguments=arguments,
         )
         self.channel = channel

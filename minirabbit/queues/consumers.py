@@ -1,12 +1,12 @@
 """The consumers of a queue: their prefetch limits, and round-robin dispatch.
 
 Basic.Qos limits how many deliveries a client may hold without acknowledging them.  With global=0 each consumer has a
-prefetch of its own; with global=1 all consumers of the channel share one `Budget`.  Both may be set at once.
+prefetch of its own; with global=1 all consumers of the channel share one `ChannelPrefetch`.  Both may be set at once.
 
 A consumer *has room* while these limits allow one more delivery.  One that has none when its turn comes is *stalled*: its
 queue skips it until it is woken, usually by an acknowledgement.
 
-Consumers of different queues may wait for the same room: in that budget, or in their connection's output.  A queue takes all
+Consumers of different queues may wait for the same room: in that limit, or in their connection's output.  A queue takes all
 the room that it finds.  So the consumer that has waited longest is woken first, and then it waits behind the others.
 """
 
@@ -28,7 +28,7 @@ _stall_numbers = count()
 """Numbers the stalls of all consumers.  Only their order matters, so a simulated run repeats."""
 
 
-class Budget:
+class ChannelPrefetch:
     """The prefetch limit that the consumers of one channel share (Basic.Qos with global=1).
 
     limit        how many deliveries they may hold together; 0 is no limit
@@ -52,7 +52,7 @@ class Consumer:
     exclusive       no other consumer is allowed beside this one
     priority        x-priority: among consumers with room, the highest is served first
     prefetch        deliveries that it may hold unacknowledged; 0 is no limit
-    budget          the limit of its channel, or None
+    channel_prefetch  the limit that it shares with the other consumers of its channel, or None
     paused          its client does not read, so nothing is delivered.  After a change to False call `queue.wake(consumer)`
     queue           the queue that it was added to
     unacked         deliveries that it holds.  The queue counts them
@@ -62,7 +62,7 @@ class Consumer:
 
     __slots__ = (
         "arguments",
-        "budget",
+        "channel_prefetch",
         "exclusive",
         "is_closing",
         "no_ack",
@@ -84,7 +84,7 @@ class Consumer:
         exclusive: bool = False,
         priority: int = 0,
         prefetch: int = 0,
-        budget: Budget | None = None,
+        channel_prefetch: ChannelPrefetch | None = None,
         arguments: Mapping[str, Any] | None = None,
     ) -> None:
         self.tag = tag
@@ -92,7 +92,7 @@ class Consumer:
         self.exclusive = exclusive
         self.priority = priority
         self.prefetch = prefetch
-        self.budget = budget
+        self.channel_prefetch = channel_prefetch
         self.arguments = arguments or {}
         self.paused = False
         self.queue: Queue | None = None
@@ -104,14 +104,14 @@ class Consumer:
     def has_room(self) -> bool:
         """Return whether one more message may be delivered now.
 
-        A channel's full budget also stops its `no_ack` consumers, although their deliveries do not count in it.
+        A channel's full prefetch also stops its `no_ack` consumers, although their deliveries do not count in it.
         """
         if self.paused:
             return False
-        budget = self.budget
-        if budget is not None and budget.limit:
-            is_full = budget.unacked >= budget.limit
-            if is_full or budget.is_reserved:
+        channel_prefetch = self.channel_prefetch
+        if channel_prefetch is not None and channel_prefetch.limit:
+            is_full = channel_prefetch.unacked >= channel_prefetch.limit
+            if is_full or channel_prefetch.is_reserved:
                 return False
         return self.no_ack or not self.prefetch or self.unacked < self.prefetch
 
@@ -274,20 +274,22 @@ def _waiting_order(consumer: Consumer) -> float:
     return consumer.stall_number if consumer.stalled and consumer.has_room() else inf
 
 
-def requeue_in_turn(returned: Mapping[Queue, list[Entry]], budget: Budget | None, *, lost: bool = False) -> None:
+def requeue_in_turn(
+    returned: Mapping[Queue, list[Entry]], channel_prefetch: ChannelPrefetch | None, *, lost: bool = False
+) -> None:
     """Requeue deliveries of a channel, whose consumers the caller wakes afterwards.
 
-    A queue delivers a requeued message at once.  In a full budget, a message that always fails would thus never give up
+    A queue delivers a requeued message at once.  At a full channel prefetch, a message that always fails would thus never give up
     its place.  So the freed places are reserved until all messages are back.
 
     lost   the client did not ask for the requeue: its channel has ended
     """
-    if budget is not None:
-        budget.is_reserved = budget.unacked >= budget.limit
+    if channel_prefetch is not None:
+        channel_prefetch.is_reserved = channel_prefetch.unacked >= channel_prefetch.limit
     for queue, entries in returned.items():
         queue.requeue(entries, lost=lost)
-    if budget is not None:
-        budget.is_reserved = False
+    if channel_prefetch is not None:
+        channel_prefetch.is_reserved = False
 
 
 def end_subscriptions(consumers: Collection[Consumer], entries: Iterable[Entry]) -> None:

@@ -246,8 +246,8 @@ class Queue(DeclaredQueue):
             self.delivered += 1
             entry.consumer = consumer
             consumer.unacked += 1
-            if consumer.budget is not None:  # the prefetch limit that all consumers of its channel share
-                consumer.budget.unacked += 1
+            if consumer.channel_prefetch is not None:  # the prefetch limit that all consumers of its channel share
+                consumer.channel_prefetch.unacked += 1
             if self.spared is not None:
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
@@ -289,8 +289,8 @@ class Queue(DeclaredQueue):
         consumer = entry.consumer
         if consumer is not None:
             consumer.unacked -= 1
-            if consumer.budget is not None:
-                consumer.budget.unacked -= 1
+            if consumer.channel_prefetch is not None:
+                consumer.channel_prefetch.unacked -= 1
             if self.spared is not None:
                 self.recount_spared(consumer)
         if entry.is_paged_out:
@@ -410,7 +410,7 @@ class Queue(DeclaredQueue):
             return 0
         if consumer.no_ack:
             return UNSENT_MAX
-        channel_limit = 0 if consumer.budget is None else consumer.budget.limit
+        channel_limit = 0 if consumer.channel_prefetch is None else consumer.channel_prefetch.limit
         free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
         return min([UNSENT_MAX, *free_places])
 

@@ -1,9 +1,9 @@
-"""The choice of the next consumer: prefetch, budgets, turns, priorities, and a single active consumer."""
+"""The choice of the next consumer: prefetch limits, turns, priorities, and a single active consumer."""
 
 import pytest
 
 from minirabbit.errors import AccessRefused
-from minirabbit.queues.consumers import Budget, end_subscriptions
+from minirabbit.queues.consumers import ChannelPrefetch, end_subscriptions
 from tests.minirabbit.queues.queue_fixtures import Client, Host, drain, publish
 
 
@@ -40,10 +40,15 @@ def test_no_prefetch_limits_a_consumer_without_acks(host):
     assert client.seen == ["a", "b", "c"]
 
 
-def test_a_full_budget_stops_the_consumers_without_acks_of_its_channel(host):
+def test_a_full_channel_prefetch_stops_the_consumers_without_acks_of_its_channel(host):
     """Measured on RabbitMQ 3.10.8."""
-    budget = Budget(1)
-    jobs, mails, limited, free = host.queue("jobs"), host.queue("mails"), Client(budget=budget), Client(budget=budget)
+    channel_prefetch = ChannelPrefetch(1)
+    jobs, mails, limited, free = (
+        host.queue("jobs"),
+        host.queue("mails"),
+        Client(channel_prefetch=channel_prefetch),
+        Client(channel_prefetch=channel_prefetch),
+    )
     free.no_ack = True
     jobs.add_consumer(limited)
     mails.add_consumer(free)
@@ -55,10 +60,13 @@ def test_a_full_budget_stops_the_consumers_without_acks_of_its_channel(host):
     assert (before, free.seen) == ([], ["b", "c"])
 
 
-def test_consumers_of_one_channel_share_its_budget_on_different_queues(host):
+def test_consumers_of_one_channel_share_its_channel_prefetch_on_different_queues(host):
     """Basic.Qos with global=1."""
-    budget = Budget(2)
-    first, second = Client("first", budget=budget), Client("second", budget=budget)
+    channel_prefetch = ChannelPrefetch(2)
+    first, second = (
+        Client("first", channel_prefetch=channel_prefetch),
+        Client("second", channel_prefetch=channel_prefetch),
+    )
     jobs, mails = host.queue("jobs"), host.queue("mails")
     jobs.add_consumer(first)
     mails.add_consumer(second)
@@ -70,25 +78,29 @@ def test_consumers_of_one_channel_share_its_budget_on_different_queues(host):
     assert (before, first.seen, second.seen) == ([], ["a", "b"], ["c"])
 
 
-def test_a_larger_budget_acts_on_running_consumers(host):
+def test_a_larger_channel_prefetch_acts_on_running_consumers(host):
     """Celery raises its prefetch by one for each task with an ETA, while its consumer runs."""
-    budget = Budget(1)
-    queue, client = host.queue(), Client(budget=budget)
+    channel_prefetch = ChannelPrefetch(1)
+    queue, client = host.queue(), Client(channel_prefetch=channel_prefetch)
     queue.add_consumer(client)
     publish(queue, "a", "b", "c")
-    budget.limit = 2
+    channel_prefetch.limit = 2
     queue.wake(client)
     assert client.seen == ["a", "b"]
 
 
 def test_consumers_that_are_woken_together_share_the_new_room(host):
     """Measured: the real broker serves them in turn when a common limit is raised."""
-    budget = Budget(1)
-    queue, one, two = host.queue(), Client("one", budget=budget), Client("two", budget=budget)
+    channel_prefetch = ChannelPrefetch(1)
+    queue, one, two = (
+        host.queue(),
+        Client("one", channel_prefetch=channel_prefetch),
+        Client("two", channel_prefetch=channel_prefetch),
+    )
     queue.add_consumer(one)
     queue.add_consumer(two)
     publish(queue, *"abcde")
-    budget.limit = 5
+    channel_prefetch.limit = 5
     queue.wake(one, two)
     assert sorted([len(one.seen), len(two.seen)]) == [2, 3]
 
@@ -123,14 +135,14 @@ def test_a_client_that_does_not_read_gets_nothing_until_it_reads_again(host):
     assert (before, client.seen) == ([], ["a"])
 
 
-def test_an_ack_after_the_cancel_still_makes_room_in_the_budget(host):
-    budget = Budget(1)
-    queue, client = host.queue(), Client(budget=budget)
+def test_an_ack_after_the_cancel_still_makes_room_in_the_channel_prefetch(host):
+    channel_prefetch = ChannelPrefetch(1)
+    queue, client = host.queue(), Client(channel_prefetch=channel_prefetch)
     queue.add_consumer(client)
     publish(queue, "a")
     queue.remove_consumer(client)
     client.ack("a")
-    assert (budget.unacked, queue.unacked) == (0, 0)
+    assert (channel_prefetch.unacked, queue.unacked) == (0, 0)
 
 
 def test_waking_a_consumer_that_left_gives_it_nothing(host):

@@ -4,7 +4,7 @@ import pytest
 
 from minirabbit.errors import NotImplemented_
 from minirabbit.message import Message, address_of
-from minirabbit.queues.consumers import Budget, end_subscriptions
+from minirabbit.queues.consumers import ChannelPrefetch, end_subscriptions
 from minirabbit.queues.queue import Queue
 from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
@@ -108,7 +108,7 @@ def test_a_common_limit_of_the_channel_is_refused(host):
     """The error text was recorded from RabbitMQ."""
     text = "NOT_IMPLEMENTED - queue 'jobs' in vhost '/' does not support global qos"
     with pytest.raises(NotImplemented_) as caught:
-        quorum(host).add_consumer(Client(budget=Budget(3)))
+        quorum(host).add_consumer(Client(channel_prefetch=ChannelPrefetch(3)))
     assert caught.value.text == text
 
 
