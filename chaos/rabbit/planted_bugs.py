@@ -95,7 +95,7 @@ BUGS = [
 
     # What was confirmed is kept
     Bug("unacked-forgotten", "The unacknowledged deliveries of a closed channel are not requeued.",
-        Change(end_subscriptions, "queue.requeue(returned, lost=True)", "pass"),
+        Change(end_subscriptions, "queue.requeue(returned, channel_closed=True)", "pass"),
         verdict="never done", needs=a_worker_dies, seed=1),
     Bug("shared-body-freed", "A message in several queues is deleted when the first of them has settled it.",
         Change(Segment.settle, "self.drop(queue)", "self.drop(queue)\nself.alive = 0"),
@@ -130,7 +130,7 @@ BUGS = [
         Change(Queue.recover, "min(priority, self.max_priority)", "0"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
-        Change(Queue._note_return, "entry.redelivered = True", "pass"),
+        Change(Queue._mark_redelivered, "entry.redelivered = True", "pass"),
         verdict="does not say `redelivered`", needs=under(), seed=1),
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._load_segment, "contents.doubtful_below if contents.clean else contents.end", "0"),

@@ -77,7 +77,7 @@ class ClusterHost(VirtualHost):
         if home == LOG:
             proxy.local = ReplicatedQueue(self._quorum_host, name, **declared)
             replica.queues[proxy.number] = proxy.local
-            proxy.local.survives = False  # so it does not use the message log; the Raft log keeps its messages
+            proxy.local.survives_restart = False  # so it does not use the message log; the Raft log keeps its messages
         elif home == member.id and member.home.is_reconciled:
             member.home.open(proxy)
         return proxy

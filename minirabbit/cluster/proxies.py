@@ -73,8 +73,8 @@ class QueueProxy(Queue):
     def reject(self, entry: Any) -> None:
         self.outbox.settle(entry.channel, "reject", entry.number)
 
-    def requeue(self, entries: Iterable[Any], *, lost: bool = False) -> None:
-        outcome = "lost" if lost else "requeue"
+    def requeue(self, entries: Iterable[Any], *, channel_closed: bool = False) -> None:
+        outcome = "lost" if channel_closed else "requeue"
         for entry in entries:
             self.outbox.settle(entry.channel, outcome, entry.number)
 
@@ -93,7 +93,7 @@ class QueueProxy(Queue):
         if self.local is not None:
             self.local.use_policy(definition)
 
-    def expire(self) -> None:
+    def delete_if_unused(self) -> None:
         """Do nothing: only the real queue knows whether it is used."""
 
     def delete(self) -> int:

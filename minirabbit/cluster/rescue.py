@@ -177,7 +177,7 @@ class _Survivor:
         for incarnation in replica.incarnations.values():
             for channel in incarnation.channels.values():
                 for delivery in channel.unacked.values():
-                    delivery.deliveries += 1
+                    delivery.delivery_count += 1
                     self._unacked[delivery.queue.number].append(delivery)
 
     def rows(self, proxy: QueueProxy) -> Iterator[_Row]:
@@ -199,7 +199,7 @@ class _Survivor:
             expires_at_ms = entry.expires_at_ms
             if expires_at_ms:
                 expires_at_ms -= self.member.replica.ahead_ms  # from the log's time to the wall clock's
-            yield _Row(entry.message, expires_at_ms, priority, entry.deliveries)
+            yield _Row(entry.message, expires_at_ms, priority, entry.delivery_count)
 
     def _stored_entries(self, queue: int | None) -> Iterator[_Row]:
         """Yield what the message log holds for the queue with this number."""

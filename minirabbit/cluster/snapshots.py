@@ -50,9 +50,9 @@ OF_THE_QUEUE = (
 )
 OF_A_PROXY = ("name", "number", "home", "durable", "auto_delete")
 OF_A_CONSUMER = ("no_ack", "exclusive", "priority", "prefetch", "credit", "paused", "unacked", "stalled")
-OF_AN_ENTRY = ("message", "expires_at_ms", "deliveries", "position")
+OF_AN_ENTRY = ("message", "expires_at_ms", "delivery_count", "position")
 """The attributes that are stored of each kind of object, in this order."""
-TIMERS = (limits.on_expiry, limits.catch_up, Queue.expire, HeldLetters.forward_soon)
+TIMERS = (limits.on_expiry, limits.catch_up, Queue.delete_if_unused, HeldLetters.forward_soon)
 """What a timer may call.  A snapshot has the position in this list."""
 
 SHARED_BYTES = 1024
@@ -341,7 +341,7 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
 def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:
     address, header, body, expires_at_ms, deliveries, position = row
     entry = Entry(Message(address, header, body, persistent=True), queue, expires_at_ms)
-    entry.deliveries = deliveries
+    entry.delivery_count = deliveries
     entry.redelivered = deliveries > 0
     entry.position = position
     queue.large_headers.add(entry)

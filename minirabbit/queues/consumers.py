@@ -275,19 +275,19 @@ def _waiting_order(consumer: Consumer) -> float:
 
 
 def requeue_in_turn(
-    returned: Mapping[Queue, list[Entry]], channel_prefetch: ChannelPrefetch | None, *, lost: bool = False
+    returned: Mapping[Queue, list[Entry]], channel_prefetch: ChannelPrefetch | None, *, channel_closed: bool = False
 ) -> None:
     """Requeue deliveries of a channel, whose consumers the caller wakes afterwards.
 
     A queue delivers a requeued message at once.  At a full channel prefetch, a message that always fails would thus never give up
     its place.  So the freed places are reserved until all messages are back.
 
-    lost   the client did not ask for the requeue: its channel has ended
+    channel_closed   the client did not ask for the requeue
     """
     if channel_prefetch is not None:
         channel_prefetch.is_reserved = channel_prefetch.unacked >= channel_prefetch.limit
     for queue, entries in returned.items():
-        queue.requeue(entries, lost=lost)
+        queue.requeue(entries, channel_closed=channel_closed)
     if channel_prefetch is not None:
         channel_prefetch.is_reserved = False
 
@@ -304,7 +304,7 @@ def end_subscriptions(consumers: Collection[Consumer], entries: Iterable[Entry])
     for entry in entries:
         by_queue.setdefault(entry.queue, []).append(entry)
     for queue, returned in by_queue.items():
-        queue.requeue(returned, lost=True)
+        queue.requeue(returned, channel_closed=True)
     for consumer in consumers:
         if consumer.queue is not None:
             consumer.queue.remove_consumer(consumer)

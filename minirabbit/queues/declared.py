@@ -18,7 +18,7 @@ class DeclaredQueue:
     name, durable, auto_delete, arguments   as Queue.Declare gave them
     owner             the session that an exclusive queue belongs to, or None
     number            names this queue in the message log
-    survives          whether its persistent messages come back after a restart
+    survives_restart  whether its persistent messages come back after a restart
     max_priority      0 in a queue without priorities
     rules             its arguments and its policy, put together
     persistent_count  the ready and unacknowledged messages that would survive a restart
@@ -37,7 +37,7 @@ class DeclaredQueue:
     __slots__ = (
         "acked", "arguments", "auto_delete", "dead_lettered", "deleted", "delivered", "delivered_no_ack", "durable",
         "get_empty", "got", "got_no_ack", "has_refused_letter", "has_unrouted_letter", "max_priority", "name", "number",
-        "owner", "persistent_count", "published", "redelivered", "rules", "survives",
+        "owner", "persistent_count", "published", "redelivered", "rules", "survives_restart",
     )  # fmt: skip
 
     def __init__(
@@ -55,7 +55,7 @@ class DeclaredQueue:
         self.auto_delete = auto_delete
         self.arguments = dict(arguments)
         self.number = number
-        self.survives = durable and owner is None
+        self.survives_restart = durable and owner is None
         self.max_priority = int(arguments.get("x-max-priority", 0))
         self.rules = self.rules_with({})
         self.deleted = False

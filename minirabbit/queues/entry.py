@@ -28,14 +28,14 @@ class Entry:
     position       its order among the messages of its priority, given at the first delivery; 0 before that
     expires_at_ms  when its time to live ends; 0 if it has none
     redelivered    whether it may have been delivered before
-    deliveries     how many deliveries failed
+    delivery_count how many deliveries failed
     large_header   the header that counts for the memory alarm (large_headers.py); None if it is small
     is_paged_out   it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
     """
 
     __slots__ = (
         "consumer",
-        "deliveries",
+        "delivery_count",
         "expires_at_ms",
         "is_paged_out",
         "large_header",
@@ -56,7 +56,7 @@ class Entry:
         self.position = 0
         self.expires_at_ms = expires_at_ms
         self.redelivered = False
-        self.deliveries = 0
+        self.delivery_count = 0
         self.large_header: bytes | None = None
         self.is_paged_out = False
 

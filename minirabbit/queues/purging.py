@@ -29,7 +29,7 @@ def log_purge(queue: Queue, numbers: array[int]) -> None:
         queue.store.settle_many(numbers, queue.number)
 
     persistent = [entry for entry in queue.logged_unacked.values() if entry.message.persistent]
-    queue.persistent_count = len(persistent) + queue.paged_unacked.persistent if queue.survives else 0
+    queue.persistent_count = len(persistent) + queue.paged_unacked.persistent if queue.survives_restart else 0
 
 
 def _log_unacked_again(queue: Queue) -> None:
@@ -42,5 +42,5 @@ def _log_unacked_again(queue: Queue) -> None:
         entry.message.dead_letter = old.dead_letter
         queue.log(entry)
         queue.logged_unacked[entry.number] = entry
-        if entry.deliveries:
-            queue.store.note_delivery(entry.number, queue.number, entry.deliveries)
+        if entry.delivery_count:
+            queue.store.note_delivery(entry.number, queue.number, entry.delivery_count)

@@ -14,7 +14,7 @@ waiting, and the new one goes straight through.  (The one exception: consumers w
 
 The first three sections follow a message: it is published, delivered, and settled.  They are the heart of the broker.
 consumers.py says whose turn it is, and ready_messages.py keeps the ready messages in order.  The checks of limits are
-skipped unless `rules.limits_messages` says that the queue has a maximum length or a time to live for messages.
+skipped unless `rules.has_message_limits` says that the queue has a maximum length or a time to live for messages.
 
 A queue's `host` is the virtual host that it belongs to: a named group of exchanges and queues.  The queue gets the time and
 the log from there, and calls only its consumers and its host.  A dead letter may be published to this same queue, so the
@@ -134,16 +134,16 @@ class Queue(DeclaredQueue):
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
         self.held_letters: HeldLetters | None = None  # dead letters that a quorum queue keeps until they have arrived
 
-        # A queue with `x-expires` is deleted if nobody uses it for that long.  It is new, so `expire` only sets the timer.
+        # A queue with `x-expires` is deleted if nobody uses it for that long.  It is new, so this only sets the timer.
         self.used_at = host.now_ms
-        self.expire()
+        self.delete_if_unused()
 
     # -- a message is published ---------------------------------------------------------------------------------------
 
     def publish(self, message: Message, properties: Properties) -> bool:
         """Hand the message to a consumer with room, or let it wait.  Return False if the queue refuses it."""
         self.published += 1
-        if self.rules.limits_messages and not self.has_room_for(message):
+        if self.rules.has_message_limits and not self.has_room_for(message):
             if self.rules.overflow == REJECT_AND_DEAD_LETTER:
                 self._dead_letter(message, MAXLEN)
             return False
@@ -161,7 +161,7 @@ class Queue(DeclaredQueue):
             self._deliver_unacked(entry, consumer)
         else:
             self._append(entry)
-            if entry.expires_at_ms or self.rules.limits_messages:
+            if entry.expires_at_ms or self.rules.has_message_limits:
                 limits.after_publish(self, message)
         return True
 
@@ -170,12 +170,12 @@ class Queue(DeclaredQueue):
         entry = Entry(message, self)
 
         # Most messages are `plain`: they have neither a time to live nor a priority of their own.
-        if self.rules.limits_messages or not properties.plain:
+        if self.rules.has_message_limits or not properties.plain:
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = self._choose_line(properties.priority) if properties.priority else 0
+            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
 
         # The log is `refusing` while the disk is full.  A dead letter still gets in: no publisher would send it again.
-        if self.survives and message.persistent:
+        if self.survives_restart and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None
             self.log(entry)
@@ -338,10 +338,10 @@ class Queue(DeclaredQueue):
             self.dead_lettered += 1
             self.host.dead_letter(self, message, reason)
 
-    def requeue(self, entries: Iterable[Entry], *, lost: bool = False) -> None:
+    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
         """Put deliveries back in their old positions, and deliver them to consumers that have room.
 
-        lost   the client did not ask for the requeue, but its channel has ended.  A classic queue ignores this
+        channel_closed   the client did not ask for the requeue.  A classic queue ignores this
         """
         stalled: dict[Consumer, None] = {}  # a dict keeps the order, so that a simulation can be repeated
         for entry in entries:
@@ -351,7 +351,7 @@ class Queue(DeclaredQueue):
             if self.deleted:
                 self._forget(entry)
             else:
-                self._put_back(entry, lost)
+                self._put_back(entry, channel_closed)
             entry.consumer = None
 
         for consumer in stalled:
@@ -362,24 +362,24 @@ class Queue(DeclaredQueue):
         limits.enforce(self)  # the returned messages may have expired, or may make the queue too long
         self.deliver_ready()
 
-    def _put_back(self, entry: Entry, lost: bool) -> None:
+    def _put_back(self, entry: Entry, channel_closed: bool) -> None:
         """Put a failed delivery back, ahead of all messages that were never delivered.  A hook.
 
-        `lost` is only for the quorum queue, where it helps to decide whether the message goes to the front or to the end.
+        `channel_closed` is only for the quorum queue, where it helps to decide whether the message goes to the front or to the end.
         """
-        self._note_return(entry)
+        self._mark_redelivered(entry)
         self.ready_count += 1
         self.ready_bytes += len(entry.message.body)
         if entry.expires_at_ms:
             self.may_expire = True
         self.ready.put_back(entry)
 
-    def _note_return(self, entry: Entry) -> None:
-        """Mark a message as redelivered, and count its failed delivery in `deliveries`.  The log records that too."""
+    def _mark_redelivered(self, entry: Entry) -> None:
+        """Mark a message as redelivered, and count its failed delivery in `delivery_count`.  The log records that too."""
         entry.redelivered = True
-        entry.deliveries += 1
+        entry.delivery_count += 1
         if entry.number:  # the message is logged
-            self.store.note_delivery(entry.number, self.number, entry.deliveries)
+            self.store.note_delivery(entry.number, self.number, entry.delivery_count)
 
     # -- length limits and priorities; from here on, all may be skipped at a first reading --------------------------
 
@@ -424,7 +424,7 @@ class Queue(DeclaredQueue):
         """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
         return counted_bytes(self.ready.all_lines(), self.ready_count, self.ready_bytes, spared)
 
-    def _choose_line(self, priority: int) -> int:
+    def _effective_priority(self, priority: int) -> int:
         """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
         return min(priority, self.max_priority)
 
@@ -454,7 +454,7 @@ class Queue(DeclaredQueue):
             if self.auto_delete:
                 self.host.remove_queue(self, "auto_delete")
             else:
-                self.expire()
+                self.delete_if_unused()
 
     @property
     def consumers(self) -> list[Consumer]:
@@ -480,7 +480,7 @@ class Queue(DeclaredQueue):
         if self.rules.expires != old_rules.expires:
             self.touch()
         limits.catch_up(self)  # drops the messages that the new limits do not allow
-        self.expire()
+        self.delete_if_unused()
 
     def purge(self) -> int:
         """Forget the ready messages, and return how many there were.  They do not become dead letters."""
@@ -499,7 +499,7 @@ class Queue(DeclaredQueue):
         """Record that a client has declared the queue again, which counts as a use."""
         self.touch()
 
-    def expire(self) -> None:
+    def delete_if_unused(self) -> None:
         """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""
         if self.rules.expires is None or self.consumers or self.deleted:
             return
@@ -507,7 +507,7 @@ class Queue(DeclaredQueue):
         if due_at <= self.host.now_ms:
             self.host.remove_queue(self, "expired")
         else:
-            self.timers.at(due_at, self, Queue.expire)
+            self.timers.at(due_at, self, Queue.delete_if_unused)
 
     def delete(self) -> int:
         """Forget the messages and cancel the consumers of a queue that is gone.  Return how many messages were ready."""
@@ -518,7 +518,7 @@ class Queue(DeclaredQueue):
         self.ready_bytes = 0
         self.store.drop_queue(self.number)
 
-        for callback in (limits.on_expiry, limits.catch_up, Queue.expire):
+        for callback in (limits.on_expiry, limits.catch_up, Queue.delete_if_unused):
             self.timers.cancel(self, callback)
         if self.held_letters is not None:
             self.held_letters.delete()
@@ -549,7 +549,7 @@ class Queue(DeclaredQueue):
         """Return the entry for a waiting message that was read back from the log."""
         entry = Entry(message, self, expires_at_ms, priority)
         entry.number = message.number
-        entry.deliveries = deliveries
+        entry.delivery_count = deliveries
         if len(message.header) > SMALL_HEADER_BYTES:
             self.large_headers.add(entry)
 
@@ -567,7 +567,7 @@ class Queue(DeclaredQueue):
         """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
         message = read_paged_out(entry)
         if message is None:
-            Queue._put_back(self, entry, lost=False)  # a quorum queue's own method could drop it again
+            Queue._put_back(self, entry, channel_closed=False)  # a quorum queue's own method could drop it again
         else:
             self._dead_letter(message, reason)
             self._forget(entry)

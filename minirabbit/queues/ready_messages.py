@@ -232,8 +232,8 @@ class ReadyMessages:
             queue.log(entry)
             if not entry.number:  # the broker has no log
                 return None
-            if entry.deliveries:
-                queue.host.store.note_delivery(entry.number, queue.number, entry.deliveries)
+            if entry.delivery_count:
+                queue.host.store.note_delivery(entry.number, queue.number, entry.delivery_count)
 
         entries.pop()
         if entries is self.resident:

@@ -32,7 +32,7 @@ class Rules:
     delivery_limit           how often a message of a quorum queue may come back; a negative number sets no limit
     names_delivery_limit     whether an argument or the policy has that number, so that the broker's default does not count
     consumer_timeout         milliseconds that a delivery may stay unacknowledged, instead of the broker's setting
-    limits_messages          whether one of message_ttl, max_length and max_bytes is set
+    has_message_limits       whether one of message_ttl, max_length and max_bytes is set
     """
 
     __slots__ = (
@@ -41,7 +41,7 @@ class Rules:
         "dead_letter_routing_key",
         "delivery_limit",
         "expires",
-        "limits_messages",
+        "has_message_limits",
         "max_bytes",
         "max_length",
         "message_ttl",
@@ -77,7 +77,7 @@ class Rules:
         self.dead_letter_exchange = text("dead-letter-exchange")
         self.dead_letter_routing_key = text("dead-letter-routing-key")
         self.wants_at_least_once = text("dead-letter-strategy") == "at-least-once"
-        self.limits_messages = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
+        self.has_message_limits = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
 
     @property
     def at_least_once(self) -> bool:

@@ -158,7 +158,7 @@ def test_the_end_of_a_deleted_queue_does_not_take_a_new_one_of_its_name(cluster,
 def test_a_node_counts_the_quorum_queues_and_only_its_own_classic_queues_as_real(cluster):
     for node, name, arguments in ((cluster.a, "quorum", QUORUM), (cluster.b, "b", {}), (cluster.c, "c", {})):
         node.client().declare(name, arguments)
-    assert [(queue.name, queue.survives) for queue in cluster.b.broker.real_queues()] == [
+    assert [(queue.name, queue.survives_restart) for queue in cluster.b.broker.real_queues()] == [
         ("quorum", False),
         ("b", True),
     ]

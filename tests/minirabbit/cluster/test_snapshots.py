@@ -34,7 +34,7 @@ def consumer_state(consumer):
 
 def entry_state(entry):
     message = fields(entry.message, "address header body persistent")
-    names = "expires_at_ms deliveries redelivered position"
+    names = "expires_at_ms delivery_count redelivered position"
     return entry.queue.name, message, fields(entry, names), consumer_state(entry.consumer)
 
 

@@ -139,7 +139,7 @@ class QueueMachine(RuleBasedStateMachine):
     def key_of_new(self, priority: int) -> tuple[int, ...]:
         return (-priority, self.count)
 
-    def returns(self, body: str, lost: bool) -> None:
+    def returns(self, body: str, channel_closed: bool) -> None:
         """A delivery goes back to its old place."""
         record = self.model.held.pop(body)
         record.redelivered = True
@@ -195,7 +195,7 @@ class QueueMachine(RuleBasedStateMachine):
     def lose_a_channel(self, data: st.DataObject) -> None:
         consumer = self.consumers.pop(data.draw(st.integers(0, len(self.consumers) - 1)))
         for body in consumer.entries:
-            self.returns(body, lost=True)
+            self.returns(body, channel_closed=True)
         self.requeue(lambda: end_subscriptions([consumer], list(consumer.entries.values())))
 
     @precondition(lambda self: any(consumer.entries for consumer in self.consumers))
@@ -212,7 +212,7 @@ class QueueMachine(RuleBasedStateMachine):
         """Answer these deliveries, in the model and in the queue."""
         if answer == "nack":
             for body in bodies:
-                self.returns(body, lost=False)
+                self.returns(body, channel_closed=False)
             self.requeue(lambda: self.queue.requeue(entries))
             return
         for body, entry in zip(bodies, entries, strict=True):
@@ -349,8 +349,8 @@ class QuorumQueueMachine(QueueMachine):
     def key_of_new(self, priority: int) -> tuple[int, ...]:
         return (1, self.count)
 
-    def returns(self, body: str, lost: bool) -> None:
-        super().returns(body, lost)
+    def returns(self, body: str, channel_closed: bool) -> None:
+        super().returns(body, channel_closed)
         self.returned[body] = self.returned.get(body, 0) + 1
         self.return_number += 1
         self.model.ready[body].key = (0, self.return_number)
