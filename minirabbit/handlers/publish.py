@@ -127,7 +127,7 @@ def find_destination(channel: Channel, payload: bytes) -> Destination:
         check_keys(user, "write", vhost, exchange.name, key)
     route = vhost.routing.route(exchange, key, properties_of(EMPTY))
     address = payload[EXCHANGE_AT:-1]  # the exchange and the routing key, as a delivery repeats them
-    queues = route.queues if route.by_key else None  # a route that depends on headers cannot be cached
+    queues = route.queues if route.depends_only_on_key else None  # a route that depends on headers cannot be cached
     destination = Destination(address, exchange, key, bool(bits & MANDATORY), queues)
 
     if len(destinations) >= DESTINATIONS_MAX:

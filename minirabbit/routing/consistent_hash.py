@@ -53,7 +53,7 @@ class HashMatcher(Generic[Q]):
             raise PreconditionFailed(f"Unsupported property: {prop}")
         self._header = header
         self._property = prop
-        self.by_key = header is None and prop is None
+        self.depends_only_on_key = header is None and prop is None
         self._bindings: dict[Exchange | Q, list[Binding[Q]]] = {}
         """The bindings by destination.  The oldest one sets the weight; the next takes over when it is removed."""
         self.row: Row[Exchange | Q] = Row()

@@ -36,7 +36,7 @@ MODES = ("all", "any", "all-with-x", "any-with-x")
 class HeadersMatcher(Generic[Q]):
     """A binding matches if the message has the headers that its arguments ask for."""
 
-    by_key = False
+    depends_only_on_key = False
 
     def __init__(self, exchange: Exchange) -> None:
         self._waiting: dict[Hashable, dict[Binding[Q], frozenset[Hashable]]] = {}

@@ -30,7 +30,7 @@ D = TypeVar("D")
 
 
 class RoutingProperties(Protocol):
-    """The properties of a message that a matcher may ask for.  `wire.properties.Properties` has them."""
+    """The properties of a message that a matcher may read.  `wire.properties.Properties` has them."""
 
     @property
     def headers(self) -> Mapping[str, object]: ...
@@ -45,10 +45,10 @@ class RoutingProperties(Protocol):
 class Matcher(Protocol[Q]):
     """An index of the bindings of one exchange.  It finds the matching bindings without testing each of them.
 
-    by_key   whether `match` depends only on the routing key.  If so, its result can be cached for that key
+    depends_only_on_key   if True, `match` ignores the properties, so its result can be cached for each routing key
     """
 
-    by_key: bool
+    depends_only_on_key: bool
 
     def check(self, binding: Binding[Q]) -> None:
         """Raise PreconditionFailed if this kind of exchange cannot have such a binding."""
@@ -84,7 +84,7 @@ class Destinations(dict[D, int], Generic[D]):
 class DirectMatcher(Generic[Q]):
     """A binding matches if its key equals the routing key."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         self._destinations_of_key: dict[str, Destinations[Exchange | Q]] = {}
@@ -116,7 +116,7 @@ class DirectMatcher(Generic[Q]):
 class FanoutMatcher(Generic[Q]):
     """Every binding matches every message."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         self._destinations: Destinations[Exchange | Q] = Destinations()

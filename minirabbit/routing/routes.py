@@ -45,12 +45,12 @@ PLAIN_KINDS = KINDS | {"topic": PlainTopicMatcher}
 class Route(NamedTuple, Generic[Q]):
     """The queues that take a message, each once.
 
-    by_key   True if the exchange and the routing key alone decided it: the caller may keep the route for the next message
-             with the same two, as long as `Routing.version` stays the same
+    depends_only_on_key   if True, the caller may keep the route for the next message with the same exchange and routing
+                          key, as long as `Routing.version` stays the same
     """
 
     queues: tuple[Q, ...]
-    by_key: bool
+    depends_only_on_key: bool
 
 
 class Removed(NamedTuple, Generic[Q]):
@@ -203,7 +203,7 @@ class Routing(Generic[Q]):
     ) -> Route[Q]:
         """Return the queues that a message reaches from `exchange`.  `extra_keys` come from its headers CC and BCC."""
         keys = (key, *extra_keys)
-        by_key = not extra_keys
+        depends_only_on_key = not extra_keys
         queues: dict[Q, None] = {}
 
         # A binding may lead to another exchange, so this is a breadth-first search.
@@ -211,7 +211,7 @@ class Routing(Generic[Q]):
         seen = {exchange}
         for current in to_visit:  # the list grows meanwhile
             matcher = self._matchers[current]
-            by_key = by_key and matcher.by_key
+            depends_only_on_key = depends_only_on_key and matcher.depends_only_on_key
             destinations = matcher.match(keys, properties)
             if not destinations and current.alternate in self.exchanges:
                 destinations = (self.exchanges[current.alternate],)
@@ -221,7 +221,7 @@ class Routing(Generic[Q]):
                 elif destination not in seen:
                     seen.add(destination)
                     to_visit.append(destination)
-        return Route(tuple(queues), by_key)
+        return Route(tuple(queues), depends_only_on_key)
 
 
 def extra_keys(headers: Mapping[str, object]) -> list[str]:

@@ -22,12 +22,11 @@ pattern up to this node can match.  A pattern fits if it can match all words.  F
     stock.#       {1, 2, 3}    fits   `#` gives all counts from the lowest on
 
 A set is an integer with one bit for each count, so a step costs about the same for a long key as for a short one.  RabbitMQ
-follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to share the words
-out, and it tries them all.
+follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to divide the
+words, and it tries them all.
 
 Read `fits` first: it is the whole rule, for one pattern.  The two matchers apply it to all bindings of an exchange.  Their
-`match` returns *destinations*, which are queues (the type `Q`) or other exchanges.  It also gets the message's properties
-(the type `RoutingProperties`), but ignores them: `by_key` says that only the routing key matters.
+`match` returns *destinations*, which are queues (the type `Q`) or other exchanges.
 
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
@@ -65,9 +64,9 @@ def fits(pattern: list[str], words: list[str]) -> bool:
 
 
 class PlainTopicMatcher(Generic[Q]):
-    """Asks `fits` about each pattern.  A broker whose fast paths are off uses this in the place of the trie."""
+    """Tests each pattern with `fits`.  With `fast_paths = false`, the broker uses this instead of the trie."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         # `Destinations` is a dict that counts the bindings of each destination.
@@ -120,7 +119,7 @@ class Node(Generic[Q]):
         """Whether no pattern needs this node."""
         return not (self.destinations or self.children or self.one_word or self.any_words)
 
-    def step(self, word: str) -> Node[Q] | None:
+    def get_child(self, word: str) -> Node[Q] | None:
         """Return the child for the next word of a pattern, or None."""
         if word == "*":
             return self.one_word
@@ -128,7 +127,7 @@ class Node(Generic[Q]):
             return self.any_words
         return self.children.get(word)
 
-    def grow(self, word: str) -> Node[Q]:
+    def get_or_add_child(self, word: str) -> Node[Q]:
         """Return the child for the next word of a pattern; create it if there is none."""
         if word == "*":
             self.one_word = self.one_word or Node()
@@ -142,7 +141,7 @@ class Node(Generic[Q]):
             self.children[word] = child
         return child
 
-    def cut(self, word: str) -> None:
+    def remove_child(self, word: str) -> None:
         """Remove the child for the next word of a pattern."""
         if word == "*":
             self.one_word = None
@@ -155,7 +154,7 @@ class Node(Generic[Q]):
 class TopicMatcher(Generic[Q]):
     """A binding matches if its key, read as a pattern, fits the routing key."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         self._root: Node[Q] = Node()
@@ -167,7 +166,7 @@ class TopicMatcher(Generic[Q]):
         """Add a binding, in O(words of its pattern)."""
         node = self._root
         for word in words_of(binding.key):
-            node = node.grow(word)
+            node = node.get_or_add_child(word)
         node.destinations.add(binding.destination)
 
     def remove(self, binding: Binding[Q]) -> None:
@@ -176,16 +175,16 @@ class TopicMatcher(Generic[Q]):
         path = []  # each node on the way, with the word that leads on from it
         for word in words_of(binding.key):
             path.append((node, word))
-            child = node.step(word)
+            child = node.get_child(word)
             assert child is not None, "the binding was added"
             node = child
         node.destinations.remove(binding.destination)
 
-        # Walk back towards the root, and cut off the nodes that are empty now.
+        # Walk back towards the root, and remove the nodes that are empty now.
         for parent, word in reversed(path):
             if not node.empty:
                 break
-            parent.cut(word)
+            parent.remove_child(word)
             node = parent
 
     def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:

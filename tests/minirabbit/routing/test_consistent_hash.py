@@ -127,7 +127,7 @@ def test_a_header_or_a_property_can_decide_instead_of_the_routing_key(arguments,
     ring = Ring({"a": 1, "b": 1}, **arguments)
     shares = Counter(ring.place("the same key", each) for each in properties)
     assert abs(shares["a"] - 1500) < 100
-    assert not ring.matcher.by_key
+    assert not ring.matcher.depends_only_on_key
 
 
 @pytest.mark.parametrize(

@@ -134,18 +134,18 @@ def test_a_cc_that_is_no_array_is_refused():
 
 
 @pytest.mark.parametrize(
-    ("exchange", "by_key"), [("", True), ("amq.direct", True), ("amq.topic", True), ("amq.match", False)]
+    ("exchange", "depends_only_on_key"), [("", True), ("amq.direct", True), ("amq.topic", True), ("amq.match", False)]
 )
-def test_a_route_says_whether_the_key_alone_decided_it(exchange, by_key):
+def test_a_route_says_whether_the_key_alone_decided_it(exchange, depends_only_on_key):
     routing, _ = routing_of()
-    assert routing.route(routing.exchanges[exchange], "a", PLAIN).by_key is by_key
+    assert routing.route(routing.exchanges[exchange], "a", PLAIN).depends_only_on_key is depends_only_on_key
 
 
 def test_a_headers_exchange_on_the_way_makes_a_route_depend_on_more_than_the_key():
     routing, _ = routing_of()
     routing.bind("amq.fanout", routing.exchanges["amq.match"], "", {})
-    assert not routing.route(routing.exchanges["amq.fanout"], "a", PLAIN).by_key
-    assert not routing.route(routing.exchanges["amq.direct"], "a", PLAIN, ["b"]).by_key
+    assert not routing.route(routing.exchanges["amq.fanout"], "a", PLAIN).depends_only_on_key
+    assert not routing.route(routing.exchanges["amq.direct"], "a", PLAIN, ["b"]).depends_only_on_key
 
 
 # -- bindings
