@@ -7,8 +7,8 @@ In reading order:
     entry.py          one message in one queue;  declared.py: a queue's declaration and statistics
     ready_messages.py the ready messages, in order: ten million of them take 80 MB
     paged_deliveries.py  unacknowledged messages that only the log holds, when memory is short
-    rules.py          limits, from the declaration and from policies;  limits.py: dropping what exceeds them
-    sparing.py       the messages that a length limit leaves out, because a consumer has room for them
+    rules.py          limits, from the declaration and from policies;  limits.py: what exceeds them is dropped
+    sparing.py        the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles
     quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter

@@ -17,14 +17,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
+from minirabbit.queues.declared import DeclaredQueue
 from minirabbit.queues.rules import DROP_HEAD
-from minirabbit.queues.sparing import Room
+from minirabbit.queues.sparing import UNSENT_MAX, Room, counted_bytes
 from minirabbit.queues.timers import WORK_FOR_CLIENTS
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
+    from minirabbit.queues.consumers import Consumer
+    from minirabbit.queues.held_letters import HeldLetters
+    from minirabbit.queues.host import QueueHost
     from minirabbit.queues.queue import Queue
+    from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
+    from minirabbit.queues.weighted_messages import WeightedMessages
 
 DROP_WORK = 4096
 DEAD_LETTER_WORK = 32768
@@ -34,6 +41,64 @@ FULL_DISK_MS = 250
 TRICKLE_WORK = 16 * DEAD_LETTER_WORK
 """What a queue may drop at a time while dead letters pile up for another node of the cluster.  It must not stop
 altogether: the pile may come from another queue, and may never end."""
+
+
+class LimitedQueue(DeclaredQueue):
+    """The part of `Queue` that says which messages count against its length limit."""
+
+    __slots__ = ()
+
+    # `Queue` sets these.
+    host: QueueHost
+    ready: ReadyMessages | PriorityMessages | WeightedMessages
+    ready_count: int
+    ready_bytes: int
+    held_letters: HeldLetters | None
+    spared: Room | None
+
+    def has_room_for(self, message: Message) -> bool:
+        """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
+        if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
+            return True
+        messages = self.ready_count
+        size_bytes = self.ready_bytes
+
+        # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
+        if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
+            messages += 1
+            size_bytes += len(message.body)
+        if self.held_letters is not None:
+            messages += self.held_letters.ready_count
+            size_bytes += self.held_letters.ready_bytes
+        return not self.rules.exceeded_by(messages, size_bytes)
+
+    @property
+    def spares_consumers(self) -> bool:
+        """Whether the length limit spares all messages that consumers have room for.  Only a quorum queue does."""
+        return False
+
+    def spared_for(self, consumer: Consumer) -> int:
+        """Return how many ready messages the length limit spares for a consumer (sparing.py)."""
+        if not consumer.paused or consumer.is_closing:
+            return 0
+        if consumer.no_ack:
+            return UNSENT_MAX
+        channel_limit = 0 if consumer.channel_prefetch is None else consumer.channel_prefetch.limit
+        free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
+        return min([UNSENT_MAX, *free_places])
+
+    def recount_spared(self, consumer: Consumer) -> None:
+        """Update the sum of the spared messages, because a consumer has come, changed or gone."""
+        if self.spared is not None:
+            spared = self.spared_for(consumer) if consumer.queue is self else 0
+            self.spared.set(consumer, spared)
+
+    def bytes_without(self, spared: int) -> int:
+        """Return the bytes of the ready messages that the length limit does not spare."""
+        return counted_bytes(self.ready.all_lines(), self.ready_count, self.ready_bytes, spared)
+
+
+# -- dropping messages ----------------------------------------------------------------------------------------------------
 
 
 def enforce(queue: Queue, spare: int = 0) -> bool:
@@ -112,6 +177,19 @@ def after_publish(queue: Queue, message: Message) -> None:
     """Enforce the limits.  Each publish adds the work of dropping one such message, so publishers cannot outrun them."""
     queue.timers.work_left += len(message.body) + DEAD_LETTER_WORK
     enforce(queue)
+
+
+def after_requeue(queue: Queue) -> None:
+    """Enforce the limits, since the returned messages may have expired, or may make the queue too long."""
+    if queue.spares_consumers:  # a quorum queue delivers before its limit drops messages
+        queue.deliver_ready()
+    enforce(queue)
+
+
+def after_cancel(queue: Queue) -> None:
+    """Enforce a classic queue's length limit, against which the messages that it spared for a consumer count again."""
+    if queue.kind == CLASSIC and queue.rules.exceeded_by(queue.ready_count, queue.ready_bytes):
+        enforce(queue)
 
 
 def on_expiry(queue: Queue) -> None:

@@ -10,15 +10,14 @@ A consumer has *room* while it holds fewer unacknowledged messages than its pref
 its turn is *stalled*: it gets no further turn until `wake` finds that it has room again.
 
 After each call, no message is ready or no consumer has room.  So if a consumer has room for a new message, no older one is
-waiting, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
+ready, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
 
-The first three sections follow a message: it is published, delivered, and settled.  They are the heart of the broker.
-consumers.py says whose turn it is, and ready_messages.py keeps the ready messages in order.  The checks of limits are
-skipped unless `rules.has_message_limits` says that the queue has a maximum length or a time to live for messages.
+The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
+ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
+The subclass in quorum_queue.py adds a delivery limit.
 
-A queue's `host` is the virtual host that it belongs to: a named group of exchanges and queues.  The queue gets the time and
-the log from there, and calls only its consumers and its host.  A dead letter may be published to this same queue, so the
-queue updates its counts before it hands one to the host.
+The queue calls only its consumers and its `host`, the virtual host that it belongs to.  A dead letter may be published to
+this same queue, so the queue updates its counts before it hands one to the host.
 
 Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 """
@@ -34,20 +33,16 @@ from minirabbit.queues import limits
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
-from minirabbit.queues.declared import DeclaredQueue
 from minirabbit.queues.entry import ENTRY_BYTES, Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
 from minirabbit.queues.purging import log_purge
 from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
-from minirabbit.queues.rules import DROP_HEAD, REJECT_AND_DEAD_LETTER
-from minirabbit.queues.sparing import UNSENT_MAX, Room, counted_bytes
+from minirabbit.queues.rules import REJECT_AND_DEAD_LETTER
 from serving.garbage import count_ended
 
 if TYPE_CHECKING:
-    from minirabbit.queues.held_letters import HeldLetters
-    from minirabbit.queues.weighted_messages import WeightedMessages
     from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
@@ -55,43 +50,22 @@ NUMBER_BYTES = 8
 """The memory of a ready message that only the log holds.  The queue keeps just its number."""
 
 
-class Queue(DeclaredQueue):
+class Queue(limits.LimitedQueue):
     """A classic queue.  It wraps each message in an `Entry`, which has the state of that message in this queue.
 
-    ready        the ready messages themselves, in the order in which they leave
-    ready_count  the number of ready messages
+    ready        the messages that wait for a consumer, in the order in which they leave
     unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers.  Its `next` returns the one whose turn it is, or None if none has room
     store        the message log on the disk.  It identifies each message and each queue by a `number`
     rules        the limits and the dead-letter exchange, from the queue's arguments and its policy
-    survives     whether the queue exists again after a restart: it is durable, and belongs to no connection
 
-    The base class has the declaration, and the counters for statistics, such as `published`, `got` and `acked`.
-    A method that is marked as a *hook* is overridden by the subclass for quorum queues, which are the replicated kind.
-
-    An entry's `number` is that of its message in the log, or 0 if the message is not logged.
+    The base classes have the declaration, and the counters for statistics, such as `published`, `got` and `acked`.
     """
 
     __slots__ = (
-        "_last_position",
-        "expiry_at_ms",
-        "held_letters",
-        "host",
-        "large_headers",
-        "logged_unacked",
-        "may_expire",
-        "paged_out_bytes",
-        "paged_unacked",
-        "ready_bytes",
-        "ready_count",
-        "spared",
-        "store",
-        "subscribers",
-        "timers",
-        "unacked",
-        "unacked_bytes",
-        "used_at",
-        "waiting",
+        "_last_position", "expiry_at_ms", "held_letters", "host", "large_headers", "logged_unacked", "may_expire",
+        "paged_out_bytes", "paged_unacked", "ready", "ready_bytes", "ready_count", "spared", "store", "subscribers",
+        "timers", "unacked", "unacked_bytes", "used_at",
     )  # fmt: skip
 
     def __init__(
@@ -112,9 +86,7 @@ class Queue(DeclaredQueue):
         self.large_headers = host.large_headers
 
         # The ready messages.  Bytes are always those of the bodies.
-        self.ready: ReadyMessages | PriorityMessages | WeightedMessages = (
-            PriorityMessages(self) if self.max_priority else ReadyMessages(self)
-        )
+        self.ready = PriorityMessages(self) if self.max_priority else ReadyMessages(self)
         self.ready_count = 0
         self.ready_bytes = 0
         self.paged_out_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
@@ -127,12 +99,13 @@ class Queue(DeclaredQueue):
         self.logged_unacked: dict[int, Entry] = {}  # those that are in the log and in memory, by their numbers
         self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
-        self.spared: Room | None = None  # what the length limit spares for them; None until the queue has been full
 
-        # Time limits, and dead letters.
+        # The limits.  Once the queue has been full, `spared` counts the ready messages that only wait for a slow socket.
+        # They are exempt from the maximum length, so `recount_spared` follows each change of a consumer's room.
+        self.spared = None
         self.may_expire = False  # whether a ready message may have a time to live
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
-        self.held_letters: HeldLetters | None = None  # dead letters that a quorum queue keeps until they have arrived
+        self.held_letters = None  # dead letters that a quorum queue keeps until they have arrived
 
         # A queue with `x-expires` is deleted if nobody uses it for that long.  It is new, so this only sets the timer.
         self.used_at = host.now_ms
@@ -174,7 +147,7 @@ class Queue(DeclaredQueue):
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
             entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
 
-        # The log is `refusing` while the disk is full.  A dead letter still gets in: no publisher would send it again.
+        # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
         if self.survives_restart and message.persistent:
             if self.store.refusing is not None and not message.dead_letter:
                 return None
@@ -182,9 +155,13 @@ class Queue(DeclaredQueue):
             if entry.number:  # 0 in a broker that has no log
                 self.persistent_count += 1
 
-        if len(message.header) > SMALL_HEADER_BYTES:  # it counts for the memory alarm
+        if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
             self.large_headers.add(entry)
         return entry
+
+    def _effective_priority(self, priority: int) -> int:
+        """Return the priority with which a new message waits."""
+        return min(priority, self.max_priority)
 
     def log(self, entry: Entry) -> None:
         """Write a message to the log for this queue.  From then on, `entry.number` is its number there, and not 0."""
@@ -246,7 +223,7 @@ class Queue(DeclaredQueue):
             self.delivered += 1
             entry.consumer = consumer
             consumer.unacked += 1
-            if consumer.channel_prefetch is not None:  # the prefetch limit that all consumers of its channel share
+            if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
                 consumer.channel_prefetch.unacked += 1
             if self.spared is not None:
                 self.recount_spared(consumer)
@@ -304,7 +281,7 @@ class Queue(DeclaredQueue):
             self.large_headers.remove(entry)
         if entry.number and not self.deleted:
             self.store.settle(entry.number, self.number)
-            # Only a statistic.  It leaves out the messages that were logged just to free memory (`page_out`).
+            # This count is for statistics.  It leaves out transient messages, which are logged only to free memory.
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
 
@@ -333,7 +310,7 @@ class Queue(DeclaredQueue):
         self._forget(entry)
 
     def _dead_letter(self, message: Message, reason: str) -> None:
-        """Hand a message to the host, which publishes it to the dead-letter exchange.  A hook."""
+        """Hand a message to the host, which publishes it to the dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None:
             self.dead_lettered += 1
             self.host.dead_letter(self, message, reason)
@@ -341,7 +318,7 @@ class Queue(DeclaredQueue):
     def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
         """Put deliveries back in their old positions, and deliver them to consumers that have room.
 
-        channel_closed   the client did not ask for the requeue.  A classic queue ignores this
+        channel_closed   the client did not ask for the requeue.  Only a quorum queue treats such messages differently
         """
         stalled: dict[Consumer, None] = {}  # a dict keeps the order, so that a simulation can be repeated
         for entry in entries:
@@ -357,16 +334,11 @@ class Queue(DeclaredQueue):
         for consumer in stalled:
             if consumer.queue is self:  # otherwise it was cancelled
                 self.subscribers.join(consumer)
-        if self.spares_consumers:  # never in a classic queue; a quorum queue delivers before its limit drops messages
-            self.deliver_ready()
-        limits.enforce(self)  # the returned messages may have expired, or may make the queue too long
+        limits.after_requeue(self)  # the returned messages may have expired, or may make the queue too long
         self.deliver_ready()
 
     def _put_back(self, entry: Entry, channel_closed: bool) -> None:
-        """Put a failed delivery back, ahead of all messages that were never delivered.  A hook.
-
-        `channel_closed` is only for the quorum queue, where it helps to decide whether the message goes to the front or to the end.
-        """
+        """Put a failed delivery back, ahead of all messages that were never delivered."""
         self._mark_redelivered(entry)
         self.ready_count += 1
         self.ready_bytes += len(entry.message.body)
@@ -375,58 +347,11 @@ class Queue(DeclaredQueue):
         self.ready.put_back(entry)
 
     def _mark_redelivered(self, entry: Entry) -> None:
-        """Mark a message as redelivered, and count its failed delivery in `delivery_count`.  The log records that too."""
+        """Mark a message as redelivered, and count its failed delivery.  The log records that too."""
         entry.redelivered = True
         entry.delivery_count += 1
         if entry.number:  # the message is logged
             self.store.note_delivery(entry.number, self.number, entry.delivery_count)
-
-    # -- length limits and priorities; from here on, all may be skipped at a first reading --------------------------
-
-    def has_room_for(self, message: Message) -> bool:
-        """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
-        if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
-            return True
-        messages = self.ready_count
-        size_bytes = self.ready_bytes
-
-        # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
-        if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
-            messages += 1
-            size_bytes += len(message.body)
-        if self.held_letters is not None:
-            messages += self.held_letters.ready_count
-            size_bytes += self.held_letters.ready_bytes
-        return not self.rules.exceeded_by(messages, size_bytes)
-
-    @property
-    def spares_consumers(self) -> bool:
-        """Whether the length limit spares all messages that consumers have room for.  A hook: only a quorum queue does."""
-        return False
-
-    def spared_for(self, consumer: Consumer) -> int:
-        """Return how many ready messages the length limit spares for a consumer (sparing.py).  A hook."""
-        if not consumer.paused or consumer.is_closing:
-            return 0
-        if consumer.no_ack:
-            return UNSENT_MAX
-        channel_limit = 0 if consumer.channel_prefetch is None else consumer.channel_prefetch.limit
-        free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
-        return min([UNSENT_MAX, *free_places])
-
-    def recount_spared(self, consumer: Consumer) -> None:
-        """Update the sum of the spared messages, because a consumer has come, changed or gone."""
-        if self.spared is not None:
-            spared = self.spared_for(consumer) if consumer.queue is self else 0
-            self.spared.set(consumer, spared)
-
-    def bytes_without(self, spared: int) -> int:
-        """Return the bytes of the ready messages that the length limit does not spare.  A hook."""
-        return counted_bytes(self.ready.all_lines(), self.ready_count, self.ready_bytes, spared)
-
-    def _effective_priority(self, priority: int) -> int:
-        """Return the priority with which a new message waits.  Each priority has its own line of messages.  A hook."""
-        return min(priority, self.max_priority)
 
     # -- consumers come and go ----------------------------------------------------------------------------------------
 
@@ -447,8 +372,7 @@ class Queue(DeclaredQueue):
         self.subscribers.remove(consumer)
         self.recount_spared(consumer)
         self.deliver_ready()  # another one may have become the single active consumer
-        if self.kind == CLASSIC and self.rules.exceeded_by(self.ready_count, self.ready_bytes):
-            limits.enforce(self)  # the messages that were spared for this consumer count again
+        limits.after_cancel(self)
         if not self.subscribers.consumers:
             self.touch()
             if self.auto_delete:
@@ -532,7 +456,7 @@ class Queue(DeclaredQueue):
         count_ended()  # tells the garbage collector that there is work
         return ready_count
 
-    # -- messages that only the log holds: after a restart, or if memory is short (ready_messages.py) -----------------
+    # -- paged-out messages, which only the log holds: after a restart, or if memory is short -------------------------
 
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for this queue when the server stopped."""
@@ -545,18 +469,18 @@ class Queue(DeclaredQueue):
         self.may_expire = self.ready_count > 0  # a message's time to live is unknown until it is read back
         limits.catch_up(self)  # drops the messages that have expired meanwhile
 
-    def read_back(self, message: Message, expires_at_ms: int, deliveries: int, priority: int) -> Entry:
-        """Return the entry for a waiting message that was read back from the log."""
+    def read_back(self, message: Message, expires_at_ms: int, delivery_count: int, priority: int) -> Entry:
+        """Return the entry for a ready message that was read back from the log."""
         entry = Entry(message, self, expires_at_ms, priority)
         entry.number = message.number
-        entry.delivery_count = deliveries
+        entry.delivery_count = delivery_count
         if len(message.header) > SMALL_HEADER_BYTES:
             self.large_headers.add(entry)
 
         # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
         # Those are the messages with a number below `doubtful_below`.
         may_have_been_delivered = message.number < self.store.doubtful_below
-        entry.redelivered = deliveries > 0 or may_have_been_delivered
+        entry.redelivered = delivery_count > 0 or may_have_been_delivered
         return entry
 
     def page_out(self) -> Message | None:

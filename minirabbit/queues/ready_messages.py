@@ -9,8 +9,8 @@ A message gets its `Entry.position` when it is delivered for the first time.  Me
 message comes before all that were never delivered.  A requeued message therefore only has to find its position among the
 other requeued ones, and the long line behind them is never searched.
 
-When memory is short, `page_out` moves messages from the end of `resident` to the beginning of `paged_out`.  A returned message is
-paged out together with its position, into a second heap.
+When memory is short, `page_out` moves messages from the end of `resident` to the beginning of `paged_out`.  A returned
+message is paged out together with its position, into a second heap.
 
 RabbitMQ's classic queue has the same two parts (`rabbit_variable_queue`: a list of messages in memory before a queue index
 on disk), and sorts returned messages into them.
@@ -106,7 +106,7 @@ class PagedOutNumbers:
 
 
 class ReadyMessages:
-    """The waiting messages of a queue, or of one priority in it."""
+    """The ready messages of a queue, or of one priority in it, as one line."""
 
     __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "paged_out", "resident", "returned", "returned_paged_out")
 
@@ -362,9 +362,8 @@ class PriorityMessages:
 
     def page_out(self) -> Message | None:
         """Page out one message of the lowest priority that has any in memory.  Return it, or None if there is none."""
-        lowest = min(
-            (priority for priority, line in self.lines.items() if line.resident or line.returned), default=None
-        )
+        in_memory = (priority for priority, line in self.lines.items() if line.resident or line.returned)
+        lowest = min(in_memory, default=None)
         return None if lowest is None else self.lines[lowest].page_out()
 
     def in_memory(self) -> Iterator[Entry]:

@@ -141,7 +141,7 @@ class Batch:
     """The header of a batch that was found in a file.
 
     offset, notes_offset, data_offset   the offsets of the batch, its notes and its data in the buffer that it was read from
-    size                             its length
+    size                                its length
     """
 
     __slots__ = ("data_offset", "durable", "first", "notes_offset", "notes_size", "number", "offset", "rows", "size")
@@ -192,9 +192,9 @@ def whole_batches(buffer: memoryview, offset: int) -> Iterator[Batch]:
 
 
 def promised_behind(content: bytes, offset: int, after: int) -> int:
-    """Search for intact batches after a broken offset; return the last batch that they declare durable, or 0.
+    """Search for intact batches after a corrupt part; return the last batch that they declare durable, or 0.
 
-    after  the number of the last batch before the broken offset; the batches found must have higher numbers
+    after  the number of the last batch before the corrupt part; the batches found must have higher numbers
     """
     last_durable = 0
     buffer = memoryview(content)
