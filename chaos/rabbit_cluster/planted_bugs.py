@@ -61,7 +61,7 @@ CUT_OFF_FOLLOWER = ("split", "follower")
 BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
-        Change(Replica._apply_batch, "sequence == known.last_number + 1", "sequence <= known.last_number + 1"),
+        Change(Replica._apply_batch, "sequence == sender.last_sequence + 1", "sequence <= sender.last_sequence + 1"),
         verdict="delivered before", needs=under("news", "reset"), seed=5),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),

@@ -154,7 +154,7 @@ def _member_state(incarnation: Incarnation, entries: list[Entry]) -> tuple[Any, 
         entries += unacked.values()
         deliveries = [(delivery, entry.queue.number, _number_of(entry.consumer)) for delivery, entry in unacked.items()]
         channels.append((number, channel.last_delivery, consumers, deliveries))
-    return incarnation.id, vars(incarnation.settings), incarnation.last_number, incarnation.is_up, channels
+    return incarnation.id, vars(incarnation.settings), incarnation.last_sequence, incarnation.is_up, channels
 
 
 def _number_of(consumer: Any) -> int:
@@ -280,9 +280,9 @@ def _restore_member(
     replica: Replica, node: int, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows
 ) -> None:
     """Restore what `_member_state` has returned, and add the member's consumers to `consumers`."""
-    incarnation_id, settings, last_number, is_up, channels = state
+    incarnation_id, settings, last_sequence, is_up, channels = state
     incarnation = replica.add_incarnation(node, incarnation_id, settings)
-    incarnation.last_number = last_number
+    incarnation.last_sequence = last_sequence
     incarnation.is_up = is_up
     for channel_number, last_delivery, consumer_states, deliveries in channels:
         channel = incarnation.channel(channel_number)

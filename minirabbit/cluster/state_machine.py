@@ -31,10 +31,10 @@ import logging
 import struct
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
-from minirabbit.cluster.commands import Command, Event, unpack
+from minirabbit.cluster.commands import Event, unpack
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.queue_server import Origin, QueueServer
 from minirabbit.queues.entry import ENTRY_BYTES
@@ -46,43 +46,57 @@ TIME = struct.Struct(">Q")
 """The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the sequence number."""
 LEADER = 0
 """The node of an entry that the leader makes itself.  Such an entry has no sequence number, but a kind (replica.py)."""
+JOIN = 0
+"""The sequence number of an incarnation's first entry.  It has no commands, but joins the cluster."""
 
 
 class Sender(Origin):
-    """One incarnation of a node, as the sender of entries."""
+    """One incarnation of a node, as the sender of entries.  `events` takes the confirms and deliveries for its clients."""
 
     def __init__(self, id: int, events: deque[Event]) -> None:
         super().__init__(events)
         self.id = id  # a random number that the node chose
-        self.last_number = 0  # the sequence number of its last entry that was applied
+        self.last_sequence = JOIN  # of its last entry that was applied
         self.is_up = True  # False once it has left, or the leader has declared it down
 
 
 class StateMachine(QueueServer, ABC):
-    """Applies each entry of the log once.  `QueueServer` has the queues, and its `run` carries out the commands."""
+    """Applies each entry of the log once.  The base class has the queues, and its `run` carries out commands on them."""
 
-    incarnations: Mapping[int, Sender]  # the latest one of each node
+    # The subclass in replica.py initializes these.
+    incarnations: Mapping[int, Sender]  # for each node, the incarnation with which it has last joined
     proposer: int  # the node whose entry is being applied
     applied: int  # the index of the last entry that was applied
-    work: int  # the bytes that were applied since the last snapshot, with overheads.  It decides when the next is due
+    bytes_since_snapshot: int  # decides when the next snapshot is due
 
     # -- the rule ---------------------------------------------------------------------------------------------------
 
     def _apply_batch(self, incarnation: int, sequence: int, batch: Any) -> None:
-        """Run an entry's commands if it is the next one of its proposer, so that a repeated entry has no effect.
-
-        `sequence` counts the entries of `incarnation`.  The entry 0 has no commands, but joins the cluster.
-        """
-        known = self.incarnations.get(self.proposer)  # the incarnation with which the proposer has last joined
-        if known is None or known.id != incarnation:
-            if sequence == 0:  # otherwise the entry comes late, from an incarnation that has been replaced
-                self._join(incarnation, *batch)
-        elif known.is_up and sequence == known.last_number + 1:
-            self._stop_if_unknown(batch)
-            known.last_number = sequence
-            self.run(known, batch)
+        """Run an entry's commands if it is the next one of its proposer.  Ignore it if it is repeated, early or stale."""
+        sender = self.incarnations.get(self.proposer)
+        if sender is not None and sender.id == incarnation:
+            if sender.is_up and sequence == sender.last_sequence + 1:
+                self.check_commands_are_known(batch)
+                sender.last_sequence = sequence
+                self.run(sender, batch)
+        elif sequence == JOIN:
+            settings, first_changes = batch
+            self._join(incarnation, settings, first_changes)
 
     # -- from the log to the rule -----------------------------------------------------------------------------------
+
+    def apply(self, index: int, data: bytes) -> None:
+        """Apply one committed entry.  Each node calls this for each entry, in the order of the log."""
+        self.applied = index
+        self.bytes_since_snapshot += len(data) + ENTRY_BYTES  # its bytes, and a fixed overhead
+        try:
+            self._apply_entry(data)
+        except Exception as error:
+            self._log_or_raise(index, error)
+
+        # No dead letter may be on its way between two entries, because a snapshot would miss it.
+        while self.services.dead_letters or self.services.to_forward:
+            self._publish_dead_letters(index)
 
     def _apply_entry(self, data: bytes) -> None:
         """Let the time pass up to that of an entry.  Then decode the entry, and carry it out."""
@@ -96,40 +110,28 @@ class StateMachine(QueueServer, ABC):
         else:
             self._apply_batch(incarnation, sequence=sequence_or_kind, batch=content)
 
-    def apply(self, index: int, data: bytes) -> None:
-        """Apply one committed entry, and handle its errors.  Each node calls this for each entry, in the order of the log.
+    # -- errors -----------------------------------------------------------------------------------------------------
 
-        An error is the same on all nodes, so they log it and go on.  Raising it would stop them all, at every start.
-        But UnknownEntry and MemoryError may happen on this node alone.  They are raised, or its state would differ.
+    def _log_or_raise(self, index: int, error: Exception) -> None:
+        """Log an error that all nodes get alike.  Raising it would stop them all, at every start.
+
+        Raise an error that this node may get alone: if the node went on, its state would differ from that of the others.
         """
-        self.applied = index
-        self.work += len(data) + ENTRY_BYTES  # its bytes, and a fixed overhead
-        try:
-            self._apply_entry(data)
-        except UnknownEntry as unknown:
+        if isinstance(error, UnknownEntry):  # a later release has written the entry
             self.applied = index - 1  # or the next start would assume that this entry's dead letters were sent
-            raise UnknownEntry(f"entry {index} of the log has {unknown}, which is unknown.  {NEWER}") from None
+            raise UnknownEntry(f"entry {index} of the log has {error}, which is unknown.  {NEWER}") from None
+        if isinstance(error, MemoryError):
+            raise error
+        logger.exception("Entry %d of the log failed", index)
+
+    def _publish_dead_letters(self, index: int) -> None:
+        """Publish the dead letters that an entry has caused.  An error is logged, unless it is a MemoryError."""
+        try:
+            self.services.publish_dead_letters()
         except MemoryError:
             raise
         except Exception:
-            logger.exception("Entry %d of the log failed", index)
-
-        # No dead letter may be on its way between two entries, because a snapshot would miss it.
-        services = self.services
-        while services.dead_letters or services.to_forward:
-            try:
-                services.publish_dead_letters()
-            except MemoryError:
-                raise
-            except Exception:
-                logger.exception("A dead letter of entry %d failed", index)
-
-    def _stop_if_unknown(self, batch: Iterable[Command]) -> None:
-        """Raise UnknownEntry if this version lacks one of the commands.  A later release would apply it (log_format.py)."""
-        names = {command[0] for command in batch}
-        unknown = names.difference(self._methods, ["publish"])
-        if unknown:
-            raise UnknownEntry(f"the command '{min(unknown)}'")
+            logger.exception("A dead letter of entry %d failed", index)
 
     # -- what replica.py adds ---------------------------------------------------------------------------------------
 

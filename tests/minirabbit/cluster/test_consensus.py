@@ -267,7 +267,7 @@ async def test_a_new_leader_and_a_snapshot_reach_the_member_within_a_turn(cluste
 async def test_a_snapshot_is_due_when_the_log_or_what_has_left_outgrows_the_backlog(bench, work, backlogs, is_due):
     replica = bench.member.replica
     for _ in range(2):
-        replica.work += work
+        replica.bytes_since_snapshot += work
         for replica.backlog.size_bytes in backlogs:
             answer = bench.driver.snapshot_due()
         assert answer == is_due

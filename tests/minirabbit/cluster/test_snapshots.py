@@ -81,7 +81,7 @@ def state(node):
         },
         "owners": {key: list(owner.exclusive_queues) for key, owner in replica.owners.items()},
         "members": {
-            number: (fields(each, "id settings last_number is_up"), {n: channel_state(c) for n, c in each.channels.items()})
+            number: (fields(each, "id settings last_sequence is_up"), {n: channel_state(c) for n, c in each.channels.items()})
             for number, each in replica.incarnations.items()
         },
         "queues": {number: queue_state(queue) for number, queue in replica.queues.items()},
@@ -170,10 +170,14 @@ def test_nothing_is_left_of_an_earlier_snapshot(cluster):
     node = restored(cluster, empty)
     node.broker.users.loopback_only = loopback_only = {"ann"}
     for data in (cluster.a.snapshot(), empty, cluster.a.snapshot(), empty):
-        node.replica.work = node.replica.backlog.size_bytes = 1
+        node.replica.bytes_since_snapshot = node.replica.backlog.size_bytes = 1
         node.member.restore(data)
         assert state(node) == state(restored(cluster, data))
-        assert (node.replica.work, node.replica.backlog.size_bytes, node.broker.users.loopback_only) == (
+        assert (
+            node.replica.bytes_since_snapshot,
+            node.replica.backlog.size_bytes,
+            node.broker.users.loopback_only,
+        ) == (
             0,
             restored(cluster, data).replica.backlog.size_bytes,
             loopback_only,
