@@ -6,7 +6,7 @@
     operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
     progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
-               (workload.py)
+               (base_run.py)
     checked    nothing that was confirmed is missing                                      checker.py
     empty      the server is ended once more, and comes back with empty queues: no settled message returns
 
@@ -40,6 +40,7 @@ from chaos.frame import (
 )
 from chaos.losses import Anomaly, Losses
 from chaos.rabbit import stories
+from chaos.rabbit.base_run import BaseRun
 from chaos.rabbit.checker import History, Windows
 from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher
 from chaos.rabbit.operators import Operator
@@ -48,7 +49,6 @@ from chaos.rabbit.progress import check_blocked, drain_stock, fill_stock
 from chaos.rabbit.queues import ROUTES, count_ready, declare
 from chaos.rabbit.records import Strike
 from chaos.rabbit.wire import Client, Fault
-from chaos.rabbit.workload import Workload
 from chaos.summary import Summary
 from chaos.timeline import Moment
 from chaos.violations import with_story
@@ -172,7 +172,7 @@ class Report(frame.Report):
         recording.lost(history.lost)
 
 
-class Run(Workload):
+class Run(BaseRun):
     """One run: the nemesis and the final checks.  The clients get their connections from it."""
 
     def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:

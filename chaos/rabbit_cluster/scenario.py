@@ -27,12 +27,12 @@ from typing import ClassVar, Protocol
 from chaos import timeline
 from chaos.frame import Action, Note, Streams, Violated, cancel, counted, fork, wait_until
 from chaos.rabbit import scenario
+from chaos.rabbit.base_run import BaseRun
 from chaos.rabbit.clients import LOST, Pace, Subscription
 from chaos.rabbit.owners import PERSISTENT
 from chaos.rabbit.progress import check_blocked
 from chaos.rabbit.queues import NEWS, Queue, count_ready
 from chaos.rabbit.wire import Client, Fault, Refused
-from chaos.rabbit.workload import Workload
 from chaos.rabbit_cluster.checker import History
 from chaos.rabbit_cluster.clients import Prober, Witness
 from chaos.rabbit_cluster.fuzzer import Fuzzer
@@ -110,7 +110,7 @@ class Report(scenario.Report):
         return rows | {f"  {name}": " ".join(f"{each:.2f}" for each in times) for name, times in self.pauses_s.items()}
 
 
-class Run(Workload):
+class Run(BaseRun):
     """One run on a harness whose nodes have been started."""
 
     history: History

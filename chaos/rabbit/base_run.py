@@ -26,7 +26,7 @@ DRAIN_PREFETCH = 50
 SEARCH_S = 15.0  # after a wrong delivery, a run looks for a lost message for at most so long
 
 
-class Workload:
+class BaseRun:
     """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.Place`.
 
     calm_s   the timeout of each step after the last fault
