@@ -14,7 +14,7 @@ from random import Random
 from chaos import timeline
 from chaos.frame import Violated, fork
 from chaos.rabbit.checker import History
-from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher, Subscription
+from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Publisher, Subscription, Workload
 from chaos.rabbit.queues import Queue, count_consumers, count_ready, reachable
 from chaos.rabbit.wire import Client
 from chaos.violations import Severity, with_story
@@ -32,9 +32,11 @@ class BaseRun:
     calm_s   the timeout of each step after the last fault
     """
 
-    def __init__(self, history: History, pace: Pace, routes: tuple[str, ...], random: Random, calm_s: float) -> None:
+    def __init__(
+        self, history: History, workload: Workload, routes: tuple[str, ...], random: Random, calm_s: float
+    ) -> None:
         self.history = history
-        self.pace = pace
+        self.workload = workload
         self.routes = routes
         self.calm_s = calm_s
         self.publishing = True

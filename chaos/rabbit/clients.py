@@ -41,7 +41,7 @@ SIZES = (0, 0, 0, 20, 20, 20, 20, 200, 200, 300_000)
 
 
 @dataclass(frozen=True)
-class Pace:
+class Workload:
     """The settings of the clients' workload.  Times are in seconds."""
 
     think_s: float = 0.0  # the longest pause between two actions
@@ -60,7 +60,7 @@ class Pace:
 class Place(Protocol):
     """The run as its clients see it.  It tells them how to reach the server and when to stop, and it holds the history."""
 
-    pace: Pace
+    workload: Workload
     publishing: bool
     consuming: bool
 
@@ -78,11 +78,11 @@ async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -
     """Run one session after another while `wanted()` is true.  `session` returns whether to close cleanly."""
     while wanted():
         with suppress(*LOST):
-            async with asyncio.timeout(place.pace.answer_s):
+            async with asyncio.timeout(place.workload.answer_s):
                 client, incarnation = await place.join()
             try:
                 if await session(client, incarnation):
-                    async with asyncio.timeout(place.pace.answer_s):
+                    async with asyncio.timeout(place.workload.answer_s):
                         await client.close()
             except LOST:
                 recording.answered(acknowledged=False)
@@ -112,18 +112,18 @@ class Publisher:
         self._sessions += 1
         stream = f"{self.name}.{self._sessions}"
         serial = 0
-        transactions = random.random() < run.pace.transactions
-        confirms = not transactions and random.random() >= run.pace.unconfirmed
-        async with asyncio.timeout(run.pace.answer_s):
+        transactions = random.random() < run.workload.transactions
+        confirms = not transactions and random.random() >= run.workload.unconfirmed
+        async with asyncio.timeout(run.workload.answer_s):
             if transactions or confirms:
                 await (client.call("tx.select") if transactions else client.call("confirm.select", False))
         unconfirmed: dict[int, Message] = {}
         while run.publishing:
-            for _ in range(random.randint(1, run.pace.at_once)):
+            for _ in range(random.randint(1, run.workload.at_once)):
                 serial += 1
                 message = self._publish(client, stream, serial, incarnation)
                 unconfirmed[serial] = message
-            async with asyncio.timeout(run.pace.answer_s):
+            async with asyncio.timeout(run.workload.answer_s):
                 if transactions and random.random() < ROLLBACK_CHANCE:
                     await client.call("tx.rollback")
                     self._record_confirms(unconfirmed, [*unconfirmed], "rollback")
@@ -132,15 +132,15 @@ class Publisher:
                     await self._take_returns(client, unconfirmed)
                     self._record_confirms(unconfirmed, [*unconfirmed], "ack")
                 elif confirms:
-                    await self._confirms(client, unconfirmed, random.choice((0, 0, run.pace.at_once)))
+                    await self._confirms(client, unconfirmed, random.choice((0, 0, run.workload.at_once)))
                 else:  # any reply shows that the unroutable messages are back
                     await client.call("basic.qos", 0, 0, False)
                     await self._take_returns(client, unconfirmed)
                     unconfirmed.clear()
             if random.random() < LEAVING_CHANCE:
                 return random.random() < 0.5
-            await asyncio.sleep(random.uniform(0, run.pace.think_s))
-        async with asyncio.timeout(run.pace.answer_s):
+            await asyncio.sleep(random.uniform(0, run.workload.think_s))
+        async with asyncio.timeout(run.workload.answer_s):
             await self._confirms(client, unconfirmed, 0)
         return True
 
@@ -149,7 +149,7 @@ class Publisher:
 
     def _publish_by(self, route_name: str, client: Client, stream: str, serial: int, incarnation: int) -> Message:
         random = self.random
-        pace = self.place.pace
+        workload = self.place.workload
         route = self.place.history.routes[route_name]
         name = f"{stream}.{serial}".encode()
         ttl_s = random.choice(self.ttls_s) if route.key == "fresh" else None
@@ -158,8 +158,8 @@ class Publisher:
             stream=stream,
             serial=serial,
             route=route,
-            body=name + b" " + b"." * min(random.choice(SIZES), pace.largest),
-            persistent=random.random() < pace.persistent,
+            body=name + b" " + b"." * min(random.choice(SIZES), workload.largest),
+            persistent=random.random() < workload.persistent,
             priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
             ttl_s=ttl_s,
             life=incarnation,
@@ -231,7 +231,7 @@ class Consumer:
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        prefetch = 1 if self.queue.ranked else random.choice(self.place.pace.prefetches)
+        prefetch = 1 if self.queue.ranked else random.choice(self.place.workload.prefetches)
         subscription = Subscription(self.place, client, incarnation, self.queue, prefetch)
         clean = False
         try:
@@ -244,7 +244,7 @@ class Consumer:
                     self._settle(subscription)
                 if random.random() < QUESTION_CHANCE:
                     await subscription.ask()
-                await asyncio.sleep(random.uniform(0, self.place.pace.think_s))
+                await asyncio.sleep(random.uniform(0, self.place.workload.think_s))
             clean = not self.place.consuming or random.random() < 0.5
             if clean:
                 await subscription.leave()
@@ -254,11 +254,11 @@ class Consumer:
 
     def _settle(self, subscription: Subscription) -> None:
         random = self.random
-        pace = self.place.pace
+        workload = self.place.workload
         chance = random.random()
-        if chance < pace.returns:
+        if chance < workload.returns:
             how = "requeue"
-        elif chance < pace.returns + pace.rejects and self.queue.dead_letter_queues:
+        elif chance < workload.returns + workload.rejects and self.queue.dead_letter_queues:
             how = "reject"
         else:
             how = "ack"
@@ -291,7 +291,7 @@ class Subscription:
     async def open(self) -> None:
         """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""
         reader = self.reader
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.place.workload.answer_s):
             await self.client.call("basic.qos", 0, reader.prefetch, False)
             reader.began_at = self.place.now()
             self.place.history.readers.append(reader)
@@ -351,7 +351,7 @@ class Subscription:
 
     async def ask(self) -> int:
         """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.place.workload.answer_s):
             ready, sequence = await count_ready(self.client, self.queue.name)
         self.reader.answered(sequence, self.place.now())
         self.place.history.count(self.queue, ready)
@@ -359,7 +359,7 @@ class Subscription:
 
     async def leave(self) -> None:
         """Stop consuming, and take the deliveries in flight.  Held messages are requeued when the connection ends."""
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.place.workload.answer_s):
             await self.client.call("basic.cancel", TAG, False)
             while await self.take(0):
                 pass

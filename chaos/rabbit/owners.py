@@ -130,7 +130,7 @@ class Owner:
         self.place = place
         self.random = random
         self.queues: list[Owned] = []
-        self.arguments = ARGUMENTS[place.pace.queue_type]
+        self.arguments = ARGUMENTS[place.workload.queue_type]
         self.done: set[str] = set()
         self._published = 0  # in this session: the server numbers its confirms in the same way
 
@@ -147,14 +147,14 @@ class Owner:
         queue = Owned(f"{self.name}.{len(self.queues) + 1}", Operation(incarnation))
         self.queues.append(queue)
         self._published = 0
-        async with asyncio.timeout(run.pace.answer_s):
+        async with asyncio.timeout(run.workload.answer_s):
             await client.call("confirm.select", False)
             await self._declare(client, queue)
         while run.publishing and queue.declares:
             work = random.choice(self.works())
-            async with asyncio.timeout(run.pace.answer_s):
+            async with asyncio.timeout(run.workload.answer_s):
                 await work(client, queue, incarnation)
-            await asyncio.sleep(random.uniform(0, 2 * run.pace.think_s))
+            await asyncio.sleep(random.uniform(0, 2 * run.workload.think_s))
         return True
 
     async def _declare(self, client: Client, queue: Owned) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from chaos.planted import Bug, Change
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit.queues import TOPICS
 from chaos.rabbit.scenes import a_worker_dies, the_broker_crashes
 from chaos.rabbit.simulated import draw_shape, run_shape
@@ -43,9 +43,9 @@ def under(*faults: str, segment_bytes: int = 16_000_000, **fields: Any) -> Scena
     return judge
 
 
-MIXED = Pace(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
-HASTY = Pace(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
-BUSY_OWNERS = under("power_failure", pace=MIXED, rounds=15, publishers=0, owners=4, load_s=(0.1, 0.5))
+MIXED = Workload(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
+HASTY = Workload(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
+BUSY_OWNERS = under("power_failure", workload=MIXED, rounds=15, publishers=0, owners=4, load_s=(0.1, 0.5))
 
 # fmt: off
 BUGS = [
@@ -68,7 +68,7 @@ BUGS = [
         Change(Confirms.take, "safe.sort()",
                "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
         verdict="is lost", seed=3,
-        needs=under("power_failure", pace=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
+        needs=under("power_failure", workload=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
 
     # What was answered is durable
     Bug("declared-before-fsync", "A durable declaration is answered before its fsync.",
@@ -111,10 +111,10 @@ BUGS = [
         verdict="nor, as a dead letter", needs=under("stop", routes=("fresh",), rounds=1), seed=1),
     Bug("dead-letter-dropped", "With at-least-once, a dead letter is dropped if its target queue is full.",
         Change(VirtualHost.forward_letter, "return obstacle", 'return ""'),
-        verdict="nor, as a dead letter", needs=under(routes=("claims",), pace=HASTY), seed=5),
+        verdict="nor, as a dead letter", needs=under(routes=("claims",), workload=HASTY), seed=5),
     Bug("held-dead-letters-forgotten", "Recovery forgets the dead letters that wait for room in their target queue.",
         Change(HeldLetters.recover, "super().recover(recovered)", "if False: super().recover(recovered)"),
-        verdict="nor, as a dead letter", needs=under("kill", routes=("claims",), pace=HASTY), seed=1),
+        verdict="nor, as a dead letter", needs=under("kill", routes=("claims",), workload=HASTY), seed=1),
     Bug("bindings-forgotten", "Recovery does not restore durable bindings.",
         Change(VirtualHost.restore_binding, "self.routing.bind(", "if False: self.routing.bind("),
         verdict="came back as unroutable", needs=under("kill", routes=("news",)), seed=1),
@@ -125,7 +125,7 @@ BUGS = [
         verdict="came before it", needs=under(routes=("news",)), seed=1),
     Bug("paged-out-at-tail", "A message that is paged out goes to the tail of the queue.",
         Change(PagedOutNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
-        verdict="came before it", needs=under(routes=("news",), pace=HASTY), seed=1),
+        verdict="came before it", needs=under(routes=("news",), workload=HASTY), seed=1),
     Bug("priorities-forgotten", "Recovery gives all messages the lowest priority.",
         Change(Queue.recover, "min(priority, self.max_priority)", "0"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),

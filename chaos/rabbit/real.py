@@ -19,7 +19,7 @@ from random import Random
 from chaos import timeline
 from chaos.frame import ChaosTest, Note, fork, quiet
 from chaos.rabbit.checker import Windows
-from chaos.rabbit.clients import LOST, Pace, Publisher
+from chaos.rabbit.clients import LOST, Publisher, Workload
 from chaos.rabbit.queues import ROUTES
 from chaos.rabbit.records import Message, Strike
 from chaos.rabbit.scenario import Plan, Report, Run
@@ -30,7 +30,7 @@ from tooling.processes.child import Child
 from tooling.processes.rabbit import mini_rabbit, rabbit_answers, rabbitmq_server
 from tooling.processes.relays import Relay
 
-PACE = Pace(think_s=0.01, largest=200_000)
+WORKLOAD = Workload(think_s=0.01, largest=200_000)
 LOAD_S = 0.3, 1.5
 REAL_ROUTES = tuple(route for route in ROUTES if route not in ("strict", "claims"))
 REAL_START_S = 300.0  # some seconds on a quiet machine, and more than a minute on a busy one
@@ -125,7 +125,7 @@ class AimedRun(RealRun):
     async def _kill_after_failed_writes(self) -> None:
         began = self.now()
         with suppress(*LOST):  # if the server has died, `kill` reports that
-            async with asyncio.timeout(self.pace.answer_s):
+            async with asyncio.timeout(self.workload.answer_s):
                 client, _ = await self.join()
                 try:
                     await self._fail_writes_and_publish(client)
@@ -208,7 +208,7 @@ SHORT = ChaosTest(
     play_aimed,
     Plan(
         rounds=5,
-        pace=Pace(think_s=0.1, at_once=4),
+        workload=Workload(think_s=0.1, at_once=4),
         windows=Windows(power_failure=0.1),
         load_s=(1.0, 2.0),
         double_kill_chance=0.0,
@@ -221,18 +221,18 @@ CHAOS_TESTS = by_name(
         "rabbit-kill9",
         "kill -9 at random moments under load: no confirmed persistent message may be missing, or be in two places",
         play,
-        Plan(faults=("kill",), pace=PACE, load_s=LOAD_S),
+        Plan(faults=("kill",), workload=WORKLOAD, load_s=LOAD_S),
     ),
     ChaosTest(
         "rabbit-pause",
         "SIGSTOP and SIGCONT between kills, so clients time out: what they held is marked as redelivered",
         play,
-        Plan(faults=("kill", "pause", "pause"), pace=replace(PACE, answer_s=0.5)),
+        Plan(faults=("kill", "pause", "pause"), workload=replace(WORKLOAD, answer_s=0.5)),
     ),
     ChaosTest(
         "rabbit-cut",
         "a relay resets connections between kills and clean stops: no confirmed persistent message may be missing",
         play,
-        Plan(faults=("kill", "stop", "cut", "cut"), pause_s=(0.0, 0.3), pace=PACE),
+        Plan(faults=("kill", "stop", "cut", "cut"), pause_s=(0.0, 0.3), workload=WORKLOAD),
     ),
 )

@@ -42,7 +42,7 @@ from chaos.losses import Anomaly, Losses
 from chaos.rabbit import stories
 from chaos.rabbit.base_run import BaseRun
 from chaos.rabbit.checker import History, Windows
-from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher
+from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Publisher, Workload
 from chaos.rabbit.operators import Operator
 from chaos.rabbit.owners import Owned, Owner, read_all
 from chaos.rabbit.progress import check_blocked, drain_stock, fill_stock
@@ -90,7 +90,7 @@ class Plan:
     consumers: int = 2  # of each queue that several may share
     routes: tuple[str, ...] = tuple(ROUTES)
     faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS, ALARMS and MIDWAY
-    pace: Pace = field(default_factory=Pace)
+    workload: Workload = field(default_factory=Workload)
     windows: Windows = field(default_factory=Windows)
     load_s: tuple[float, float] = (0.1, 0.6)
     pause_s: tuple[float, float] = (0.1, 1.0)  # how long a pause, a cut or a disk fault lasts
@@ -181,7 +181,7 @@ class Run(BaseRun):
         self.note = note
         self.report = Report()
         self.rounds = timeline.rounds_of(plan.rounds)
-        super().__init__(History(plan.windows), plan.pace, plan.routes, random, plan.calm_s)
+        super().__init__(History(plan.windows), plan.workload, plan.routes, random, plan.calm_s)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave that running."""
@@ -342,7 +342,7 @@ class Run(BaseRun):
     async def _check_progress(self, fault: str) -> None:
         """Raise Violated unless a consumer can drain a queue now."""
         try:
-            async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
+            async with asyncio.timeout(self.plan.workload.answer_s), self._client() as client:
                 await drain_stock(client)
         except LOST as error:
             raise Violated(f"no progress during {fault}: a consumer cannot drain its queue: {error!r}") from None
@@ -356,7 +356,7 @@ class Run(BaseRun):
         last: object = None
         while self.now() < deadline:
             try:
-                async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
+                async with asyncio.timeout(self.plan.workload.answer_s), self._client() as client:
                     return await action(client)
             except LOST as error:
                 last = error

@@ -21,7 +21,7 @@ from unittest.mock import patch
 from chaos.frame import DISK_FAULTS, Violated
 from chaos.midway import crash_midway
 from chaos.rabbit import scenario
-from chaos.rabbit.clients import Pace, routes_of
+from chaos.rabbit.clients import Workload, routes_of
 from chaos.rabbit.host import (
     DEFAULTS,
     DISK_LIMITS,
@@ -115,7 +115,7 @@ def drawn_plan(random: Random) -> scenario.Plan:
         consumers=random.randint(1, 2),
         routes=routes_of(random, 3),
         faults=crashes * 2 + disturbances + disk_faults,
-        pace=Pace(
+        workload=Workload(
             think_s=random.choice((0.05, 0.1, 0.3)),
             at_once=random.choice((1, 5, 20)),
             persistent=random.choice((0.5, 0.9, 1.0)),
@@ -158,8 +158,8 @@ def draw_shape(world: World) -> Shape:
     if not world.draw("fast paths", FAST_PATHS):
         setup = replace(setup, options=f"{setup.options} --fast_paths false")
     transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
-    pace = replace(
-        plan.pace,
+    workload = replace(
+        plan.workload,
         transactions=transactions,
         unconfirmed=unconfirmed,
         prefetches=PREFETCHES[prefetch],
@@ -170,7 +170,7 @@ def draw_shape(world: World) -> Shape:
     faults = plan.faults + (alarms if world.draw("alarms", (False, True)) else ())
     if world.draw("crashes midway", (False, False, True)):
         faults += scenario.MIDWAY
-    return Shape(setup, work, replace(plan, pace=pace, faults=faults, operators=1))
+    return Shape(setup, work, replace(plan, workload=workload, faults=faults, operators=1))
 
 
 async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> scenario.Report:

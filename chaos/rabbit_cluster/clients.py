@@ -49,7 +49,7 @@ class Witness(Publisher):
                 serial = len(self.messages) + 1
                 self.messages.append(self._publish(self.client, self.name, serial, self.node))
                 await self._confirms(self.client, {serial: self.messages[-1]}, 0)
-                await asyncio.sleep(self.place.pace.think_s)
+                await asyncio.sleep(self.place.workload.think_s)
         except LOST as error:
             self.error = error
 
@@ -80,18 +80,18 @@ class Prober:
         await sessions(self.place, lambda: self.place.publishing, self._session)
 
     async def _session(self, owner: Client, node: int) -> bool:
-        pace = self.place.pace
-        async with asyncio.timeout(pace.answer_s):
+        workload = self.place.workload
+        async with asyncio.timeout(workload.answer_s):
             other, other_node = await self.place.join()
         try:
             other.send("confirm.select", True)
             for _ in range(self.random.randint(1, 3)):
                 self._queues += 1
                 kind = self.random.choice([*KINDS])
-                async with asyncio.timeout(2 * pace.answer_s):
+                async with asyncio.timeout(2 * workload.answer_s):
                     await self._probe(owner, node, other, other_node, kind)
                 self.done.add(kind)
-                await asyncio.sleep(self.random.uniform(0, 4 * pace.think_s))
+                await asyncio.sleep(self.random.uniform(0, 4 * workload.think_s))
         finally:
             await other.hang_up()
         return True

@@ -80,7 +80,7 @@ class Fuzzer:
                 self.set_policy(node, queue, random.choice(RULES))
             client.send("basic.qos", 0, random.randint(0, 3), False)
             await self._wait_for_answers(client, unconfirmed, held)
-            await asyncio.sleep(random.uniform(0, self.place.pace.think_s))
+            await asyncio.sleep(random.uniform(0, self.place.workload.think_s))
         return True
 
     def _method(self, queue: str, exchange: str, held: list[int]) -> Method:
@@ -109,7 +109,7 @@ class Fuzzer:
         """Wait for the confirms and for the reply to Basic.Qos, and add the tags of new deliveries to `held`."""
         has_reply = False
         while unconfirmed or not has_reply:
-            received = await client.receive(self.place.pace.answer_s)
+            received = await client.receive(self.place.workload.answer_s)
             if received is None:
                 client.beat()  # only a write shows that a node has lost power
             elif received.method in ("basic.ack", "basic.nack"):

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from chaos.planted import Bug, Change
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit_cluster.scenario import Plan
 from chaos.rabbit_cluster.scenes import a_worker_returns_its_jobs
 from chaos.rabbit_cluster.simulated import SMALL_BACKLOG, Shape, judge_shape
@@ -21,8 +21,8 @@ from minirabbit.cluster.replica import Replica
 from minirabbit.cluster.transit import Transit
 from simulation.world import Scenario, World
 
-PACE = Pace(think_s=0.3, at_once=3, persistent=1.0, transactions=0.0, largest=20, prefetches=(2, 5))
-REJECTING = replace(PACE, returns=0.0, rejects=0.9)
+WORKLOAD = Workload(think_s=0.3, at_once=3, persistent=1.0, transactions=0.0, largest=20, prefetches=(2, 5))
+REJECTING = replace(WORKLOAD, returns=0.0, rejects=0.9)
 
 
 def under(
@@ -41,7 +41,9 @@ def under(
     **fields: Any,
 ) -> Scenario[object]:
     """Return the scenario with this route, a storm of these faults, an outage, and these `fields` in its plan."""
-    plan = Plan((outage,) if outage else (), routes=(route,), publishers=1, consumers=1, pace=PACE, timeout_s=12)
+    plan = Plan(
+        (outage,) if outage else (), routes=(route,), publishers=1, consumers=1, workload=WORKLOAD, timeout_s=12
+    )
     shape = Shape(
         replace(plan, **fields), 3, snapshot_after, storm, 3 if storm else 0, storm_s=1.0, small_limits=small_limits
     )
@@ -123,7 +125,7 @@ BUGS = [
         verdict="undone an answered queue.purge", needs=under("nowhere", change="purge"), seed=7),
     Bug("commit-answered-early", "A transaction is answered as soon as its messages are in the outboxes.",
         Change(commit._publish, "yield all_of(answers)", "yield all_of([])"),
-        verdict="is lost", needs=under("news", "blackout", pace=replace(PACE, transactions=1.0)), seed=3),
+        verdict="is lost", needs=under("news", "blackout", workload=replace(WORKLOAD, transactions=1.0)), seed=3),
     Bug("commit-dies-with-client", "A commit that waits for room in an outbox is dropped when its connection ends.",
         Change(commit._publish, "yield room", "yield room\nif not node.is_open(channel):\n    return False"),
         verdict="a part of the transaction stays: [1-9] of", needs=under("nowhere", client_dies=True), seed=1),
@@ -135,7 +137,7 @@ BUGS = [
         verdict="is lost", needs=under("pledges", "blackout"), seed=2),
     Bug("full-disk-drops-letters", "A home answers for a full disk as for a full queue, so the dead letter is dropped.",
         Change(QueueServer.publish, "DiskFull() if queue.has_room_for(message) else False", "False"),
-        verdict="is lost", needs=under("errands", fills_disk=True, pace=REJECTING), seed=2),
+        verdict="is lost", needs=under("errands", fills_disk=True, workload=REJECTING), seed=2),
     Bug("queue-found-by-name", "A home finds its stored queues by name, so a new queue inherits from a deleted one.",
         Change(Home.reconcile, "[number for number in self._unopened if number not in own]", "[]"),
         Change(Home.open, "recovered = None",
@@ -145,10 +147,10 @@ BUGS = [
     # Stops and clocks
     Bug("letter-only-in-memory", "A dead letter of a classic queue waits for its target in memory, and not in the log.",
         Change(Transit.send, "durable=target.durable", "durable=False"),
-        verdict="is lost", needs=under("chores", stops="one after the other", pace=REJECTING), seed=1),
+        verdict="is lost", needs=under("chores", stops="one after the other", workload=REJECTING), seed=1),
     Bug("letter-before-join", "A node that starts drops the dead letters for its classic queues until it has joined.",
         Change(QuorumHost._send_letter, "member.replica.applied > member.replayed", "member.has_joined"),
-        verdict="is lost", needs=under("fresh", stops="each in turn", pace=REJECTING), seed=1),
+        verdict="is lost", needs=under("fresh", stops="each in turn", workload=REJECTING), seed=1),
     Bug("leaders-own-time", "A leader writes its own time into the log, so timers stand still after a clock was ahead.",
         Change(Consensus._append, "log_time.now_ms()", "broker.clock.now_ms()"),
         verdict="messages to expire", needs=under("delay", stops="each in turn", clocks="offset"), seed=2),

@@ -9,7 +9,7 @@ from random import Random
 
 from chaos import recording, timeline
 from chaos.frame import ChaosTest, Note, Streams, quiet
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit.queues import NEWS
 from chaos.rabbit_cluster.scenario import Plan, Report, Run
 from chaos.real import RealNodes, by_name
@@ -20,7 +20,7 @@ LOAD = Plan(
     seconds=120.0,
     pauses_max_s={"kill": 3.0, "pause": 5.0, "split": 5.0},
     routes=(NEWS, "trials", "claims", "solo"),
-    pace=Pace(think_s=0.05, at_once=4, persistent=1.0, prefetches=(5, 20)),
+    workload=Workload(think_s=0.05, at_once=4, persistent=1.0, prefetches=(5, 20)),
 )
 
 
@@ -105,7 +105,7 @@ SHORT = ChaosTest(
         seconds=0.0,
         pauses_max_s={},
         late_s=LOAD.timeout_s,
-        pace=replace(LOAD.pace, think_s=0.2),
+        workload=replace(LOAD.workload, think_s=0.2),
     ),
     blind_spot="A kill cannot show a missing fsync, or a node that has lost its disk; `mini simulate rabbit-cluster` can.",
     bugs=("confirm-before-commit",),

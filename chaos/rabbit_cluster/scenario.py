@@ -28,7 +28,7 @@ from chaos import timeline
 from chaos.frame import Action, Note, Streams, Violated, cancel, counted, fork, wait_until
 from chaos.rabbit import scenario
 from chaos.rabbit.base_run import BaseRun
-from chaos.rabbit.clients import LOST, Pace, Subscription
+from chaos.rabbit.clients import LOST, Subscription, Workload
 from chaos.rabbit.owners import PERSISTENT
 from chaos.rabbit.progress import check_blocked
 from chaos.rabbit.queues import NEWS, Queue, count_ready
@@ -91,7 +91,7 @@ class Plan:
     routes: tuple[str, ...] = (NEWS,)
     publishers: int = 2
     consumers: int = 2
-    pace: Pace = field(default_factory=Pace)
+    workload: Workload = field(default_factory=Workload)
     late_s: float = field(default=LATE_S, repr=False)
 
 
@@ -116,7 +116,7 @@ class Run(BaseRun):
     history: History
 
     def __init__(self, harness: Harness, plan: Plan, random: Random, note: Note) -> None:
-        super().__init__(History(), plan.pace, (*plan.routes, PULSE), random, plan.timeout_s)
+        super().__init__(History(), plan.workload, (*plan.routes, PULSE), random, plan.timeout_s)
         self.harness = harness
         self.plan = plan
         self.note = note
@@ -172,7 +172,7 @@ class Run(BaseRun):
         await self.until_stable()
         await self._until(self._all_reachable, "every node to reach every queue")
         self.history.calm_at = self.now()
-        await asyncio.sleep(4 * plan.pace.think_s)
+        await asyncio.sleep(4 * plan.workload.think_s)
         await self._read_everything(publishers, consumers)
         self.history.verify()
 

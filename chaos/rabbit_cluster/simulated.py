@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 from chaos.clocks import WrongClocks, draw_clocks
 from chaos.frame import wait_until
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit.host import FOLDER, MEMORY_BYTES, PORT
 from chaos.rabbit.queues import NEWS
 from chaos.rabbit.simulated import FAST_PATHS, PREFETCHES, PROMISES, VERSIONS
@@ -95,7 +95,7 @@ def draw_shape(world: World) -> Shape:
     """Return the shape of one seed.  A seed has either an outage and a short storm, or a long storm."""
     random = world.random("plan")
     transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
-    pace = Pace(
+    workload = Workload(
         think_s=random.choice((0.3, 0.5)),
         at_once=random.choice((1, 4)),
         persistent=1.0,
@@ -106,7 +106,9 @@ def draw_shape(world: World) -> Shape:
         largest=300,
         prefetches=PREFETCHES[world.draw("prefetch", [*PREFETCHES])],
     )
-    plan = Plan(routes=tuple(random.sample(ROUTES, random.randint(1, 3))), consumers=random.randint(1, 2), pace=pace)
+    plan = Plan(
+        routes=tuple(random.sample(ROUTES, random.randint(1, 3))), consumers=random.randint(1, 2), workload=workload
+    )
     shape = Shape(
         plan, world.draw("nodes", (3, 3, 3, 5)), 0, tuple(random.sample(nemesis.FAULTS, 3)), random.randint(3, 6)
     )

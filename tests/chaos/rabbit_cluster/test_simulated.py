@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit_cluster.scenario import Plan
 from chaos.rabbit_cluster.simulated import UNTIL_S, Shape, judge_rabbit_cluster, judge_shape
 from simulation.runner import run_seed
@@ -26,7 +26,7 @@ def test_the_last_read_waits_for_deliveries_that_are_still_on_their_way_back():
 @pytest.mark.parametrize("fault", ["blackout", "empty"])
 def test_transactions_on_shared_bodies_survive_a_storm_with_small_limits(fault):
     """Few seeds draw a fanout, transactions, snapshots and small limits together."""
-    pace = Pace(think_s=0.3, at_once=3, persistent=1.0, transactions=1.0, largest=40, prefetches=(2, 5))
-    plan = Plan(publishers=1, consumers=1, pace=pace)
+    workload = Workload(think_s=0.3, at_once=3, persistent=1.0, transactions=1.0, largest=40, prefetches=(2, 5))
+    plan = Plan(publishers=1, consumers=1, workload=workload)
     shape = Shape(plan, snapshot_after=1000, storm=(fault,), storm_faults=3, storm_s=6.0, small_limits=True)
     assert run_seed(partial(judge_shape, shape=shape), 1, until=UNTIL_S).failure is None
