@@ -27,7 +27,7 @@ SEARCH_S = 15.0  # after a wrong delivery, a run looks for a lost message for at
 
 
 class BaseRun:
-    """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.Place`.
+    """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.RunContext`.
 
     calm_s   the timeout of each step after the last fault
     """
@@ -46,7 +46,7 @@ class BaseRun:
         self._random = random
 
     async def join(self) -> tuple[Client, int]:
-        """Return a new connection, as `Place.join` describes it."""
+        """Return a new connection, as `RunContext.join` describes it."""
         raise NotImplementedError
 
     @asynccontextmanager

@@ -328,7 +328,7 @@ class History:
         if not mine:
             raise Contradicted(f"{last.message.name!r} came before it", last)
         returned = mine[-1].certain
-        if returned is not None and returned < last.place:
+        if returned is not None and returned < last.sequence:
             raise Contradicted(f"it had been given back, and {last.message.name!r} came before it all the same", last)
 
     def _check_priority(self, delivery: Delivery) -> None:

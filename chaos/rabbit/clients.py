@@ -57,7 +57,7 @@ class Workload:
     queue_type: str = "classic"  # of the queues that have an owner
 
 
-class Place(Protocol):
+class RunContext(Protocol):
     """The run as its clients see it.  It tells them how to reach the server and when to stop, and it holds the history."""
 
     workload: Workload
@@ -74,15 +74,15 @@ class Place(Protocol):
 Session = Callable[[Client, int], Awaitable[bool]]
 
 
-async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -> None:
+async def sessions(context: RunContext, wanted: Callable[[], bool], session: Session) -> None:
     """Run one session after another while `wanted()` is true.  `session` returns whether to close cleanly."""
     while wanted():
         with suppress(*LOST):
-            async with asyncio.timeout(place.workload.answer_s):
-                client, incarnation = await place.join()
+            async with asyncio.timeout(context.workload.answer_s):
+                client, incarnation = await context.join()
             try:
                 if await session(client, incarnation):
-                    async with asyncio.timeout(place.workload.answer_s):
+                    async with asyncio.timeout(context.workload.answer_s):
                         await client.close()
             except LOST:
                 recording.answered(acknowledged=False)
@@ -96,18 +96,18 @@ class Publisher:
 
     ttls_s: tuple[float, ...] = (0.0, 0.05, 0.5, 2.0, 30.0)  # a message for the queue `fresh` draws one
 
-    def __init__(self, name: str, place: Place, random: Random, routes: tuple[str, ...]) -> None:
+    def __init__(self, name: str, context: RunContext, random: Random, routes: tuple[str, ...]) -> None:
         self.name = name
-        self.place = place
+        self.context = context
         self.random = random
         self.routes = routes
         self._sessions = 0
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     async def _session(self, client: Client, incarnation: int) -> bool:
-        run = self.place
+        run = self.context
         random = self.random
         self._sessions += 1
         stream = f"{self.name}.{self._sessions}"
@@ -149,8 +149,8 @@ class Publisher:
 
     def _publish_by(self, route_name: str, client: Client, stream: str, serial: int, incarnation: int) -> Message:
         random = self.random
-        workload = self.place.workload
-        route = self.place.history.routes[route_name]
+        workload = self.context.workload
+        route = self.context.history.routes[route_name]
         name = f"{stream}.{serial}".encode()
         ttl_s = random.choice(self.ttls_s) if route.key == "fresh" else None
         message = Message(
@@ -163,14 +163,14 @@ class Publisher:
             priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
             ttl_s=ttl_s,
             life=incarnation,
-            sent_at=self.place.now(),
+            sent_at=self.context.now(),
         )
         properties: dict[str, object] = {"delivery-mode": 2 if message.persistent else 1}
         if message.priority:
             properties["priority"] = message.priority
         if ttl_s is not None:
             properties["expiration"] = str(int(ttl_s * 1000))
-        self.place.history.messages[name] = message
+        self.context.history.messages[name] = message
         mandatory = not route.queues or random.random() < 0.3
         client.publish(route.exchange, route.key, message.body, mandatory, properties)
         return message
@@ -201,42 +201,42 @@ class Publisher:
         if message is None or received.body != message.body:
             raise Violated(text)
         if message.route.queues:
-            history = self.place.history
+            history = self.context.history
             queues = ", ".join(stories.name_of(history.queues[name]) for name in message.route.queues)
-            found = Moment(self.place.now(), f"it comes back as unroutable, although it belongs in {queues}")
+            found = Moment(self.context.now(), f"it comes back as unroutable, although it belongs in {queues}")
             raise Violated(history.tell_wrong_route(text, message, found))
         message.returned = True
 
     def _record_confirms(self, unconfirmed: dict[int, Message], tags: list[int], confirm: str) -> None:
         for tag in tags:
             message = unconfirmed.pop(tag)
-            message.answer, message.answered_at = confirm, self.place.now()
+            message.answer, message.answered_at = confirm, self.context.now()
             recording.answered(confirm != "nack", message)
             if not message.route.queues and not message.returned and confirm != "rollback":
                 text = f"{message.name!r} has no route, was mandatory, and is answered before it came back"
-                found = Moment(self.place.now(), "no binding matches it, but it has not come back as unroutable")
-                raise Violated(self.place.history.tell_wrong_route(text, message, found))
+                found = Moment(self.context.now(), "no binding matches it, but it has not come back as unroutable")
+                raise Violated(self.context.history.tell_wrong_route(text, message, found))
 
 
 class Consumer:
     """Consumes from one queue, with a new connection for each session.  It settles deliveries at random."""
 
-    def __init__(self, place: Place, random: Random, queue: Queue) -> None:
-        self.place = place
+    def __init__(self, context: RunContext, random: Random, queue: Queue) -> None:
+        self.context = context
         self.random = random
         self.queue = queue
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.consuming, self._session)
+        await sessions(self.context, lambda: self.context.consuming, self._session)
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        prefetch = 1 if self.queue.ranked else random.choice(self.place.workload.prefetches)
-        subscription = Subscription(self.place, client, incarnation, self.queue, prefetch)
+        prefetch = 1 if self.queue.ranked else random.choice(self.context.workload.prefetches)
+        subscription = Subscription(self.context, client, incarnation, self.queue, prefetch)
         clean = False
         try:
             await subscription.open()
-            while self.place.consuming and random.random() > LEAVING_CHANCE:
+            while self.context.consuming and random.random() > LEAVING_CHANCE:
                 got = await subscription.take(random.choice((0.01, 0.05, 0.3)) if subscription.held else IDLE_S)
                 if not got and not subscription.held:
                     continue
@@ -244,17 +244,17 @@ class Consumer:
                     self._settle(subscription)
                 if random.random() < QUESTION_CHANCE:
                     await subscription.ask()
-                await asyncio.sleep(random.uniform(0, self.place.workload.think_s))
-            clean = not self.place.consuming or random.random() < 0.5
+                await asyncio.sleep(random.uniform(0, self.context.workload.think_s))
+            clean = not self.context.consuming or random.random() < 0.5
             if clean:
                 await subscription.leave()
         finally:
-            subscription.reader.ended_at = self.place.now()
+            subscription.reader.ended_at = self.context.now()
         return clean
 
     def _settle(self, subscription: Subscription) -> None:
         random = self.random
-        workload = self.place.workload
+        workload = self.context.workload
         chance = random.random()
         if chance < workload.returns:
             how = "requeue"
@@ -278,23 +278,23 @@ class Subscription:
     """
 
     def __init__(
-        self, place: Place, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
+        self, context: RunContext, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
     ) -> None:
-        self.place = place
+        self.context = context
         self.client = client
         self.queue = queue
         self.gifts = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")
-        self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())
+        self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, context.now())
 
     async def open(self) -> None:
         """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""
         reader = self.reader
-        async with asyncio.timeout(self.place.workload.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             await self.client.call("basic.qos", 0, reader.prefetch, False)
-            reader.began_at = self.place.now()
-            self.place.history.readers.append(reader)
+            reader.began_at = self.context.now()
+            self.context.history.readers.append(reader)
             await self.client.call("basic.consume", 0, self.queue.name, TAG, False, self.gifts, reader.alone, False, {})
 
     async def take(self, timeout_s: float) -> bool:
@@ -311,7 +311,7 @@ class Subscription:
 
     def _deliver(self, received: Received) -> None:
         _, tag, redelivered, _, _ = received.arguments
-        history = self.place.history
+        history = self.context.history
         message = history.messages.get(received.body.split(b" ")[0])
         if message is None or message.body != received.body:
             raise Violated(f"{self.queue.name!r} delivered what nobody published: {received.body[:80]!r}")
@@ -321,9 +321,9 @@ class Subscription:
             message=message,
             queue=self.queue,
             reader=self.reader,
-            at=self.place.now(),
+            at=self.context.now(),
             asked_at=self.reader.asked_at(),
-            place=received.place,
+            sequence=received.sequence,
             flagged=redelivered,
             returns=headers.get("x-delivery-count", 0),
             death=deaths[0]["reason"] if deaths else "",
@@ -339,7 +339,7 @@ class Subscription:
             self.client.send("basic.ack", tag, False)
         else:
             self.client.send("basic.reject", tag, how == "requeue")
-        self.reader.settle([self.held.pop(tag)], how, self.place.now())
+        self.reader.settle([self.held.pop(tag)], how, self.context.now())
 
     def settle_up_to(self, tag: int, how: str) -> None:
         """Acknowledge, reject or requeue all held messages up to `tag`."""
@@ -347,19 +347,19 @@ class Subscription:
             self.client.send("basic.ack", tag, True)
         else:
             self.client.send("basic.nack", tag, True, how == "requeue")
-        self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.place.now())
+        self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.context.now())
 
     async def ask(self) -> int:
         """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
-        async with asyncio.timeout(self.place.workload.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             ready, sequence = await count_ready(self.client, self.queue.name)
-        self.reader.answered(sequence, self.place.now())
-        self.place.history.count(self.queue, ready)
+        self.reader.answered(sequence, self.context.now())
+        self.context.history.count(self.queue, ready)
         return ready
 
     async def leave(self) -> None:
         """Stop consuming, and take the deliveries in flight.  Held messages are requeued when the connection ends."""
-        async with asyncio.timeout(self.place.workload.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             await self.client.call("basic.cancel", TAG, False)
             while await self.take(0):
                 pass

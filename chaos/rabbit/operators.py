@@ -14,7 +14,7 @@ from random import Random
 from typing import Any
 
 from chaos.frame import Violated
-from chaos.rabbit.clients import Place
+from chaos.rabbit.clients import RunContext
 from chaos.rabbit.owners import OPERATIONS as OPERATIONS_OF_OWNERS
 from chaos.rabbit.owners import PERSISTENT, Content, Operation, Owned, Owner, Work
 from chaos.rabbit.queues import count_ready
@@ -30,8 +30,8 @@ Manage = Callable[[str, Any], Awaitable[None]]
 class Operator(Owner):
     """A client that begins a new queue in each session, and publishes to it through a binding."""
 
-    def __init__(self, name: str, place: Place, random: Random, manage: Manage) -> None:
-        super().__init__(name, place, random)
+    def __init__(self, name: str, context: RunContext, random: Random, manage: Manage) -> None:
+        super().__init__(name, context, random)
         self._manage = manage
         self._max_lengths: dict[Owned, int] = {}  # of the queues that have a policy
         # For each queue: whether it is bound, and the operation that decided it.
@@ -45,7 +45,7 @@ class Operator(Owner):
         self._bindings[queue] = True, operation
         await super()._declare(client, queue)
         await client.call("queue.bind", 0, queue.name, EXCHANGE, queue.name, False, {})
-        operation.at = self.place.now()
+        operation.at = self.context.now()
 
     def _publish(self, client: Client, queue: Owned, content: Content) -> None:
         if self._bindings[queue][0]:
@@ -69,7 +69,7 @@ class Operator(Owner):
         ready, _ = await count_ready(client, queue.name)
         if ready != left:
             raise Violated(f"a policy with max-length {max_length} has left {ready} in {queue.name!r}, and not {left}")
-        operation.at = self.place.now()
+        operation.at = self.context.now()
         self.done.add("set a policy")
 
     async def _remove_policy(self, client: Client, queue: Owned, incarnation: int) -> None:
@@ -81,7 +81,7 @@ class Operator(Owner):
         operation = Operation(incarnation)
         self._bindings[queue] = False, operation
         await client.call("queue.unbind", 0, queue.name, EXCHANGE, queue.name, {})
-        operation.at = self.place.now()
+        operation.at = self.context.now()
         self.done.add("delete a binding")
 
     async def _import(self, client: Client, queue: Owned, incarnation: int) -> None:
@@ -95,13 +95,13 @@ class Operator(Owner):
             "routing_key": queue.name,
         }
         await self._manage("import_definitions", {"queues": [declared], "bindings": [binding]})
-        operation.at = self.place.now()
+        operation.at = self.context.now()
         self.done.add("import definitions")
 
     async def verify_binding(self, client: Client, queue: Owned) -> None:
         """Raise Violated if a message is routed to an existing queue although its binding was deleted, or the reverse."""
         is_bound, operation = self._bindings[queue]
-        if queue.declares and operation.stands(self.place.history):
+        if queue.declares and operation.stands(self.context.history):
             await client.call("confirm.select", False)
             client.publish(EXCHANGE, queue.name, b"probe", True, {})
             answer = await client.receive()

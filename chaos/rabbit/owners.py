@@ -20,7 +20,7 @@ from random import Random
 from chaos.frame import Violated
 from chaos.rabbit import stories
 from chaos.rabbit.checker import History
-from chaos.rabbit.clients import Place, sessions
+from chaos.rabbit.clients import RunContext, sessions
 from chaos.rabbit.queues import count_ready
 from chaos.rabbit.wire import Client, Refused
 from chaos.timeline import Moment
@@ -125,17 +125,17 @@ Work = Callable[[Client, Owned, int], Awaitable[None]]
 class Owner:
     """A client that begins a new queue in each session.  `done` names the OPERATIONS that the server has answered."""
 
-    def __init__(self, name: str, place: Place, random: Random) -> None:
+    def __init__(self, name: str, context: RunContext, random: Random) -> None:
         self.name = name
-        self.place = place
+        self.context = context
         self.random = random
         self.queues: list[Owned] = []
-        self.arguments = ARGUMENTS[place.workload.queue_type]
+        self.arguments = ARGUMENTS[context.workload.queue_type]
         self.done: set[str] = set()
         self._published = 0  # in this session: the server numbers its confirms in the same way
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     def works(self) -> Sequence[Work]:
         """Return what this client chooses from.  A repeated entry is chosen more often."""
@@ -143,7 +143,7 @@ class Owner:
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        run = self.place
+        run = self.context
         queue = Owned(f"{self.name}.{len(self.queues) + 1}", Operation(incarnation))
         self.queues.append(queue)
         self._published = 0
@@ -160,7 +160,7 @@ class Owner:
     async def _declare(self, client: Client, queue: Owned) -> None:
         """Declare the queue, which must be new.  Raises Violated if it is not empty."""
         reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, self.arguments)
-        queue.deed.at = self.place.now()
+        queue.deed.at = self.context.now()
         if reply.arguments[1]:
             raise Violated(
                 f"{queue.name!r} was newly declared, and {count_of(reply.arguments[1], 'messages wait')} in it"
@@ -180,7 +180,7 @@ class Owner:
                 raise ConnectionError("the server cannot keep a message, and so its owner begins a new queue")
             tag, multiple = received.arguments
             waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
-        operation.at = self.place.now()
+        operation.at = self.context.now()
 
     def _publish(self, client: Client, queue: Owned, content: Content) -> None:
         queue.contents.append(content)
@@ -196,13 +196,13 @@ class Owner:
             oldest.removed = Operation(incarnation, synced=False)
             client.send("basic.ack", received.arguments[0], False)
             await count_ready(client, queue.name)
-            oldest.removed.at = self.place.now()
+            oldest.removed.at = self.context.now()
 
     async def _purge(self, client: Client, queue: Owned, incarnation: int) -> None:
         operation = Operation(incarnation)
         queue.remove_all(operation)
         await client.call("queue.purge", 0, queue.name, False)
-        operation.at = self.place.now()
+        operation.at = self.context.now()
         self.done.add("purge a queue")
 
     async def _recreate(self, client: Client, queue: Owned, incarnation: int) -> None:
@@ -211,7 +211,7 @@ class Owner:
         queue.declares = False
         queue.remove_all(queue.deed)
         await client.call("queue.delete", 0, queue.name, False, False, False)
-        queue.deed.at = self.place.now()
+        queue.deed.at = self.context.now()
         self.done.add("delete a queue")
         if self.random.random() < 0.7:
             queue.deed = Operation(incarnation)

@@ -206,7 +206,7 @@ async def declare(client: Client) -> None:
 async def count_ready(client: Client, name: str) -> tuple[int, int]:
     """Return the number of ready messages and the reply's sequence number.  All that was sent before has been handled."""
     reply = await client.call("queue.declare", 0, name, True, True, False, False, False, {})
-    return reply.arguments[1], reply.place
+    return reply.arguments[1], reply.sequence
 
 
 async def count_consumers(client: Client, name: str) -> int:

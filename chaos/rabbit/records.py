@@ -46,7 +46,7 @@ class Delivery:
 
     flagged      whether it had the flag `redelivered`
     asked_at     the earliest time at which the server can have sent it; before that, the prefetch limit was reached
-    place        its sequence number among all methods that the connection has received
+    sequence     its sequence number among all methods that the connection has received
     returns      the `x-delivery-count` of a quorum queue
     death        why it was dead-lettered, according to `x-death`; empty if it is no dead letter
     settled      "ack", "reject", "requeue" or NO_ACK; empty while it is not settled
@@ -58,7 +58,7 @@ class Delivery:
     reader: Reader
     at: float
     asked_at: float
-    place: int
+    sequence: int
     flagged: bool
     returns: int
     death: str
@@ -96,10 +96,10 @@ class Reader:
             self.released.append(now)
             self.unsure.append(delivery)
 
-    def answered(self, place: int, now: float) -> None:
+    def answered(self, sequence: int, now: float) -> None:
         """Note that the server has answered a request about the queue, so it has received all earlier settlements."""
         for delivery in self.unsure:
-            delivery.certain = place
+            delivery.certain = sequence
             delivery.certain_at = now
         self.unsure.clear()
 

@@ -134,13 +134,13 @@ class Fault(AssertionError):
 
 
 class Received(NamedTuple):
-    """One method from the server, with its message if it carries one.  `place` is its sequence number on the connection."""
+    """One method from the server, with its message if it carries one.  `sequence` is its number on the connection."""
 
     method: str
     arguments: tuple[Any, ...]
     properties: dict[str, Any]
     body: bytes
-    place: int
+    sequence: int
 
 
 class Octets:
@@ -148,13 +148,13 @@ class Octets:
 
     def __init__(self, data: bytes) -> None:
         self.data = data
-        self.place = 0
+        self.offset = 0
 
     def take(self, size: int) -> bytes:
-        self.place += size
-        if self.place > len(self.data):
+        self.offset += size
+        if self.offset > len(self.data):
             raise ValueError(f"a value extends past its frame: {self.data!r}")
-        return self.data[self.place - size : self.place]
+        return self.data[self.offset - size : self.offset]
 
     def number(self, code: str) -> Any:
         return struct.unpack(f">{code}", self.take(struct.calcsize(f">{code}")))[0]
@@ -163,11 +163,11 @@ class Octets:
         """Read the arguments of a method or the properties of a message."""
         values: list[Any] = []
         bits = 0
-        for place, letter in enumerate(letters):
+        for index, letter in enumerate(letters):
             if letter != "b":
                 values.append(self.value(letter))
                 continue
-            bit = len(letters[:place]) - len(letters[:place].rstrip("b"))
+            bit = len(letters[:index]) - len(letters[:index].rstrip("b"))
             if bit % 8 == 0:
                 bits = self.number("B")
             values.append(bool(bits >> bit % 8 & 1))
@@ -186,7 +186,7 @@ class Octets:
         """Read a field table, with RabbitMQ's letters for the types."""
         inner = Octets(self.take(self.number("I")))
         table = {}
-        while inner.place < len(inner.data):
+        while inner.offset < len(inner.data):
             name = inner.value("s")
             table[name] = inner.field()
         return table
@@ -206,7 +206,7 @@ class Octets:
         if letter == "A":
             inner = Octets(self.take(self.number("I")))
             array = []
-            while inner.place < len(inner.data):
+            while inner.offset < len(inner.data):
                 array.append(inner.field())
             return array
         raise ValueError(f"unknown field type in a table: {letter!r}")
@@ -228,7 +228,7 @@ def encode(letters: str, values: tuple[Any, ...]) -> bytes:
 def packed(bits: list[bool]) -> bytes:
     """Put neighbouring bits into bytes; the first one is the lowest."""
     size = (len(bits) + 7) // 8
-    return sum(1 << place for place, bit in enumerate(bits) if bit).to_bytes(size, "little")
+    return sum(1 << index for index, bit in enumerate(bits) if bit).to_bytes(size, "little")
 
 
 def encode_value(letter: str, value: Any) -> bytes:
@@ -274,7 +274,7 @@ def content(body: bytes, properties: Mapping[str, Any]) -> bytes:
     values = b"".join(encode_value(letter, properties[name]) for name, _, letter in given)
     header = struct.pack(">HHQH", 60, 0, len(body), flags) + values
     most = FRAME_MAX - 8
-    bodies = [frame(BODY, CHANNEL, body[place : place + most]) for place in range(0, len(body), most)]
+    bodies = [frame(BODY, CHANNEL, body[start : start + most]) for start in range(0, len(body), most)]
     return frame(HEADER, CHANNEL, header) + b"".join(bodies)
 
 

@@ -10,7 +10,7 @@ import asyncio
 from random import Random
 
 from chaos.frame import Violated
-from chaos.rabbit.clients import LOST, Place, Publisher, Subscription, sessions
+from chaos.rabbit.clients import LOST, Publisher, RunContext, Subscription, sessions
 from chaos.rabbit.owners import PERSISTENT
 from chaos.rabbit.queues import count_ready
 from chaos.rabbit.records import Message
@@ -34,11 +34,13 @@ class Witness(Publisher):
     error   what has ended the publishing, or None while it goes on
     """
 
-    def __init__(self, name: str, place: Place, random: Random, node: int, clients: tuple[Client, Client]) -> None:
-        super().__init__(name, place, random, (PULSE,))
+    def __init__(
+        self, name: str, context: RunContext, random: Random, node: int, clients: tuple[Client, Client]
+    ) -> None:
+        super().__init__(name, context, random, (PULSE,))
         self.node = node
         self.client = clients[0]
-        self.desk = Subscription(place, clients[1], node, QUEUES[PULSE], prefetch=1)
+        self.desk = Subscription(context, clients[1], node, QUEUES[PULSE], prefetch=1)
         self.messages: list[Message] = []
         self.error: Exception | None = None
 
@@ -49,7 +51,7 @@ class Witness(Publisher):
                 serial = len(self.messages) + 1
                 self.messages.append(self._publish(self.client, self.name, serial, self.node))
                 await self._confirms(self.client, {serial: self.messages[-1]}, 0)
-                await asyncio.sleep(self.place.workload.think_s)
+                await asyncio.sleep(self.context.workload.think_s)
         except LOST as error:
             self.error = error
 
@@ -64,25 +66,25 @@ class Witness(Publisher):
 
     def longest_pause_s(self) -> float:
         """Return the longest time that a confirm has taken, or has taken so far."""
-        return max((each.answered_at or self.place.now()) - each.sent_at for each in self.messages)
+        return max((each.answered_at or self.context.now()) - each.sent_at for each in self.messages)
 
 
 class Prober:
     """Declares, binds, unbinds and deletes queues.  `done` names the KINDS for which it has seen all of that work."""
 
-    def __init__(self, place: Place, random: Random) -> None:
-        self.place = place
+    def __init__(self, context: RunContext, random: Random) -> None:
+        self.context = context
         self.random = random
         self.done: set[str] = set()
         self._queues = 0
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     async def _session(self, owner: Client, node: int) -> bool:
-        workload = self.place.workload
+        workload = self.context.workload
         async with asyncio.timeout(workload.answer_s):
-            other, other_node = await self.place.join()
+            other, other_node = await self.context.join()
         try:
             other.send("confirm.select", True)
             for _ in range(self.random.randint(1, 3)):
@@ -102,9 +104,9 @@ class Prober:
         durable, exclusive, arguments = KINDS[kind]
         await owner.call("queue.declare", 0, name, False, durable, exclusive, False, False, arguments)
         await owner.call("queue.bind", 0, name, "amq.direct", name, False, {})
-        bound_at = self.place.now()
+        bound_at = self.context.now()
         answer = await outcome_of_publish(other, name)
-        answered_at = self.place.now()
+        answered_at = self.context.now()
         if answer == "basic.return":
             if not durable:
                 await count_ready(owner, name)  # this fails if the queue has vanished with its node
@@ -115,7 +117,7 @@ class Prober:
         if answer == "basic.ack" and (await owner.call("basic.get", 0, name, True)).method != "basic.get-ok":
             text = f"a message for {name!r} was confirmed, and is not there"
             confirmed = Moment(answered_at, f"rabbit-{other_node} confirms a message for a new {kind} queue")
-            found = Moment(self.place.now(), f"a client then asks rabbit-{node} for it, and the queue is empty")
+            found = Moment(self.context.now(), f"a client then asks rabbit-{node} for it, and the queue is empty")
             raise Violated(
                 with_story(text, Severity.LOST, "A confirmed message is not in its queue.", confirmed, found)
             )

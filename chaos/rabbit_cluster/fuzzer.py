@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from chaos.rabbit.clients import Place, sessions
+from chaos.rabbit.clients import RunContext, sessions
 from chaos.rabbit.wire import Client
 
 EXCHANGES = {"topics": "topic", "all": "fanout", "hash": "x-consistent-hash"}
@@ -47,20 +47,20 @@ SetPolicy = Callable[[int, str, dict[str, object]], None]
 class Fuzzer:
     """One such client, with a new connection after each error."""
 
-    def __init__(self, place: Place, random: Random, set_policy: SetPolicy) -> None:
-        self.place = place
+    def __init__(self, context: RunContext, random: Random, set_policy: SetPolicy) -> None:
+        self.context = context
         self.random = random
         self.set_policy = set_policy
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     async def _session(self, client: Client, node: int) -> bool:
         random = self.random
         published = 0
         held = list[int]()
         client.send("confirm.select", True)
-        while self.place.publishing:
+        while self.context.publishing:
             # Send a burst about one queue and one exchange.  They are declared first, as a fuzzer may have deleted them.
             queue = random.choice([*QUEUES])
             exchange = random.choice([*EXCHANGES])
@@ -80,7 +80,7 @@ class Fuzzer:
                 self.set_policy(node, queue, random.choice(RULES))
             client.send("basic.qos", 0, random.randint(0, 3), False)
             await self._wait_for_answers(client, unconfirmed, held)
-            await asyncio.sleep(random.uniform(0, self.place.workload.think_s))
+            await asyncio.sleep(random.uniform(0, self.context.workload.think_s))
         return True
 
     def _method(self, queue: str, exchange: str, held: list[int]) -> Method:
@@ -109,7 +109,7 @@ class Fuzzer:
         """Wait for the confirms and for the reply to Basic.Qos, and add the tags of new deliveries to `held`."""
         has_reply = False
         while unconfirmed or not has_reply:
-            received = await client.receive(self.place.workload.answer_s)
+            received = await client.receive(self.context.workload.answer_s)
             if received is None:
                 client.beat()  # only a write shows that a node has lost power
             elif received.method in ("basic.ack", "basic.nack"):

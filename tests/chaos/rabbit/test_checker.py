@@ -59,7 +59,7 @@ class Story:
             reader=reader,
             at=self.later(),
             asked_at=reader.asked_at(),
-            place=int(self.now * 10),
+            context=int(self.now * 10),
             flagged=flagged,
             returns=returns,
             death=death,

@@ -22,7 +22,7 @@ def test_a_method_is_read_as_it_was_written(name):
     octets = Octets(wire.method(name, *arguments))
     assert wire.NAMES[octets.values("hh")] == name
     assert octets.values(letters) == arguments
-    assert octets.place == len(octets.data)
+    assert octets.offset == len(octets.data)
 
 
 def test_properties_stand_in_the_order_of_their_flags():
@@ -55,9 +55,9 @@ async def test_deliveries_wait_while_a_reply_is_awaited():
     said = frames(delivery) + wire.content(b"body", {}) + frames(wire.method("basic.qos-ok"))
     client, server = await client_of(said)
     async with server:
-        assert (await client.call("basic.qos", 0, 1, False)).place == 2
+        assert (await client.call("basic.qos", 0, 1, False)).sequence == 2
         received = await client.receive()
-        assert (received.method, received.body, received.place) == ("basic.deliver", b"body", 1)
+        assert (received.method, received.body, received.sequence) == ("basic.deliver", b"body", 1)
         assert await client.receive(0.001) is None
         await client.hang_up()
 
