@@ -179,6 +179,6 @@ async def _stays_empty(consumer: Subscription) -> bool:
         return False
 
     # With at-least-once dead-lettering, another queue may still hold messages for this one.
-    timeout_s = RETRY_S if consumer.queue.late else 0
+    timeout_s = RETRY_S if consumer.queue.at_least_once else 0
     has_received = await consumer.take(timeout_s)
     return not has_received

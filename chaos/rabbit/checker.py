@@ -189,7 +189,7 @@ class History:
         message = delivery.message
         queue = delivery.queue
         sources = [self.queues[name] for name in message.route.queues]
-        if message.answer == "nack" and queue.refuses and not self.disk_failed:
+        if message.answer == "nack" and queue.rejects_publish and not self.disk_failed:
             raise Violated("the queue had refused it")
         if message.answer == "rollback":
             raise Violated("its transaction was rolled back")
@@ -225,7 +225,9 @@ class History:
             if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, incarnation)):
                 raise Contradicted("it was delivered before, and does not say `redelivered`", again[-1])
             entered = message.life if direct else self._rejected_in(message, incarnation)
-            is_known = delivery.death in ("", "rejected") and not queue.late  # is the time of its arrival known?
+            is_known = (
+                delivery.death in ("", "rejected") and not queue.at_least_once
+            )  # is the time of its arrival known?
             if entered is not None and self.surely_unclean(entered, incarnation) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
@@ -281,7 +283,7 @@ class History:
                 raise Violated(f"it expired {message.sent_at + ttl_s - delivery.at:.3f} s too early")
         elif death == "delivery_limit":
             self._check_limit(message, source)
-        elif not (death == "maxlen" and source.most) and not (
+        elif not (death == "maxlen" and source.max_length) and not (
             death == "rejected" and self._rejects(message, source.name)
         ):
             raise Violated(f"its history says {death!r}, and nothing of that kind happened to it in {source.name!r}")
@@ -293,9 +295,9 @@ class History:
         """
         seen = len(self.deliveries.get((message.name, source.name), ()))
         unseen = sum(reader.queue is source and not reader.clean for reader in self.readers)
-        if source.limit is None or seen + unseen <= source.limit:
+        if source.delivery_limit is None or seen + unseen <= source.delivery_limit:
             raise Violated(
-                f"it was dead-lettered after {count_of(seen, 'deliveries')}, and the limit is {source.limit}"
+                f"it was dead-lettered after {count_of(seen, 'deliveries')}, and the limit is {source.delivery_limit}"
             )
 
     def _check_order(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
@@ -315,7 +317,7 @@ class History:
             for each in reader.deliveries
             if each.message.stream == message.stream
             and each.message.serial > message.serial
-            and (each.message.priority == message.priority or not queue.ranked)
+            and (each.message.priority == message.priority or not queue.has_priorities)
         ]
         if not overtaken:
             return
@@ -335,7 +337,7 @@ class History:
         """Raise Violated if a message of a higher priority was ready when this one was sent."""
         queue = delivery.queue
         message = delivery.message
-        if not queue.ranked or not delivery.reader.alone:
+        if not queue.has_priorities or not delivery.reader.alone:
             return
         for other in self.messages.values():
             if (
@@ -350,7 +352,7 @@ class History:
 
     def _check_delivery_count(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if the delivery count of a quorum queue is above the limit, or has missed a requeue."""
-        limit = delivery.queue.limit
+        limit = delivery.queue.delivery_limit
         incarnation = delivery.reader.life
         if limit is None:
             return
@@ -369,9 +371,9 @@ class History:
 
     def count(self, queue: Queue, ready: int) -> None:
         """Check the number of ready messages that the server has reported.  Raises Violated."""
-        if queue.most is None or queue.refuses:
+        if queue.max_length is None or queue.rejects_publish:
             return
-        allowed = queue.most
+        allowed = queue.max_length
         if queue.quorum:
             # It also keeps what paused consumers have room for, and it may not know yet that one has ended.
             allowed += sum(reader.prefetch or QUORUM_PREFETCH for reader in self.readers if reader.queue == queue)
@@ -461,7 +463,12 @@ class History:
         # If the message may have been dead-lettered here, it must have come out of every dead-letter queue.
         rejected = any(each.settled == "reject" for each in deliveries)
         expired = least(message.ttl_s if direct else None, queue.ttl_s) is not None  # a dead letter loses its TTL
-        if rejected or expired or (queue.most is not None and not queue.refuses) or queue.limit is not None:
+        if (
+            rejected
+            or expired
+            or (queue.max_length is not None and not queue.rejects_publish)
+            or queue.delivery_limit is not None
+        ):
             missing = [
                 target for target in queue.dead_letter_queues if self._loss_in(message, self.queues[target], excused)
             ]

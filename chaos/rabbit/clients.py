@@ -231,7 +231,7 @@ class Consumer:
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        prefetch = 1 if self.queue.ranked else random.choice(self.context.workload.prefetches)
+        prefetch = 1 if self.queue.has_priorities else random.choice(self.context.workload.prefetches)
         subscription = Subscription(self.context, client, incarnation, self.queue, prefetch)
         clean = False
         try:
@@ -272,9 +272,8 @@ class Consumer:
 class Subscription:
     """One subscription (`basic.consume`) on one connection.
 
-    last    whether it empties the queue at the end of the run; it is then exclusive and acknowledges everything
-    gifts   whether it consumes with `no-ack`
-    held    its unacknowledged deliveries, by their delivery tags
+    last   whether it empties the queue at the end of the run; it is then exclusive and acknowledges everything
+    held   its unacknowledged deliveries, by their delivery tags
     """
 
     def __init__(
@@ -283,10 +282,10 @@ class Subscription:
         self.context = context
         self.client = client
         self.queue = queue
-        self.gifts = queue.has_auto_ack and not last
+        self.auto_ack = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")
-        self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, context.now())
+        self.reader = Reader(queue, life, alone, 0 if self.auto_ack else prefetch, context.now())
 
     async def open(self) -> None:
         """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""
@@ -295,7 +294,9 @@ class Subscription:
             await self.client.call("basic.qos", 0, reader.prefetch, False)
             reader.began_at = self.context.now()
             self.context.history.readers.append(reader)
-            await self.client.call("basic.consume", 0, self.queue.name, TAG, False, self.gifts, reader.alone, False, {})
+            await self.client.call(
+                "basic.consume", 0, self.queue.name, TAG, False, self.auto_ack, reader.alone, False, {}
+            )
 
     async def take(self, timeout_s: float) -> bool:
         """Wait for a delivery, and return whether one came.  Raises Violated when it violates a guarantee."""
@@ -327,10 +328,10 @@ class Subscription:
             flagged=redelivered,
             returns=headers.get("x-delivery-count", 0),
             death=deaths[0]["reason"] if deaths else "",
-            settled=NO_ACK if self.gifts else "",
+            settled=NO_ACK if self.auto_ack else "",
         )
         history.deliver(delivery)
-        if not self.gifts:
+        if not self.auto_ack:
             self.held[tag] = delivery
 
     def settle(self, tag: int, how: str) -> None:

@@ -41,7 +41,7 @@ class Operator(Owner):
         return (*super().works(), self._fill, self._set_policy, self._remove_policy, self._unbind, self._import)
 
     async def _declare(self, client: Client, queue: Owned) -> None:
-        operation = Operation(queue.deed.life)
+        operation = Operation(queue.last_change.life)
         self._bindings[queue] = True, operation
         await super()._declare(client, queue)
         await client.call("queue.bind", 0, queue.name, EXCHANGE, queue.name, False, {})
@@ -101,7 +101,7 @@ class Operator(Owner):
     async def verify_binding(self, client: Client, queue: Owned) -> None:
         """Raise Violated if a message is routed to an existing queue although its binding was deleted, or the reverse."""
         is_bound, operation = self._bindings[queue]
-        if queue.declares and operation.stands(self.context.history):
+        if queue.declares and operation.is_durable(self.context.history):
             await client.call("confirm.select", False)
             client.publish(EXCHANGE, queue.name, b"probe", True, {})
             answer = await client.receive()

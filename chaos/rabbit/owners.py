@@ -51,7 +51,7 @@ class Operation:
     at: float | None = None
     synced: bool = True
 
-    def stands(self, history: History) -> bool:
+    def is_durable(self, history: History) -> bool:
         """Return whether the operation was acknowledged early enough to survive every stop since."""
         if self.at is None:
             return False
@@ -73,18 +73,18 @@ class Content:
 class Owned:
     """One queue, and all that was ever put into it.
 
-    deed      the last declaration or deletion of the queue
-    declares  whether that was a declaration
+    last_change  the last declaration or deletion of the queue
+    declares     whether that was a declaration
     """
 
     name: str
-    deed: Operation
+    last_change: Operation
     declares: bool = True
     contents: list[Content] = field(default_factory=list)
 
-    def remove_all(self, deed: Operation) -> None:
+    def remove_all(self, operation: Operation) -> None:
         for content in self.contents:
-            content.removed = content.removed or deed
+            content.removed = content.removed or operation
 
     def verify(self, history: History, found: list[bytes] | None) -> None:
         """Compare with what was read from the queue, which is None if it does not exist.  Raises Violated."""
@@ -96,15 +96,19 @@ class Owned:
         queue = f"the queue {self.name!r}"
         contents = {each.name: each for each in self.contents}
         required = [each.name for each in self.contents if each.published.at is not None and not each.removed]
-        allowed = [each.name for each in self.contents if not (each.removed and each.removed.stands(history))]
+        allowed = [each.name for each in self.contents if not (each.removed and each.removed.is_durable(history))]
         if found is None:
-            if required or (self.declares and self.deed.stands(history)):
+            if required or (self.declares and self.last_change.is_durable(history)):
                 text = f"{self.name!r} was declared, and is not there; it held {required}"
-                raise violated(text, stories.LOST_QUEUE, self.deed, f"a client declares {queue}", "it does not exist")
+                raise violated(
+                    text, stories.LOST_QUEUE, self.last_change, f"a client declares {queue}", "it does not exist"
+                )
             return
-        if not self.declares and self.deed.stands(history):
+        if not self.declares and self.last_change.is_durable(history):
             text = f"{self.name!r} was deleted, and is there again with {found}"
-            raise violated(text, stories.QUEUE_IS_BACK, self.deed, f"a client deletes {queue}", "it exists again")
+            raise violated(
+                text, stories.QUEUE_IS_BACK, self.last_change, f"a client deletes {queue}", "it exists again"
+            )
         if missing := [name for name in required if name not in found]:
             text = f"{self.name!r} has lost {missing}, which had been confirmed; it holds {found}"
             done = f"rabbit confirms a persistent message for {queue}"
@@ -160,7 +164,7 @@ class Owner:
     async def _declare(self, client: Client, queue: Owned) -> None:
         """Declare the queue, which must be new.  Raises Violated if it is not empty."""
         reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, self.arguments)
-        queue.deed.at = self.context.now()
+        queue.last_change.at = self.context.now()
         if reply.arguments[1]:
             raise Violated(
                 f"{queue.name!r} was newly declared, and {count_of(reply.arguments[1], 'messages wait')} in it"
@@ -207,14 +211,14 @@ class Owner:
 
     async def _recreate(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Delete the queue, and usually declare one of the same name."""
-        queue.deed = Operation(incarnation)
+        queue.last_change = Operation(incarnation)
         queue.declares = False
-        queue.remove_all(queue.deed)
+        queue.remove_all(queue.last_change)
         await client.call("queue.delete", 0, queue.name, False, False, False)
-        queue.deed.at = self.context.now()
+        queue.last_change.at = self.context.now()
         self.done.add("delete a queue")
         if self.random.random() < 0.7:
-            queue.deed = Operation(incarnation)
+            queue.last_change = Operation(incarnation)
             queue.declares = True
             await self._declare(client, queue)
 

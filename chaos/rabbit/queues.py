@@ -25,7 +25,7 @@ from dataclasses import dataclass, field
 
 from chaos.rabbit.wire import Client
 
-GRAVES = "graves"
+DEAD_LETTER_EXCHANGE = "graves"
 NEWS = "news"
 MARKET = "market"
 DIRECT = "amq.direct"
@@ -36,31 +36,30 @@ MAX_PRIORITY = 5
 class Queue:
     """One durable queue.
 
-    heirs     its dead-letter queues
-    ttl_s     its `x-message-ttl`, in seconds
-    most      its `x-max-length`
-    refuses   whether the newest is refused when the queue is full; otherwise the oldest is dropped
-    limit     its `x-delivery-limit`, or None
-    late      whether it gets dead letters at least once; their source holds them until there is room, even across a restart
-    ranked    whether it is a priority queue
-    ordered   whether its messages come in the order in which they were published; dead letters need not
-    readers   "crowd": several consumers share it; "alone": one exclusive consumer; "gifts": consumers with
-              `no-ack`; "single": several consumers, of which one is active; "nobody": it is read at the end only
-    home      in a cluster, the node of a classic queue; its consumers are cancelled when that node is down
-    pattern   the key with which it is bound to the topic exchange, if it is
+    ttl_s            its `x-message-ttl`, in seconds
+    max_length       its `x-max-length`
+    rejects_publish  whether the newest is refused when the queue is full; otherwise the oldest is dropped
+    delivery_limit   its `x-delivery-limit`, or None
+    at_least_once    whether it gets dead letters at least once; their source holds them until there is room
+    has_priorities   whether it is a priority queue
+    ordered          whether its messages come in the order in which they were published; dead letters need not
+    readers          "crowd": several consumers share it; "alone": one exclusive consumer; "auto_ack": consumers with
+                     `no-ack`; "single": several consumers, of which one is active; "nobody": it is read at the end only
+    home             in a cluster, the node of a classic queue; its consumers are cancelled when that node is down
+    pattern          the key with which it is bound to the topic exchange, if it is
     """
 
     name: str
     readers: str = "crowd"
-    heirs: tuple[str, ...] = ()
+    dead_letter_queues: tuple[str, ...] = ()
     ttl_s: float | None = None
-    most: int | None = None
-    refuses: bool = False
-    limit: int | None = None
-    ranked: bool = False
+    max_length: int | None = None
+    rejects_publish: bool = False
+    delivery_limit: int | None = None
+    has_priorities: bool = False
     ordered: bool = True
     arguments: Mapping[str, object] = field(default_factory=dict)
-    late: bool = False
+    at_least_once: bool = False
     home: int = 0
     pattern: str = ""
 
@@ -69,20 +68,15 @@ class Queue:
         return self.arguments.get("x-queue-type") == "quorum"
 
     @property
-    def dead_letter_queues(self) -> tuple[str, ...]:
-        """The names of the queues that get this queue's dead letters."""
-        return self.heirs
-
-    @property
     def has_auto_ack(self) -> bool:
         """Whether the queue's consumers use `no-ack`, so that a message is settled as soon as it is sent."""
-        return self.readers == "gifts"
+        return self.readers == "auto_ack"
 
 
-DEAD_LETTERING: dict[str, object] = {"x-dead-letter-exchange": GRAVES}
-"""The arguments of a queue that dead-letters to GRAVES."""
+DEAD_LETTERING: dict[str, object] = {"x-dead-letter-exchange": DEAD_LETTER_EXCHANGE}
+"""The arguments of a queue that dead-letters to DEAD_LETTER_EXCHANGE."""
 DEAD_LETTER_QUEUES = ("dead", "archive")
-"""The queues that are bound to GRAVES."""
+"""The queues that are bound to DEAD_LETTER_EXCHANGE."""
 DELAY_S = 1.5
 SHORT = 8
 STRICT = 5
@@ -92,14 +86,14 @@ CLAIM_S = 0.2
 QUEUES = {
     queue.name: queue
     for queue in (
-        Queue("jobs", heirs=DEAD_LETTER_QUEUES, arguments=DEAD_LETTERING),
+        Queue("jobs", dead_letter_queues=DEAD_LETTER_QUEUES, arguments=DEAD_LETTERING),
         Queue("copy", "alone"),
         Queue("ledger", "nobody"),
-        Queue("fresh", "alone", heirs=DEAD_LETTER_QUEUES, arguments=DEAD_LETTERING),
+        Queue("fresh", "alone", dead_letter_queues=DEAD_LETTER_QUEUES, arguments=DEAD_LETTERING),
         Queue(
             "delay",
             "nobody",
-            heirs=("due",),
+            dead_letter_queues=("due",),
             ttl_s=DELAY_S,
             arguments={
                 "x-message-ttl": int(DELAY_S * 1000),
@@ -108,18 +102,23 @@ QUEUES = {
             },
         ),
         Queue("due", "alone"),
-        Queue("short", heirs=DEAD_LETTER_QUEUES, most=SHORT, arguments={**DEAD_LETTERING, "x-max-length": SHORT}),
+        Queue(
+            "short",
+            dead_letter_queues=DEAD_LETTER_QUEUES,
+            max_length=SHORT,
+            arguments={**DEAD_LETTERING, "x-max-length": SHORT},
+        ),
         Queue(
             "trials",
-            heirs=DEAD_LETTER_QUEUES,
-            limit=2,
+            dead_letter_queues=DEAD_LETTER_QUEUES,
+            delivery_limit=2,
             arguments={**DEAD_LETTERING, "x-queue-type": "quorum", "x-delivery-limit": 2},
         ),
         Queue(
             "claims",
-            heirs=("gate",),
+            dead_letter_queues=("gate",),
             ttl_s=CLAIM_S,
-            limit=2,
+            delivery_limit=2,
             arguments={
                 "x-queue-type": "quorum",
                 "x-delivery-limit": 2,
@@ -133,15 +132,20 @@ QUEUES = {
         Queue(
             "gate",
             "nobody",
-            most=GATE,
-            refuses=True,
+            max_length=GATE,
+            rejects_publish=True,
             ordered=False,
-            late=True,
+            at_least_once=True,
             arguments={"x-max-length": GATE, "x-overflow": "reject-publish"},
         ),
-        Queue("strict", most=STRICT, refuses=True, arguments={"x-max-length": STRICT, "x-overflow": "reject-publish"}),
-        Queue("ranks", "alone", ranked=True, arguments={"x-max-priority": MAX_PRIORITY}),
-        Queue("gifts", "gifts"),
+        Queue(
+            "strict",
+            max_length=STRICT,
+            rejects_publish=True,
+            arguments={"x-max-length": STRICT, "x-overflow": "reject-publish"},
+        ),
+        Queue("ranks", "alone", has_priorities=True, arguments={"x-max-priority": MAX_PRIORITY}),
+        Queue("gifts", "auto_ack"),
         Queue("europe", "alone", pattern="stock.eu.*"),
         Queue("stocks", "alone", pattern="stock.#"),
         Queue("bonds", "alone", pattern="#.bonds"),
@@ -189,13 +193,13 @@ def reachable(routes: tuple[str, ...], all_routes: Mapping[str, Route], all_queu
 
 async def declare(client: Client) -> None:
     """Declare everything; what is there already stays."""
-    for exchange, kind in ((NEWS, "fanout"), (GRAVES, "fanout"), (MARKET, "topic")):
+    for exchange, kind in ((NEWS, "fanout"), (DEAD_LETTER_EXCHANGE, "fanout"), (MARKET, "topic")):
         await client.call("exchange.declare", 0, exchange, kind, False, True, False, False, False, {})
     for queue in QUEUES.values():
         await client.call("queue.declare", 0, queue.name, False, True, False, False, False, queue.arguments)
         if queue.pattern:
             await client.call("queue.bind", 0, queue.name, MARKET, queue.pattern, False, {})
-    for exchange, names in ((NEWS, ROUTES[NEWS].queues), (GRAVES, DEAD_LETTER_QUEUES)):
+    for exchange, names in ((NEWS, ROUTES[NEWS].queues), (DEAD_LETTER_EXCHANGE, DEAD_LETTER_QUEUES)):
         for name in names:
             await client.call("queue.bind", 0, name, exchange, "", False, {})
     for route in ROUTES.values():

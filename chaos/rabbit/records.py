@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from chaos.frame import Violated
 from chaos.rabbit.queues import Queue, Route
 
-NO_ACK = "gift"
+NO_ACK = "no-ack"
 """The settlement of a delivery to a consumer with `no-ack`.  The server settles it as soon as it has sent it."""
 
 

@@ -48,7 +48,7 @@ SLOWNESS = 30.0
 LOW_DISK_BYTES = 10_000_000  # the free space during a disk alarm
 FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS, *scenario.MIDWAY)
 PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
-PROMISES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
+GUARANTEES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
 """For each kind of publishers: the probability that a session uses transactions, and that it asks for no guarantee."""
 VERSIONS = {"3.13": "--rabbitmq_version 3.13", "4.2": "--rabbitmq_version 4.2 --default_delivery_limit 1000000"}
 """The options for each version of RabbitMQ.  The checkers know only the delivery limits that queues declare."""
@@ -157,7 +157,7 @@ def draw_shape(world: World) -> Shape:
         alarms = alarms if limit > LOW_DISK_BYTES else ("memory_alarm",)
     if not world.draw("fast paths", FAST_PATHS):
         setup = replace(setup, options=f"{setup.options} --fast_paths false")
-    transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
+    transactions, unconfirmed = GUARANTEES[world.draw("publishers", [*GUARANTEES])]
     workload = replace(
         plan.workload,
         transactions=transactions,

@@ -63,7 +63,7 @@ class History(checker.History):
         source = self._source(message, queue)
         if source is None or message.sent_at > self.calm_at:
             return False
-        is_at_least_once = queue.late
+        is_at_least_once = queue.at_least_once
         return not source.quorum or (is_at_least_once and not queue.quorum)
 
     # The checks of each delivery
@@ -85,8 +85,8 @@ class History(checker.History):
             return
         if delivery.flagged != (count > 0):
             raise Violated(f"its flag does not fit its x-delivery-count of {count}")
-        if queue.limit is not None and count > queue.limit:
-            raise Violated(f"it came back {count_of(count, 'times')}, and the limit is {queue.limit}")
+        if queue.delivery_limit is not None and count > queue.delivery_limit:
+            raise Violated(f"it came back {count_of(count, 'times')}, and the limit is {queue.delivery_limit}")
         if any(each.returns == count for each in deliveries) and not self._may_duplicate(delivery.message, queue):
             raise Violated(f"it was delivered before with the same x-delivery-count of {count}")
 
@@ -140,7 +140,7 @@ class History(checker.History):
         if queue.has_auto_ack and message.sent_at < self.calm_at:
             return True  # a consumer with `no-ack` is sent messages until its node is declared down
         source = self._source(message, queue)
-        is_at_most_once = source and source.quorum and not (queue.quorum or queue.late)
+        is_at_most_once = source and source.quorum and not (queue.quorum or queue.at_least_once)
         if is_at_most_once and message.sent_at < min(self.missed_at.get(queue.home, inf), self.calm_at):
             return True
         return super()._may_lose(message, queue)

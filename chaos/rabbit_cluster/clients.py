@@ -40,7 +40,7 @@ class Witness(Publisher):
         super().__init__(name, context, random, (PULSE,))
         self.node = node
         self.client = clients[0]
-        self.desk = Subscription(context, clients[1], node, QUEUES[PULSE], prefetch=1)
+        self.subscription = Subscription(context, clients[1], node, QUEUES[PULSE], prefetch=1)
         self.messages: list[Message] = []
         self.error: Exception | None = None
 
@@ -57,8 +57,8 @@ class Witness(Publisher):
 
     async def acknowledge(self) -> None:
         """Acknowledge the delivery that it holds, and wait for a reply that makes the ack certain.  Raises one of LOST."""
-        self.desk.settle(max(self.desk.held), "ack")
-        await self.desk.ask()
+        self.subscription.settle(max(self.subscription.held), "ack")
+        await self.subscription.ask()
 
     def confirmed_since(self, moment: float) -> bool:
         """Return whether a message was published after `moment`, and is confirmed."""

@@ -39,7 +39,7 @@ class Cluster(Nodes):
     async def leader(self) -> int | None:
         raise NotImplementedError
 
-    async def strike(self, fault: str, nodes: Sequence[int]) -> None:
+    async def inject(self, fault: str, nodes: Sequence[int]) -> None:
         if fault == "split":
             self.world.network.partition(
                 map(self.host_name, nodes), (self.host_name(each) for each in self.nodes if each not in nodes)
@@ -56,13 +56,13 @@ class Cluster(Nodes):
             for node in nodes:
                 self.apply(fault, node)
 
-    async def mend(self, fault: str, nodes: Sequence[int]) -> None:
+    async def repair(self, fault: str, nodes: Sequence[int]) -> None:
         if fault == "split":
             self.heal()
         elif fault in DISK_FAULTS:
             await asyncio.gather(*(mend_disk(self.world, self.host(node).disk) for node in nodes))
             self.broken_disks -= {*nodes}
-            await self.mend("kill", [node for node in nodes if not self.running(node)])
+            await self.repair("kill", [node for node in nodes if not self.running(node)])
         else:
             for node in nodes:
                 self.resume(node) if fault == "pause" else self.start(node)
@@ -89,7 +89,7 @@ async def stop_and_start(cluster: Cluster, run: scenario.Run, kind: str, random:
         stops = [group] if kind == "all at once" else [[node] for node in group]
         for stopped in stops:
             await asyncio.sleep(random.uniform(0, 1))
-            await cluster.strike("stop", stopped)
+            await cluster.inject("stop", stopped)
         for node in random.sample(group, len(group)):
             await asyncio.sleep(random.uniform(0, 1.5))
             cluster.start(node)
@@ -99,14 +99,14 @@ async def black_out(cluster: Cluster, step: str, random: Random) -> None:
     """Cut the power of all nodes, and start them.  With the `step` "start" or "stop", crash them during such a step too."""
     world = cluster.world
     names = [cluster.host_name(node) for node in cluster.nodes]
-    await cluster.strike("power_loss", cluster.nodes)
+    await cluster.inject("power_loss", cluster.nodes)
     if step == "stop":
-        await cluster.mend("power_loss", cluster.nodes)
+        await cluster.repair("power_loss", cluster.nodes)
         await asyncio.sleep(ELECTION_S)
     if step != "none":
         crash = getattr(world, random.choice(CRASHES))
         await asyncio.gather(*(crash_midway(world, name, step, crash, random) for name in names))
-    await cluster.mend("power_loss", cluster.nodes)
+    await cluster.repair("power_loss", cluster.nodes)
 
 
 async def sleep_together(cluster: Cluster, seconds: float) -> None:
@@ -129,7 +129,7 @@ class Storm:
         self._struck: set[int] = set()  # the nodes whose process has a fault
         self._refilling = False  # whether a node with an emptied folder has not caught up yet
 
-    async def rage(self, faults: Sequence[str], count: int, seconds: float) -> None:
+    async def run_faults(self, faults: Sequence[str], count: int, seconds: float) -> None:
         """Cause `count` of these faults, each of up to twice `seconds`, and return when all have ended."""
         random = self.random
         tasks = []
@@ -165,7 +165,7 @@ class Storm:
             await asyncio.sleep(seconds)
             cluster.slow_disk(victim, 1.0)
         elif fault == "split":
-            await cluster.strike(fault, [victim, other][: random.randint(1, len(nodes) // 2)])
+            await cluster.inject(fault, [victim, other][: random.randint(1, len(nodes) // 2)])
             await asyncio.sleep(seconds)
             cluster.heal()
         elif fault == "blackout":
@@ -184,11 +184,11 @@ class Storm:
         """Let the process of a node have a fault for so long, unless it has another."""
         if node not in self._struck:
             self._struck.add(node)
-            await (self.cluster.crash_soon(fault, node, self.random) if soon else self.cluster.strike(fault, [node]))
+            await (self.cluster.crash_soon(fault, node, self.random) if soon else self.cluster.inject(fault, [node]))
             await asyncio.sleep(seconds)
             if fault in DISK_FAULTS and self.random.random() < CRASH_CHANCE:
                 await self._crash_on_failing_disk(fault, node, seconds)
-            await self.cluster.mend(fault, [node])
+            await self.cluster.repair(fault, [node])
             await asyncio.sleep(0.01)  # a new process installs its signal handlers
             self._struck.remove(node)
 

@@ -24,7 +24,7 @@ from dataclasses import replace
 from typing import Any
 
 from chaos.rabbit import queues as single
-from chaos.rabbit.queues import DEAD_LETTER_QUEUES, GRAVES, NEWS, Queue, Route
+from chaos.rabbit.queues import DEAD_LETTER_EXCHANGE, DEAD_LETTER_QUEUES, NEWS, Queue, Route
 from chaos.rabbit.wire import Client
 
 PULSE = "pulse"
@@ -40,7 +40,7 @@ def as_quorum(queue: Queue) -> Queue:
 def redirected(queue: Queue, target: str, **fields: Any) -> Queue:
     """Return a copy of a queue that dead-letters to the queue `target`, and differs in these `fields`."""
     arguments = {**queue.arguments, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target}
-    return replace(queue, heirs=(target,), arguments=arguments, **fields)
+    return replace(queue, dead_letter_queues=(target,), arguments=arguments, **fields)
 
 
 AS_ON_ONE_SERVER = ("jobs", "fresh", "delay", "due", "short", "trials", "claims", "gate", "strict", "gifts", "dead")
@@ -51,7 +51,7 @@ QUEUES = {
         Queue("ledger", "alone", arguments=QUORUM),
         Queue("copy", "alone", home=1),
         redirected(single.QUEUES["claims"], "vault", name="pledges"),
-        Queue("vault", ordered=False, late=True, home=3),
+        Queue("vault", ordered=False, at_least_once=True, home=3),
         redirected(Queue("chores", home=2), "remains"),
         Queue("remains", "nobody", ordered=False, arguments=QUORUM),
         redirected(Queue(ERRANDS, home=2), SCRAPS.name),
@@ -67,7 +67,7 @@ ROUTES = {
     "nowhere": single.ROUTES["nowhere"],
     **{name: Route("", name, (name,)) for name in (*DIRECT, ERRANDS, PULSE)},
 }
-BOUND = dict.fromkeys(ROUTES[NEWS].queues, NEWS) | dict.fromkeys(DEAD_LETTER_QUEUES, GRAVES)
+BOUND = dict.fromkeys(ROUTES[NEWS].queues, NEWS) | dict.fromkeys(DEAD_LETTER_QUEUES, DEAD_LETTER_EXCHANGE)
 """For each queue that is bound to a fanout, the name of that exchange."""
 
 

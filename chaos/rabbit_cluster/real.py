@@ -50,10 +50,10 @@ class RealHarness:
         self._processes.leader = name
         return None if name is None else self.cluster.names.index(name) + 1
 
-    async def strike(self, fault: str, nodes: Sequence[int]) -> None:
+    async def inject(self, fault: str, nodes: Sequence[int]) -> None:
         self._apply(fault, [self.names[node] for node in nodes])
 
-    async def mend(self, fault: str, nodes: Sequence[int]) -> None:
+    async def repair(self, fault: str, nodes: Sequence[int]) -> None:
         self._apply({"kill": "start", "pause": "resume", "split": "heal"}[fault], [self.names[node] for node in nodes])
 
     def _apply(self, action: str, names: list[str]) -> None:

@@ -66,8 +66,8 @@ class Harness(Protocol):
 
     async def connect(self, node: int) -> Streams: ...
     async def leader(self) -> int | None: ...
-    async def strike(self, fault: str, nodes: Sequence[int]) -> None: ...
-    async def mend(self, fault: str, nodes: Sequence[int]) -> None: ...
+    async def inject(self, fault: str, nodes: Sequence[int]) -> None: ...
+    async def repair(self, fault: str, nodes: Sequence[int]) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -196,7 +196,7 @@ class Run(BaseRun):
             self.note(f"fault: the {whom} is {FAULTS[fault]}, which is node {' and '.join(map(str, victims))}")
             self.report.faults[name] = self.report.faults.get(name, 0) + 1
             self.history.first_fault_at = min(self.history.first_fault_at, self.now())
-            await self.harness.strike(fault, victims)
+            await self.harness.inject(fault, victims)
             began = self.now()
             # Of the nodes that still run, those of a majority must go on, and the others must give up.
             struck, spared = ([each for each in witnesses if (each.node in victims) is it] for it in (True, False))
@@ -209,7 +209,7 @@ class Run(BaseRun):
                     await self._check_minority(side, began)
             if survivors:
                 await self._check_majority(survivors, [each for each in witnesses if each not in survivors], began)
-            await self.harness.mend(fault, victims)
+            await self.harness.repair(fault, victims)
             leader = await self.until_stable()
             timeline.reaction(f"all nodes serve again, and rabbit-{leader} is the leader")
             # Neither the fault nor its end may have disturbed the survivors.
@@ -255,8 +255,8 @@ class Run(BaseRun):
             try:
                 tasks += [asyncio.create_task(each.run()) for each in witnesses]
                 for witness in witnesses:
-                    await witness.desk.open()
-                    if not await witness.desk.take(self.calm_s):
+                    await witness.subscription.open()
+                    if not await witness.subscription.take(self.calm_s):
                         raise Violated(f"no progress before an outage: node {witness.node} delivers nothing")
                 yield witnesses
             except LOST as error:
@@ -304,7 +304,7 @@ class Run(BaseRun):
         if not any(each.error for each in survivors):
             pause_s = max(each.longest_pause_s() for each in survivors)
             timeline.reaction(f"{names} go on; their confirms paused for {pause_s:.1f} s")
-        held = [delivery for each in others for delivery in each.desk.reader.deliveries]
+        held = [delivery for each in others for delivery in each.subscription.reader.deliveries]
         async with self._client_of(survivors[0].node, None) as client:
             subscription = Subscription(self, client, survivors[0].node, QUEUES[PULSE], prefetch=50)
             await subscription.open()
@@ -337,8 +337,8 @@ class Run(BaseRun):
             client.publish("", FLOOD.name, bytes(self.plan.backlog_limit + 1), False, {})
             await client.receive()
         restarted = [random.choice(nodes)]
-        await self.harness.strike("kill", restarted)
-        await self.harness.mend("kill", restarted)
+        await self.harness.inject("kill", restarted)
+        await self.harness.repair("kill", restarted)
         await self.until_stable()
         await asyncio.sleep(scenario.ALARM_AFTER_S)
         for node in nodes:
@@ -438,12 +438,12 @@ class Run(BaseRun):
         new_home = random.choice((home, other))
         old_type, new_type = random.choices(({}, QUORUM), weights=(3, 1), k=2)
         await self._until(partial(self._fill, REUSED, home, old_type, b"old"), "an old queue")
-        await self.harness.strike("kill", [home])
+        await self.harness.inject("kill", [home])
         await self._until(partial(recreate_virtual_host, other), "a new virtual host")
-        await self.harness.mend("kill", [home])
+        await self.harness.repair("kill", [home])
         await self._until(partial(self._fill, REUSED, new_home, new_type, b"new"), "a new queue")
-        await self.harness.strike("power_loss", [home])
-        await self.harness.mend("power_loss", [home])
+        await self.harness.inject("power_loss", [home])
+        await self.harness.repair("power_loss", [home])
         await self._until(partial(self._read_reused, home), "the new queue to be read")
 
     async def _fill(self, queue: str, node: int, arguments: Mapping[str, object], body: bytes) -> bool:

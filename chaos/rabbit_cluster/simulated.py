@@ -19,7 +19,7 @@ from chaos.frame import wait_until
 from chaos.rabbit.clients import Workload
 from chaos.rabbit.host import FOLDER, MEMORY_BYTES, PORT
 from chaos.rabbit.queues import NEWS
-from chaos.rabbit.simulated import FAST_PATHS, PREFETCHES, PROMISES, VERSIONS
+from chaos.rabbit.simulated import FAST_PATHS, GUARANTEES, PREFETCHES, VERSIONS
 from chaos.rabbit_cluster import invariants, nemesis, scenario
 from chaos.rabbit_cluster.clients import KINDS
 from chaos.rabbit_cluster.dying_client import check_dying_client
@@ -94,7 +94,7 @@ class Shape:
 def draw_shape(world: World) -> Shape:
     """Return the shape of one seed.  A seed has either an outage and a short storm, or a long storm."""
     random = world.random("plan")
-    transactions, unconfirmed = PROMISES[world.draw("publishers", [*PROMISES])]
+    transactions, unconfirmed = GUARANTEES[world.draw("publishers", [*GUARANTEES])]
     workload = Workload(
         think_s=random.choice((0.3, 0.5)),
         at_once=random.choice((1, 4)),
@@ -267,24 +267,24 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     for disk in disks:
         disk.stall = 0.0
 
-    async def rage() -> None:
+    async def run_faults() -> None:
         calm = network.options
         network.options = faulty
         for disk, stall in zip(disks, stalls, strict=True):
             disk.stall = stall
-        await storm.rage(shape.storm, shape.storm_faults, shape.storm_s)
+        await storm.run_faults(shape.storm, shape.storm_faults, shape.storm_s)
         network.options = calm
         for disk in disks:
             disk.stall = 0.0
 
-    async def rage_and_stop() -> None:
+    async def run_faults_and_stop() -> None:
         run.history.wrong_clocks = shape.clocks not in ("right", "sleep")
         with clocks.going_wrong():
-            await rage()
+            await run_faults()
             if shape.fills_disk:
                 await storm.fill_disk(FULL_DISK_S)
             if shape.loses_disk:
-                await nemesis.Storm(harness, run, world.random("lost disk")).rage(["empty"], 1, shape.storm_s)
+                await nemesis.Storm(harness, run, world.random("lost disk")).run_faults(["empty"], 1, shape.storm_s)
             if shape.stops != "none":
                 await nemesis.stop_and_start(harness, run, shape.stops, world.random("stops"))
         if shape.sleeps:
@@ -303,7 +303,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
             patches.enter_context(patch("minirabbit.cluster.member.join_settings", harness.join_settings_in_upgrade))
         for node in harness.nodes:
             harness.start(node)
-        report = await run.run(rage_and_stop, fuzzers)
+        report = await run.run(run_faults_and_stop, fuzzers)
         if shape.client_dies and not report.violations and not harness.violations:
             for outbox_limit in SMALL_OUTBOX:  # so that the commit must wait for room
                 patches.enter_context(patch.object(*outbox_limit))

@@ -59,7 +59,7 @@ class Story:
             reader=reader,
             at=self.later(),
             asked_at=reader.asked_at(),
-            context=int(self.now * 10),
+            sequence=int(self.now * 10),
             flagged=flagged,
             returns=returns,
             death=death,
