@@ -47,17 +47,17 @@ class ChannelPrefetch:
 class Consumer:
     """A subscription to a queue.  A subclass says how a message is delivered (connections/subscription.py).
 
-    tag, arguments  as Basic.Consume gave them
-    no_ack          deliveries count as acknowledged, so no prefetch limits them
-    exclusive       no other consumer is allowed beside this one
-    priority        x-priority: among consumers with room, the highest is served first
-    prefetch        deliveries that it may hold unacknowledged; 0 is no limit
+    tag, arguments    as Basic.Consume gave them
+    no_ack            deliveries count as acknowledged, so no prefetch limits them
+    exclusive         no other consumer is allowed beside this one
+    priority          x-priority: among consumers with room, the highest is served first
+    prefetch          deliveries that it may hold unacknowledged; 0 is no limit
     channel_prefetch  the limit that it shares with the other consumers of its channel, or None
-    paused          its client does not read, so nothing is delivered.  After a change to False call `queue.wake(consumer)`
-    queue           the queue that it was added to
-    unacked         deliveries that it holds.  The queue counts them
-    stalled         it had no room when its turn came, and gets no turn until `queue.wake(consumer)`.  The queue sets it
-    stall_number    of two stalled consumers, the one with the lower number has waited longer
+    paused            its client does not read, so nothing is delivered.  After a change to False, call `queue.wake`
+    queue             the queue that it was added to
+    unacked           deliveries that it holds.  The queue counts them
+    stalled           it had no room when its turn came, and gets no turn until `queue.wake(consumer)`.  The queue sets it
+    stall_number      of two stalled consumers, the one with the lower number has waited longer
     """
 
     __slots__ = (
@@ -279,8 +279,8 @@ def requeue_in_turn(
 ) -> None:
     """Requeue deliveries of a channel, whose consumers the caller wakes afterwards.
 
-    A queue delivers a requeued message at once.  At a full channel prefetch, a message that always fails would thus never give up
-    its place.  So the freed places are reserved until all messages are back.
+    A queue delivers a requeued message at once.  At a full channel prefetch, a message that always fails would thus never
+    give up its place.  So the freed places are reserved until all messages are back.
 
     channel_closed   the client did not ask for the requeue
     """

@@ -20,17 +20,17 @@ ENTRY_BYTES = 400
 class Entry:
     """A message that waits in a queue, or that was delivered and is not acknowledged yet.
 
-    message        what was published; a quorum queue replaces it by a copy with `x-delivery-count`
-    queue          the queue that holds it
-    consumer       the consumer that holds it; None while it waits, and for one that Basic.Get took
-    number         its number in the message log, if this queue asked the log to keep it; else 0
-    priority       0 in a queue without priorities
-    position       its order among the messages of its priority, given at the first delivery; 0 before that
-    expires_at_ms  when its time to live ends; 0 if it has none
-    redelivered    whether it may have been delivered before
+    message         what was published; a quorum queue replaces it by a copy with `x-delivery-count`
+    queue           the queue that holds it
+    consumer        the consumer that holds it; None while it waits, and for one that Basic.Get took
+    number          its number in the message log, if this queue asked the log to keep it; else 0
+    priority        0 in a queue without priorities
+    position        its order among the messages of its priority, given at the first delivery; 0 before that
+    expires_at_ms   when its time to live ends; 0 if it has none
+    redelivered     whether it may have been delivered before
     delivery_count  how many deliveries failed
-    large_header   the header that counts for the memory alarm (large_headers.py); None if it is small
-    is_paged_out   it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
+    large_header    the header that counts for the memory alarm (large_headers.py); None if it is small
+    is_paged_out    it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
     """
 
     __slots__ = (

@@ -100,7 +100,7 @@ class Queue(limits.LimitedQueue):
         self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
 
-        # The limits.  Once the queue has been full, `spared` counts the ready messages that only wait for a slow socket.
+        # The limits.  Once the queue has been full, `spared` counts the ready messages that wait for a paused consumer.
         # They are exempt from the maximum length, so `recount_spared` follows each change of a consumer's room.
         self.spared = None
         self.may_expire = False  # whether a ready message may have a time to live

@@ -55,7 +55,7 @@ def free_bytes_at(folder: str) -> Callable[[], int | None]:
     return free
 
 
-def resident_bytes() -> int:
+def process_memory_bytes() -> int:
     """The memory that the process holds, as the kernel counts it."""
     return resident_bytes()
 
