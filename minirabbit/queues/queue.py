@@ -182,7 +182,7 @@ class Queue(limits.LimitedQueue):
         """Deliver as long as messages are ready and a consumer has room."""
         while self.ready_count:
             if self.may_expire:
-                has_dropped_all = limits.drop_expired(self)  # if there are too many, a timer goes on in a later turn
+                has_dropped_all = limits.drop_expired(self)  # if there are too many, a timer drops the rest later
                 if not has_dropped_all or not self.ready_count:
                     return
             consumer = self.subscribers.next()
@@ -232,7 +232,7 @@ class Queue(limits.LimitedQueue):
     def get(self, no_ack: bool) -> Entry | None:
         """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
 
-        The result is None too if more messages have expired than this turn may drop.  Then `ready_count` is not 0.
+        The result is None too if more messages have expired than may be dropped at once.  Then `ready_count` is not 0.
         """
         self.touch()
         if self.may_expire and not limits.drop_expired(self):
