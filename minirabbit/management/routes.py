@@ -12,7 +12,7 @@ from typing import Any
 from minirabbit.management import clients, limits, messages, node, objects, readiness, summary, users
 from minirabbit.management.call import Call, Needs
 
-Answer = Callable[[Call], Any]
+Endpoint = Callable[[Call], Any]
 """The function of a route.  It returns what `answered` (site.py) turns into a response."""
 
 ANY = Needs.MANAGEMENT
@@ -23,7 +23,7 @@ LEADERLESS = "/health/checks/quorum-queues-without-elected-leaders"
 BETWEEN = "/bindings/{vhost}/e/{source}/{kind:[eq]}/{destination}"
 
 # Method, path after /api, required access level, and the function that responds.
-ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
+ROUTES: tuple[tuple[str, str, Needs, Endpoint], ...] = (
     # The broker as a whole.
     ("GET", "/overview", ANY, node.overview),
     ("GET", "/summary", MONITOR, summary.summary),
@@ -160,7 +160,7 @@ ROUTES: tuple[tuple[str, str, Needs, Answer], ...] = (
 )
 
 # What the nodes of a cluster are asked before these functions run.  Each subject is a method in reports.py.
-REPORTS: dict[Answer, tuple[str, ...]] = {
+REPORTS: dict[Endpoint, tuple[str, ...]] = {
     node.overview: ("totals", "tallies"),
     summary.summary: ("totals", "tallies"),
     node.nodes: ("node",),
