@@ -154,7 +154,7 @@ class BaseRun:
         async with self._client() as client:
             if queue.quorum and await count_consumers(client, queue.name):
                 return False
-            consumer = Subscription(self, client, self.history.life, queue, prefetch=DRAIN_PREFETCH, last=True)
+            consumer = Subscription(self, client, self.history.incarnation, queue, prefetch=DRAIN_PREFETCH, last=True)
             await consumer.open()
 
             while True:

@@ -19,7 +19,7 @@ To *settle* a delivery is to acknowledge, reject or requeue it.  The server send
 certain only when the server has replied to a later request.  Even then a crash may undo the most recent settlements, and
 their messages are delivered again.  `Windows` says how recent they must be for that.
 
-The server's *incarnation* is the number of its restarts so far.  The attributes that hold it are called `life`.
+The server's *incarnation* is the number of its restarts so far.
 A cluster has no single incarnation, so its scenario stores the number of the client's node there.
 
 Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirms", "Dead Letter Exchanges",
@@ -92,7 +92,7 @@ class History:
     """
 
     queues, routes = QUEUES, ROUTES  # the cluster's scenario has other tables
-    life_means = "life"  # what a story calls the attribute `life`
+    incarnation_label = "life"  # what a story calls an incarnation
 
     def __init__(self, windows: Windows) -> None:
         self.windows = windows
@@ -110,7 +110,7 @@ class History:
         self.wrong_deliveries: list[str] | None = None  # if this is a list, `deliver` adds to it instead of raising
 
     @property
-    def life(self) -> int:
+    def incarnation(self) -> int:
         """The server's current incarnation."""
         return len(self.strikes)
 
@@ -194,23 +194,23 @@ class History:
         if message.answer == "rollback":
             raise Violated("its transaction was rolled back")
         survives_restart = message.persistent or queue.quorum or any(source.quorum for source in sources)
-        if not survives_restart and delivery.reader.life > message.life:
+        if not survives_restart and delivery.reader.incarnation > message.incarnation:
             raise Violated("a transient message outlived the server")
 
     def _check_settled(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if the message was settled in this queue before, or has moved on to a dead-letter queue."""
-        incarnation = delivery.reader.life
+        incarnation = delivery.reader.incarnation
         for earlier in deliveries:
             gone = earlier.settled in ("ack", "reject") and earlier.certain is not None
             at = earlier.at if earlier.settled == NO_ACK else earlier.certain_at
-            if (gone or earlier.settled == NO_ACK) and self.outlasts(at, earlier.reader.life, incarnation):
+            if (gone or earlier.settled == NO_ACK) and self.outlasts(at, earlier.reader.incarnation, incarnation):
                 reason = f"it had been settled there ({earlier.settled}) {delivery.at - at:.3f} s before"
                 raise Contradicted(reason, earlier)
-        if not self.windows.deaths and self.unclean(delivery.message.life, incarnation):
+        if not self.windows.deaths and self.unclean(delivery.message.incarnation, incarnation):
             return
         for target in delivery.queue.dead_letter_queues:
             for later in self.deliveries.get((delivery.message.name, target), ()):
-                if self.outlasts(later.at, later.reader.life, incarnation):
+                if self.outlasts(later.at, later.reader.incarnation, incarnation):
                     reason = f"its dead letter had been delivered from {target!r} before: it is in two places"
                     raise Contradicted(reason, later)
 
@@ -218,13 +218,13 @@ class History:
         """Raise Violated if the flag `redelivered` is missing, or is set without a reason."""
         message = delivery.message
         queue = delivery.queue
-        incarnation = delivery.reader.life
+        incarnation = delivery.reader.incarnation
         direct = queue.name in message.route.queues
         if not delivery.flagged:
             again = [each for each in deliveries if not each.flagged]
-            if again and (direct or self.outlasts(again[-1].at, again[-1].reader.life, incarnation)):
+            if again and (direct or self.outlasts(again[-1].at, again[-1].reader.incarnation, incarnation)):
                 raise Contradicted("it was delivered before, and does not say `redelivered`", again[-1])
-            entered = message.life if direct else self._rejected_in(message, incarnation)
+            entered = message.incarnation if direct else self._rejected_in(message, incarnation)
             is_known = (
                 delivery.death in ("", "rejected") and not queue.at_least_once
             )  # is the time of its arrival known?
@@ -232,16 +232,16 @@ class History:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return
         known = [reader for reader in self.readers if reader.queue is queue and reader is not delivery.reader]
-        if direct and not known and not deliveries and not self.unclean(message.life, incarnation):
+        if direct and not known and not deliveries and not self.unclean(message.incarnation, incarnation):
             raise Violated("nobody had read that queue, all stops were clean, and it says `redelivered`")
 
     def _rejected_in(self, message: Message, incarnation: int) -> int | None:
         """Return the last incarnation in which the message was rejected.  Ignore rejections that a crash may have undone."""
         rejects = [each for name in message.route.queues for each in self._rejects(message, name)]
         incarnations = [
-            each.reader.life
+            each.reader.incarnation
             for each in rejects
-            if each.certain is not None and self.outlasts(each.certain_at, each.reader.life, incarnation)
+            if each.certain is not None and self.outlasts(each.certain_at, each.reader.incarnation, incarnation)
         ]
         return max(incarnations, default=None)
 
@@ -345,7 +345,7 @@ class History:
                 and other.answer == "ack"
                 and other.answered_at < delivery.asked_at
                 and queue.name in other.route.queues
-                and (other.persistent or other.life == delivery.reader.life)
+                and (other.persistent or other.incarnation == delivery.reader.incarnation)
                 and (other.name, queue.name) not in self.deliveries
             ):
                 raise Violated(f"{other.name!r} waits, and has priority {other.priority} over {message.priority}")
@@ -353,7 +353,7 @@ class History:
     def _check_delivery_count(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Raise Violated if the delivery count of a quorum queue is above the limit, or has missed a requeue."""
         limit = delivery.queue.delivery_limit
-        incarnation = delivery.reader.life
+        incarnation = delivery.reader.incarnation
         if limit is None:
             return
         returns = delivery.returns
@@ -364,7 +364,7 @@ class History:
             for each in deliveries
             if each.settled == "requeue"
             and each.certain is not None
-            and self.outlasts(each.certain_at, each.reader.life, incarnation)
+            and self.outlasts(each.certain_at, each.reader.incarnation, incarnation)
         ]
         if known and returns <= max(known):
             raise Violated(f"x-delivery-count is {returns}, after it was given back with {max(known)}")
@@ -444,9 +444,13 @@ class History:
     def _may_lose(self, message: Message, queue: Queue) -> bool:
         """Return whether RabbitMQ allows the queue to lose this message."""
         # A restart may lose a transient message, and a crash may lose a dead letter unless dead-lettering is atomic.
-        if not message.persistent and not queue.quorum and self.life > message.life:
+        if not message.persistent and not queue.quorum and self.incarnation > message.incarnation:
             return True
-        if queue.name not in message.route.queues and not self.windows.deaths and self.unclean(message.life, self.life):
+        if (
+            queue.name not in message.route.queues
+            and not self.windows.deaths
+            and self.unclean(message.incarnation, self.incarnation)
+        ):
             return True
         # Without acknowledgements, a message in flight to a consumer that disconnects is lost.
         return queue.has_auto_ack and any(
@@ -523,12 +527,15 @@ class History:
         """Return everything that is known of a message, one line for each event."""
         how = "persistent" if message.persistent else "transient"
         lines = [
-            f"{message.sent_at:.3f} {self.life_means} {message.life}: published, {how}, priority {message.priority}"
+            f"{message.sent_at:.3f} {self.incarnation_label} {message.incarnation}: published, {how}, priority {message.priority}"
         ]
         if message.answer:
             lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
         events = [
-            (each.at, f"{self.life_means} {each.reader.life}: {told(each)}; then {each.settled or 'nothing'}")
+            (
+                each.at,
+                f"{self.incarnation_label} {each.reader.incarnation}: {told(each)}; then {each.settled or 'nothing'}",
+            )
             for (name, _), deliveries in self.deliveries.items()
             if name == message.name
             for each in deliveries

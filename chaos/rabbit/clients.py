@@ -162,7 +162,7 @@ class Publisher:
             persistent=random.random() < workload.persistent,
             priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
             ttl_s=ttl_s,
-            life=incarnation,
+            incarnation=incarnation,
             sent_at=self.context.now(),
         )
         properties: dict[str, object] = {"delivery-mode": 2 if message.persistent else 1}
@@ -277,7 +277,7 @@ class Subscription:
     """
 
     def __init__(
-        self, context: RunContext, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
+        self, context: RunContext, client: Client, incarnation: int, queue: Queue, prefetch: int, last: bool = False
     ) -> None:
         self.context = context
         self.client = client
@@ -285,7 +285,7 @@ class Subscription:
         self.auto_ack = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")
-        self.reader = Reader(queue, life, alone, 0 if self.auto_ack else prefetch, context.now())
+        self.reader = Reader(queue, incarnation, alone, 0 if self.auto_ack else prefetch, context.now())
 
     async def open(self) -> None:
         """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""

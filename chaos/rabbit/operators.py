@@ -41,7 +41,7 @@ class Operator(Owner):
         return (*super().works(), self._fill, self._set_policy, self._remove_policy, self._unbind, self._import)
 
     async def _declare(self, client: Client, queue: Owned) -> None:
-        operation = Operation(queue.last_change.life)
+        operation = Operation(queue.last_change.incarnation)
         self._bindings[queue] = True, operation
         await super()._declare(client, queue)
         await client.call("queue.bind", 0, queue.name, EXCHANGE, queue.name, False, {})

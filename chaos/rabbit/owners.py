@@ -42,12 +42,12 @@ ARGUMENTS: dict[str, dict[str, object]] = {
 class Operation:
     """One operation on the server: a declaration, a deletion, a publication or a removal of messages.
 
-    life    the server's incarnation in which it was sent
-    at      the time of the server's reply, or None if there was none
-    synced  whether the server owes an fsync before that reply.  It owes none for an ack
+    incarnation  that of the server, in which it was sent
+    at           the time of the server's reply, or None if there was none
+    synced       whether the server owes an fsync before that reply.  It owes none for an ack
     """
 
-    life: int
+    incarnation: int
     at: float | None = None
     synced: bool = True
 
@@ -57,7 +57,7 @@ class Operation:
             return False
         if self.synced and history.windows.synced:
             return True
-        return history.outlasts(self.at, self.life, history.life)
+        return history.outlasts(self.at, self.incarnation, history.incarnation)
 
 
 @dataclass(eq=False)

@@ -138,13 +138,13 @@ class AimedRun(RealRun):
 
     async def _fail_writes_and_publish(self, client: Client) -> None:
         # Nobody consumes the queue `delay`, so its messages cannot escape from the server's memory before the kill.
-        publisher = LastPublisher(f"last{self.history.life}", self, self._random, ("delay",))
+        publisher = LastPublisher(f"last{self.history.incarnation}", self, self._random, ("delay",))
         await client.call("confirm.select", False)
         timeline.fault("rabbit's disk refuses all writes")
         self.history.disk_failed = True
         assert self.server.child.pid
         refuse_file_writes(self.server.child.pid)
-        messages = await publisher.publish(client, self.history.life)
+        messages = await publisher.publish(client, self.history.incarnation)
         confirmed = sum(message.answer == "ack" for message in messages)
         timeline.reaction(f"rabbit confirms {confirmed or 'none'} of the next {len(messages)} persistent messages")
 

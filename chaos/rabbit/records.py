@@ -20,7 +20,7 @@ class Message:
     """One message as its publisher knows it.
 
     stream       the name of the publisher's channel; only messages of one channel have an order
-    life         the server's incarnation in which it was published
+    incarnation  that of the server, in which it was published
     answer       the confirm: "ack", "nack" or "rollback"; it is empty until the server has replied
     returned     whether it came back as unroutable
     """
@@ -33,7 +33,7 @@ class Message:
     persistent: bool
     priority: int
     ttl_s: float | None
-    life: int
+    incarnation: int
     sent_at: float
     answer: str = ""
     answered_at: float = 0.0
@@ -72,7 +72,7 @@ class Reader:
     """The history of one consumer on one connection.  `alone` says whether it is an exclusive consumer."""
 
     queue: Queue
-    life: int
+    incarnation: int
     alone: bool
     prefetch: int
     began_at: float

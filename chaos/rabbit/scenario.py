@@ -11,7 +11,7 @@
     empty      the server is ended once more, and comes back with empty queues: no settled message returns
 
 Clients need not disconnect before a fault.  A client notes with each reply how often the server had ended before (its
-`life`).  The outcome of what was in flight counts as unknown.
+`incarnation`).  The outcome of what was in flight counts as unknown.
 
 Source: RabbitMQ documentation, "Reliability Guide".  Next: real.py has real processes,
 simulated.py a simulated host.
@@ -367,12 +367,12 @@ class Run(BaseRun):
 
     async def join(self) -> tuple[Client, int]:
         """Return a new connection and the number of times that the server has ended.  Raises one of LOST."""
-        life = self.history.life
+        incarnation = self.history.incarnation
         client = await Client.connected(self.server.connect)
-        if self.history.life != life:
+        if self.history.incarnation != incarnation:
             await client.hang_up()
             raise ConnectionError("the server died during the handshake")
-        return client, life
+        return client, incarnation
 
 
 async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:

@@ -35,7 +35,7 @@ class History(checker.History):
 
     queues = QUEUES
     routes = ROUTES
-    life_means = "node"  # a report names the client's node, where that of one server names the incarnation
+    incarnation_label = "node"  # a report names the client's node, where that of one server names the incarnation
 
     def __init__(self) -> None:
         super().__init__(Windows())
@@ -44,7 +44,7 @@ class History(checker.History):
         self.wrong_clocks = False
 
     def node_of(self, message: Message) -> str:
-        return f"rabbit-{message.life}"
+        return f"rabbit-{message.incarnation}"
 
     def _clock_error_s(self, message: Message) -> float:
         """Return by how much the message's expiry may be off.  There is no bound while a clock may be wrong."""

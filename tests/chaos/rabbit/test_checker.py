@@ -36,7 +36,7 @@ class Story:
             persistent=persistent,
             priority=priority,
             ttl_s=ttl_s,
-            life=self.history.life,
+            incarnation=self.history.incarnation,
             sent_at=self.later(),
         )
         message.answer, message.answered_at = answer, self.later()
@@ -44,10 +44,10 @@ class Story:
         return message
 
     def reader(self, queue):
-        key = queue, self.history.life
+        key = queue, self.history.incarnation
         if key not in self.readers:
             alone = QUEUES[queue].readers in ("alone", "nobody")
-            self.readers[key] = Reader(QUEUES[queue], self.history.life, alone, 1, self.later())
+            self.readers[key] = Reader(QUEUES[queue], self.history.incarnation, alone, 1, self.later())
             self.history.readers.append(self.readers[key])
         return self.readers[key]
 
