@@ -526,9 +526,8 @@ class History:
     def story(self, message: Message) -> str:
         """Return everything that is known of a message, one line for each event."""
         how = "persistent" if message.persistent else "transient"
-        lines = [
-            f"{message.sent_at:.3f} {self.incarnation_label} {message.incarnation}: published, {how}, priority {message.priority}"
-        ]
+        published = f"published, {how}, priority {message.priority}"
+        lines = [f"{message.sent_at:.3f} {self.incarnation_label} {message.incarnation}: {published}"]
         if message.answer:
             lines.append(f"{message.answered_at:.3f} the server answered {message.answer}")
         events = [
