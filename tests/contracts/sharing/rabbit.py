@@ -239,7 +239,7 @@ SHARED = {
 FIXED_ORDER = Change(wake_in_turn, "len(consumers) > 1", "False")
 PLANTED_BUGS = [
     ("a channel's prefetch", FIXED_ORDER),
-    ("a channel's prefetch", Change(requeue_in_turn, "budget.unacked >= budget.limit", "False")),
+    ("a channel's prefetch", Change(requeue_in_turn, "channel_prefetch.unacked >= channel_prefetch.limit", "False")),
     ("a connection's output", FIXED_ORDER),
     ("three nodes: a channel's prefetch", Change(ChannelStandIn.wake, "wake_in_turn(stalled)", "wake(stalled)")),
     ("three nodes: an outbox, for two targets", Change(transit._has_room, "unanswered_bytes < OWN_BYTES", "False")),

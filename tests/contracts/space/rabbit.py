@@ -97,6 +97,8 @@ PLANTED_BUGS = {
     "SHRINKING": ("acknowledged deliveries", Change(Server._check_regularly, "self.broker.shrink_tables()", "pass")),
     "SHRINKING, cluster": (
         "a drained quorum queue on the disks",
-        Change(Consensus._snapshot_due, "max(replica.work, drained_bytes)", "replica.work"),
+        Change(
+            Consensus._snapshot_due, "max(replica.bytes_since_snapshot, drained_bytes)", "replica.bytes_since_snapshot"
+        ),
     ),
 }

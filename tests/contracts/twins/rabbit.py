@@ -152,13 +152,13 @@ class Queues(OneBroker):
         """Leave the start nothing to drop or to forward, because that would change the bookkeeping."""
         if ending == KILL:
             self.published_before_kill = self.published
-        self.requeue([each for each in self.unacked if ending == STOP or each[0].rules.limits_messages])
+        self.requeue([each for each in self.unacked if ending == STOP or each[0].rules.has_message_limits])
         pass_time(self.broker, 1000)
 
     def requeue(self, deliveries):
         for queue, entry in deliveries:
             self.unacked.remove((queue, entry))
-            queue.requeue([entry], lost=True)
+            queue.requeue([entry], channel_closed=True)
 
     async def forget(self, ending):
         self.requeue(self.unacked[:])
@@ -167,14 +167,17 @@ class Queues(OneBroker):
     async def contents(self):
         found = {}
         for name, queue in self.host.queues.items():
-            held = (queue.held_letters.ready, queue.held_letters.ready_bytes) if queue.held_letters else (0, 0)
-            found[name] = queue.ready, queue.ready_bytes, queue.persistent_count, held
+            held = (queue.held_letters.ready_count, queue.held_letters.ready_bytes) if queue.held_letters else (0, 0)
+            found[name] = queue.ready_count, queue.ready_bytes, queue.persistent_count, held
             self.meet("held letters", any(held))
         return found
 
     def bookkeeping(self):
         """Return what each segment counts as alive for the durable queues, and the notes that could be deleted too early."""
-        segments, durable = self.log.segments, {queue.number for queue in self.host.queues.values() if queue.survives}
+        segments, durable = (
+            self.log.segments,
+            {queue.number for queue in self.host.queues.values() if queue.survives_restart},
+        )
         files = {segment: Examined(segment.path, self.disk.read(segment.path)).contents for segment in segments}
         self.meet("ten segments", len(segments) >= 10)
         found = {("deliveries", queue): dict(self.log.deliveries.get(queue, {})) for queue in durable}
@@ -287,7 +290,7 @@ class Definitions(OneBroker):
     async def contents(self):
         document = export_definitions(self.broker)
         found = {kind: sorted(map(repr, entries)) for kind, entries in document.items() if isinstance(entries, list)}
-        return found | {(queue.host.name, queue.name): queue.ready for queue in self.broker.all_queues()}
+        return found | {(queue.host.name, queue.name): queue.ready_count for queue in self.broker.all_queues()}
 
 
 TWINS = {"queues": Queues, "definitions": Definitions}

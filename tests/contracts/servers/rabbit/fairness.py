@@ -141,14 +141,16 @@ def expiring(count, arguments):
 
     async def run(subject):
         await subject.greedy.call("basic.get", 0, "q", True)
-        await subject.until(lambda: not subject.queue().ready)
+        await subject.until(lambda: not subject.queue().ready_count)
 
     return job(prepare, run)
 
 
 async def page_out(subject):
     subject.broker.alarms.paging_ratio = 1e-9
-    subject.servers[subject.hosts[0]].octets = 2**30  # so the server looks at its memory now, and not within a second
+    subject.servers[subject.hosts[0]].received_bytes = (
+        2**30
+    )  # so the server looks at its memory now, and not within a second
     await subject.until(lambda: not any(subject.queue().in_memory()))
 
 

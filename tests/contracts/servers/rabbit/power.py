@@ -108,7 +108,7 @@ async def page_out(subject):
         for _ in range(4):
             client.publish("", "items", b"transient", False, {})
         await asyncio.sleep(1.1)
-    assert subject.broker.virtual_hosts["/"].queues["items"].far_bytes > 4 * subject.item_bytes
+    assert subject.broker.virtual_hosts["/"].queues["items"].paged_out_bytes > 4 * subject.item_bytes
     await subject.put([100])
 
 
