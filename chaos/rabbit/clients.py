@@ -41,7 +41,7 @@ SIZES = (0, 0, 0, 20, 20, 20, 20, 200, 200, 300_000)
 
 
 @dataclass(frozen=True)
-class Pace:
+class Workload:
     """The settings of the clients' workload.  Times are in seconds."""
 
     think_s: float = 0.0  # the longest pause between two actions
@@ -57,10 +57,10 @@ class Pace:
     queue_type: str = "classic"  # of the queues that have an owner
 
 
-class Place(Protocol):
+class RunContext(Protocol):
     """The run as its clients see it.  It tells them how to reach the server and when to stop, and it holds the history."""
 
-    pace: Pace
+    workload: Workload
     publishing: bool
     consuming: bool
 
@@ -74,15 +74,15 @@ class Place(Protocol):
 Session = Callable[[Client, int], Awaitable[bool]]
 
 
-async def sessions(place: Place, wanted: Callable[[], bool], session: Session) -> None:
+async def sessions(context: RunContext, wanted: Callable[[], bool], session: Session) -> None:
     """Run one session after another while `wanted()` is true.  `session` returns whether to close cleanly."""
     while wanted():
         with suppress(*LOST):
-            async with asyncio.timeout(place.pace.answer_s):
-                client, incarnation = await place.join()
+            async with asyncio.timeout(context.workload.answer_s):
+                client, incarnation = await context.join()
             try:
                 if await session(client, incarnation):
-                    async with asyncio.timeout(place.pace.answer_s):
+                    async with asyncio.timeout(context.workload.answer_s):
                         await client.close()
             except LOST:
                 recording.answered(acknowledged=False)
@@ -96,34 +96,34 @@ class Publisher:
 
     ttls_s: tuple[float, ...] = (0.0, 0.05, 0.5, 2.0, 30.0)  # a message for the queue `fresh` draws one
 
-    def __init__(self, name: str, place: Place, random: Random, routes: tuple[str, ...]) -> None:
+    def __init__(self, name: str, context: RunContext, random: Random, routes: tuple[str, ...]) -> None:
         self.name = name
-        self.place = place
+        self.context = context
         self.random = random
         self.routes = routes
         self._sessions = 0
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     async def _session(self, client: Client, incarnation: int) -> bool:
-        run = self.place
+        run = self.context
         random = self.random
         self._sessions += 1
         stream = f"{self.name}.{self._sessions}"
         serial = 0
-        transactions = random.random() < run.pace.transactions
-        confirms = not transactions and random.random() >= run.pace.unconfirmed
-        async with asyncio.timeout(run.pace.answer_s):
+        transactions = random.random() < run.workload.transactions
+        confirms = not transactions and random.random() >= run.workload.unconfirmed
+        async with asyncio.timeout(run.workload.answer_s):
             if transactions or confirms:
                 await (client.call("tx.select") if transactions else client.call("confirm.select", False))
         unconfirmed: dict[int, Message] = {}
         while run.publishing:
-            for _ in range(random.randint(1, run.pace.at_once)):
+            for _ in range(random.randint(1, run.workload.at_once)):
                 serial += 1
                 message = self._publish(client, stream, serial, incarnation)
                 unconfirmed[serial] = message
-            async with asyncio.timeout(run.pace.answer_s):
+            async with asyncio.timeout(run.workload.answer_s):
                 if transactions and random.random() < ROLLBACK_CHANCE:
                     await client.call("tx.rollback")
                     self._record_confirms(unconfirmed, [*unconfirmed], "rollback")
@@ -132,15 +132,15 @@ class Publisher:
                     await self._take_returns(client, unconfirmed)
                     self._record_confirms(unconfirmed, [*unconfirmed], "ack")
                 elif confirms:
-                    await self._confirms(client, unconfirmed, random.choice((0, 0, run.pace.at_once)))
+                    await self._confirms(client, unconfirmed, random.choice((0, 0, run.workload.at_once)))
                 else:  # any reply shows that the unroutable messages are back
                     await client.call("basic.qos", 0, 0, False)
                     await self._take_returns(client, unconfirmed)
                     unconfirmed.clear()
             if random.random() < LEAVING_CHANCE:
                 return random.random() < 0.5
-            await asyncio.sleep(random.uniform(0, run.pace.think_s))
-        async with asyncio.timeout(run.pace.answer_s):
+            await asyncio.sleep(random.uniform(0, run.workload.think_s))
+        async with asyncio.timeout(run.workload.answer_s):
             await self._confirms(client, unconfirmed, 0)
         return True
 
@@ -149,8 +149,8 @@ class Publisher:
 
     def _publish_by(self, route_name: str, client: Client, stream: str, serial: int, incarnation: int) -> Message:
         random = self.random
-        pace = self.place.pace
-        route = self.place.history.routes[route_name]
+        workload = self.context.workload
+        route = self.context.history.routes[route_name]
         name = f"{stream}.{serial}".encode()
         ttl_s = random.choice(self.ttls_s) if route.key == "fresh" else None
         message = Message(
@@ -158,19 +158,19 @@ class Publisher:
             stream=stream,
             serial=serial,
             route=route,
-            body=name + b" " + b"." * min(random.choice(SIZES), pace.largest),
-            persistent=random.random() < pace.persistent,
+            body=name + b" " + b"." * min(random.choice(SIZES), workload.largest),
+            persistent=random.random() < workload.persistent,
             priority=random.randint(0, MAX_PRIORITY) if route.key == "ranks" else 0,
             ttl_s=ttl_s,
-            life=incarnation,
-            sent_at=self.place.now(),
+            incarnation=incarnation,
+            sent_at=self.context.now(),
         )
         properties: dict[str, object] = {"delivery-mode": 2 if message.persistent else 1}
         if message.priority:
             properties["priority"] = message.priority
         if ttl_s is not None:
             properties["expiration"] = str(int(ttl_s * 1000))
-        self.place.history.messages[name] = message
+        self.context.history.messages[name] = message
         mandatory = not route.queues or random.random() < 0.3
         client.publish(route.exchange, route.key, message.body, mandatory, properties)
         return message
@@ -201,42 +201,42 @@ class Publisher:
         if message is None or received.body != message.body:
             raise Violated(text)
         if message.route.queues:
-            history = self.place.history
+            history = self.context.history
             queues = ", ".join(stories.name_of(history.queues[name]) for name in message.route.queues)
-            found = Moment(self.place.now(), f"it comes back as unroutable, although it belongs in {queues}")
+            found = Moment(self.context.now(), f"it comes back as unroutable, although it belongs in {queues}")
             raise Violated(history.tell_wrong_route(text, message, found))
         message.returned = True
 
     def _record_confirms(self, unconfirmed: dict[int, Message], tags: list[int], confirm: str) -> None:
         for tag in tags:
             message = unconfirmed.pop(tag)
-            message.answer, message.answered_at = confirm, self.place.now()
+            message.answer, message.answered_at = confirm, self.context.now()
             recording.answered(confirm != "nack", message)
             if not message.route.queues and not message.returned and confirm != "rollback":
                 text = f"{message.name!r} has no route, was mandatory, and is answered before it came back"
-                found = Moment(self.place.now(), "no binding matches it, but it has not come back as unroutable")
-                raise Violated(self.place.history.tell_wrong_route(text, message, found))
+                found = Moment(self.context.now(), "no binding matches it, but it has not come back as unroutable")
+                raise Violated(self.context.history.tell_wrong_route(text, message, found))
 
 
 class Consumer:
     """Consumes from one queue, with a new connection for each session.  It settles deliveries at random."""
 
-    def __init__(self, place: Place, random: Random, queue: Queue) -> None:
-        self.place = place
+    def __init__(self, context: RunContext, random: Random, queue: Queue) -> None:
+        self.context = context
         self.random = random
         self.queue = queue
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.consuming, self._session)
+        await sessions(self.context, lambda: self.context.consuming, self._session)
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        prefetch = 1 if self.queue.ranked else random.choice(self.place.pace.prefetches)
-        subscription = Subscription(self.place, client, incarnation, self.queue, prefetch)
+        prefetch = 1 if self.queue.has_priorities else random.choice(self.context.workload.prefetches)
+        subscription = Subscription(self.context, client, incarnation, self.queue, prefetch)
         clean = False
         try:
             await subscription.open()
-            while self.place.consuming and random.random() > LEAVING_CHANCE:
+            while self.context.consuming and random.random() > LEAVING_CHANCE:
                 got = await subscription.take(random.choice((0.01, 0.05, 0.3)) if subscription.held else IDLE_S)
                 if not got and not subscription.held:
                     continue
@@ -244,21 +244,21 @@ class Consumer:
                     self._settle(subscription)
                 if random.random() < QUESTION_CHANCE:
                     await subscription.ask()
-                await asyncio.sleep(random.uniform(0, self.place.pace.think_s))
-            clean = not self.place.consuming or random.random() < 0.5
+                await asyncio.sleep(random.uniform(0, self.context.workload.think_s))
+            clean = not self.context.consuming or random.random() < 0.5
             if clean:
                 await subscription.leave()
         finally:
-            subscription.reader.ended_at = self.place.now()
+            subscription.reader.ended_at = self.context.now()
         return clean
 
     def _settle(self, subscription: Subscription) -> None:
         random = self.random
-        pace = self.place.pace
+        workload = self.context.workload
         chance = random.random()
-        if chance < pace.returns:
+        if chance < workload.returns:
             how = "requeue"
-        elif chance < pace.returns + pace.rejects and self.queue.dead_letter_queues:
+        elif chance < workload.returns + workload.rejects and self.queue.dead_letter_queues:
             how = "reject"
         else:
             how = "ack"
@@ -272,30 +272,31 @@ class Consumer:
 class Subscription:
     """One subscription (`basic.consume`) on one connection.
 
-    last    whether it empties the queue at the end of the run; it is then exclusive and acknowledges everything
-    gifts   whether it consumes with `no-ack`
-    held    its unacknowledged deliveries, by their delivery tags
+    last   whether it empties the queue at the end of the run; it is then exclusive and acknowledges everything
+    held   its unacknowledged deliveries, by their delivery tags
     """
 
     def __init__(
-        self, place: Place, client: Client, life: int, queue: Queue, prefetch: int, last: bool = False
+        self, context: RunContext, client: Client, incarnation: int, queue: Queue, prefetch: int, last: bool = False
     ) -> None:
-        self.place = place
+        self.context = context
         self.client = client
         self.queue = queue
-        self.gifts = queue.has_auto_ack and not last
+        self.auto_ack = queue.has_auto_ack and not last
         self.held: dict[int, Delivery] = {}
         alone = queue.readers == "alone" or (last and queue.readers != "single")
-        self.reader = Reader(queue, life, alone, 0 if self.gifts else prefetch, place.now())
+        self.reader = Reader(queue, incarnation, alone, 0 if self.auto_ack else prefetch, context.now())
 
     async def open(self) -> None:
         """Begin to consume.  Raises Refused while another consumer has the queue exclusively."""
         reader = self.reader
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             await self.client.call("basic.qos", 0, reader.prefetch, False)
-            reader.began_at = self.place.now()
-            self.place.history.readers.append(reader)
-            await self.client.call("basic.consume", 0, self.queue.name, TAG, False, self.gifts, reader.alone, False, {})
+            reader.began_at = self.context.now()
+            self.context.history.readers.append(reader)
+            await self.client.call(
+                "basic.consume", 0, self.queue.name, TAG, False, self.auto_ack, reader.alone, False, {}
+            )
 
     async def take(self, timeout_s: float) -> bool:
         """Wait for a delivery, and return whether one came.  Raises Violated when it violates a guarantee."""
@@ -311,7 +312,7 @@ class Subscription:
 
     def _deliver(self, received: Received) -> None:
         _, tag, redelivered, _, _ = received.arguments
-        history = self.place.history
+        history = self.context.history
         message = history.messages.get(received.body.split(b" ")[0])
         if message is None or message.body != received.body:
             raise Violated(f"{self.queue.name!r} delivered what nobody published: {received.body[:80]!r}")
@@ -321,16 +322,16 @@ class Subscription:
             message=message,
             queue=self.queue,
             reader=self.reader,
-            at=self.place.now(),
+            at=self.context.now(),
             asked_at=self.reader.asked_at(),
-            place=received.place,
+            sequence=received.sequence,
             flagged=redelivered,
             returns=headers.get("x-delivery-count", 0),
             death=deaths[0]["reason"] if deaths else "",
-            settled=NO_ACK if self.gifts else "",
+            settled=NO_ACK if self.auto_ack else "",
         )
         history.deliver(delivery)
-        if not self.gifts:
+        if not self.auto_ack:
             self.held[tag] = delivery
 
     def settle(self, tag: int, how: str) -> None:
@@ -339,7 +340,7 @@ class Subscription:
             self.client.send("basic.ack", tag, False)
         else:
             self.client.send("basic.reject", tag, how == "requeue")
-        self.reader.settle([self.held.pop(tag)], how, self.place.now())
+        self.reader.settle([self.held.pop(tag)], how, self.context.now())
 
     def settle_up_to(self, tag: int, how: str) -> None:
         """Acknowledge, reject or requeue all held messages up to `tag`."""
@@ -347,19 +348,19 @@ class Subscription:
             self.client.send("basic.ack", tag, True)
         else:
             self.client.send("basic.nack", tag, True, how == "requeue")
-        self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.place.now())
+        self.reader.settle([self.held.pop(each) for each in [*self.held] if each <= tag], how, self.context.now())
 
     async def ask(self) -> int:
         """Return how many messages are ready.  The reply also proves that the server has all earlier settlements."""
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             ready, sequence = await count_ready(self.client, self.queue.name)
-        self.reader.answered(sequence, self.place.now())
-        self.place.history.count(self.queue, ready)
+        self.reader.answered(sequence, self.context.now())
+        self.context.history.count(self.queue, ready)
         return ready
 
     async def leave(self) -> None:
         """Stop consuming, and take the deliveries in flight.  Held messages are requeued when the connection ends."""
-        async with asyncio.timeout(self.place.pace.answer_s):
+        async with asyncio.timeout(self.context.workload.answer_s):
             await self.client.call("basic.cancel", TAG, False)
             while await self.take(0):
                 pass

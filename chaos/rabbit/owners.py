@@ -20,7 +20,7 @@ from random import Random
 from chaos.frame import Violated
 from chaos.rabbit import stories
 from chaos.rabbit.checker import History
-from chaos.rabbit.clients import Place, sessions
+from chaos.rabbit.clients import RunContext, sessions
 from chaos.rabbit.queues import count_ready
 from chaos.rabbit.wire import Client, Refused
 from chaos.timeline import Moment
@@ -42,22 +42,22 @@ ARGUMENTS: dict[str, dict[str, object]] = {
 class Operation:
     """One operation on the server: a declaration, a deletion, a publication or a removal of messages.
 
-    life    the server's incarnation in which it was sent
-    at      the time of the server's reply, or None if there was none
-    synced  whether the server owes an fsync before that reply.  It owes none for an ack
+    incarnation  that of the server, in which it was sent
+    at           the time of the server's reply, or None if there was none
+    synced       whether the server owes an fsync before that reply.  It owes none for an ack
     """
 
-    life: int
+    incarnation: int
     at: float | None = None
     synced: bool = True
 
-    def stands(self, history: History) -> bool:
+    def is_durable(self, history: History) -> bool:
         """Return whether the operation was acknowledged early enough to survive every stop since."""
         if self.at is None:
             return False
         if self.synced and history.windows.synced:
             return True
-        return history.outlasts(self.at, self.life, history.life)
+        return history.outlasts(self.at, self.incarnation, history.incarnation)
 
 
 @dataclass(eq=False)
@@ -73,18 +73,18 @@ class Content:
 class Owned:
     """One queue, and all that was ever put into it.
 
-    deed      the last declaration or deletion of the queue
-    declares  whether that was a declaration
+    last_change  the last declaration or deletion of the queue
+    declares     whether that was a declaration
     """
 
     name: str
-    deed: Operation
+    last_change: Operation
     declares: bool = True
     contents: list[Content] = field(default_factory=list)
 
-    def remove_all(self, deed: Operation) -> None:
+    def remove_all(self, operation: Operation) -> None:
         for content in self.contents:
-            content.removed = content.removed or deed
+            content.removed = content.removed or operation
 
     def verify(self, history: History, found: list[bytes] | None) -> None:
         """Compare with what was read from the queue, which is None if it does not exist.  Raises Violated."""
@@ -96,15 +96,19 @@ class Owned:
         queue = f"the queue {self.name!r}"
         contents = {each.name: each for each in self.contents}
         required = [each.name for each in self.contents if each.published.at is not None and not each.removed]
-        allowed = [each.name for each in self.contents if not (each.removed and each.removed.stands(history))]
+        allowed = [each.name for each in self.contents if not (each.removed and each.removed.is_durable(history))]
         if found is None:
-            if required or (self.declares and self.deed.stands(history)):
+            if required or (self.declares and self.last_change.is_durable(history)):
                 text = f"{self.name!r} was declared, and is not there; it held {required}"
-                raise violated(text, stories.LOST_QUEUE, self.deed, f"a client declares {queue}", "it does not exist")
+                raise violated(
+                    text, stories.LOST_QUEUE, self.last_change, f"a client declares {queue}", "it does not exist"
+                )
             return
-        if not self.declares and self.deed.stands(history):
+        if not self.declares and self.last_change.is_durable(history):
             text = f"{self.name!r} was deleted, and is there again with {found}"
-            raise violated(text, stories.QUEUE_IS_BACK, self.deed, f"a client deletes {queue}", "it exists again")
+            raise violated(
+                text, stories.QUEUE_IS_BACK, self.last_change, f"a client deletes {queue}", "it exists again"
+            )
         if missing := [name for name in required if name not in found]:
             text = f"{self.name!r} has lost {missing}, which had been confirmed; it holds {found}"
             done = f"rabbit confirms a persistent message for {queue}"
@@ -125,17 +129,17 @@ Work = Callable[[Client, Owned, int], Awaitable[None]]
 class Owner:
     """A client that begins a new queue in each session.  `done` names the OPERATIONS that the server has answered."""
 
-    def __init__(self, name: str, place: Place, random: Random) -> None:
+    def __init__(self, name: str, context: RunContext, random: Random) -> None:
         self.name = name
-        self.place = place
+        self.context = context
         self.random = random
         self.queues: list[Owned] = []
-        self.arguments = ARGUMENTS[place.pace.queue_type]
+        self.arguments = ARGUMENTS[context.workload.queue_type]
         self.done: set[str] = set()
         self._published = 0  # in this session: the server numbers its confirms in the same way
 
     async def run(self) -> None:
-        await sessions(self.place, lambda: self.place.publishing, self._session)
+        await sessions(self.context, lambda: self.context.publishing, self._session)
 
     def works(self) -> Sequence[Work]:
         """Return what this client chooses from.  A repeated entry is chosen more often."""
@@ -143,24 +147,24 @@ class Owner:
 
     async def _session(self, client: Client, incarnation: int) -> bool:
         random = self.random
-        run = self.place
+        run = self.context
         queue = Owned(f"{self.name}.{len(self.queues) + 1}", Operation(incarnation))
         self.queues.append(queue)
         self._published = 0
-        async with asyncio.timeout(run.pace.answer_s):
+        async with asyncio.timeout(run.workload.answer_s):
             await client.call("confirm.select", False)
             await self._declare(client, queue)
         while run.publishing and queue.declares:
             work = random.choice(self.works())
-            async with asyncio.timeout(run.pace.answer_s):
+            async with asyncio.timeout(run.workload.answer_s):
                 await work(client, queue, incarnation)
-            await asyncio.sleep(random.uniform(0, 2 * run.pace.think_s))
+            await asyncio.sleep(random.uniform(0, 2 * run.workload.think_s))
         return True
 
     async def _declare(self, client: Client, queue: Owned) -> None:
         """Declare the queue, which must be new.  Raises Violated if it is not empty."""
         reply = await client.call("queue.declare", 0, queue.name, False, True, False, False, False, self.arguments)
-        queue.deed.at = self.place.now()
+        queue.last_change.at = self.context.now()
         if reply.arguments[1]:
             raise Violated(
                 f"{queue.name!r} was newly declared, and {count_of(reply.arguments[1], 'messages wait')} in it"
@@ -180,7 +184,7 @@ class Owner:
                 raise ConnectionError("the server cannot keep a message, and so its owner begins a new queue")
             tag, multiple = received.arguments
             waiting -= {each for each in waiting if each == tag or (multiple and each < tag)}
-        operation.at = self.place.now()
+        operation.at = self.context.now()
 
     def _publish(self, client: Client, queue: Owned, content: Content) -> None:
         queue.contents.append(content)
@@ -196,25 +200,25 @@ class Owner:
             oldest.removed = Operation(incarnation, synced=False)
             client.send("basic.ack", received.arguments[0], False)
             await count_ready(client, queue.name)
-            oldest.removed.at = self.place.now()
+            oldest.removed.at = self.context.now()
 
     async def _purge(self, client: Client, queue: Owned, incarnation: int) -> None:
         operation = Operation(incarnation)
         queue.remove_all(operation)
         await client.call("queue.purge", 0, queue.name, False)
-        operation.at = self.place.now()
+        operation.at = self.context.now()
         self.done.add("purge a queue")
 
     async def _recreate(self, client: Client, queue: Owned, incarnation: int) -> None:
         """Delete the queue, and usually declare one of the same name."""
-        queue.deed = Operation(incarnation)
+        queue.last_change = Operation(incarnation)
         queue.declares = False
-        queue.remove_all(queue.deed)
+        queue.remove_all(queue.last_change)
         await client.call("queue.delete", 0, queue.name, False, False, False)
-        queue.deed.at = self.place.now()
+        queue.last_change.at = self.context.now()
         self.done.add("delete a queue")
         if self.random.random() < 0.7:
-            queue.deed = Operation(incarnation)
+            queue.last_change = Operation(incarnation)
             queue.declares = True
             await self._declare(client, queue)
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from chaos.planted import Bug, Change
-from chaos.rabbit.clients import Pace
+from chaos.rabbit.clients import Workload
 from chaos.rabbit.queues import TOPICS
 from chaos.rabbit.scenes import a_worker_dies, the_broker_crashes
 from chaos.rabbit.simulated import draw_shape, run_shape
@@ -18,7 +18,7 @@ from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.limits import drop_expired
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.ready_messages import FarNumbers, Line
+from minirabbit.queues.ready_messages import PagedOutNumbers, ReadyMessages
 from minirabbit.routing.matchers import FanoutMatcher
 from minirabbit.routing.topic_tree import TopicMatcher
 from minirabbit.store.housekeeping import Housekeeping
@@ -43,9 +43,9 @@ def under(*faults: str, segment_bytes: int = 16_000_000, **fields: Any) -> Scena
     return judge
 
 
-MIXED = Pace(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
-HASTY = Pace(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
-BUSY_OWNERS = under("power_failure", pace=MIXED, rounds=15, publishers=0, owners=4, load_s=(0.1, 0.5))
+MIXED = Workload(think_s=0.05, at_once=5, persistent=0.5, transactions=0.0)
+HASTY = Workload(think_s=0.05, at_once=20, transactions=0.0, rejects=0.4)
+BUSY_OWNERS = under("power_failure", workload=MIXED, rounds=15, publishers=0, owners=4, load_s=(0.1, 0.5))
 
 # fmt: off
 BUGS = [
@@ -68,7 +68,7 @@ BUGS = [
         Change(Confirms.take, "safe.sort()",
                "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
         verdict="is lost", seed=3,
-        needs=under("power_failure", pace=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
+        needs=under("power_failure", workload=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
 
     # What was answered is durable
     Bug("declared-before-fsync", "A durable declaration is answered before its fsync.",
@@ -95,7 +95,7 @@ BUGS = [
 
     # What was confirmed is kept
     Bug("unacked-forgotten", "The unacknowledged deliveries of a closed channel are not requeued.",
-        Change(end_subscriptions, "queue.requeue(returned, lost=True)", "pass"),
+        Change(end_subscriptions, "queue.requeue(returned, channel_closed=True)", "pass"),
         verdict="never done", needs=a_worker_dies, seed=1),
     Bug("shared-body-freed", "A message in several queues is deleted when the first of them has settled it.",
         Change(Segment.settle, "self.drop(queue)", "self.drop(queue)\nself.alive = 0"),
@@ -111,26 +111,26 @@ BUGS = [
         verdict="nor, as a dead letter", needs=under("stop", routes=("fresh",), rounds=1), seed=1),
     Bug("dead-letter-dropped", "With at-least-once, a dead letter is dropped if its target queue is full.",
         Change(VirtualHost.forward_letter, "return obstacle", 'return ""'),
-        verdict="nor, as a dead letter", needs=under(routes=("claims",), pace=HASTY), seed=5),
+        verdict="nor, as a dead letter", needs=under(routes=("claims",), workload=HASTY), seed=5),
     Bug("held-dead-letters-forgotten", "Recovery forgets the dead letters that wait for room in their target queue.",
         Change(HeldLetters.recover, "super().recover(recovered)", "if False: super().recover(recovered)"),
-        verdict="nor, as a dead letter", needs=under("kill", routes=("claims",), pace=HASTY), seed=1),
+        verdict="nor, as a dead letter", needs=under("kill", routes=("claims",), workload=HASTY), seed=1),
     Bug("bindings-forgotten", "Recovery does not restore durable bindings.",
         Change(VirtualHost.restore_binding, "self.routing.bind(", "if False: self.routing.bind("),
         verdict="came back as unroutable", needs=under("kill", routes=("news",)), seed=1),
 
     # Order, and the flag `redelivered`
     Bug("requeued-at-tail", "A requeued message goes to the tail of the queue instead of its old position.",
-        Change(Line.put_back, "heappush(self.returned, entry)", "self.near.append(entry)"),
+        Change(ReadyMessages.put_back, "heappush(self.returned, entry)", "self.resident.append(entry)"),
         verdict="came before it", needs=under(routes=("news",)), seed=1),
     Bug("paged-out-at-tail", "A message that is paged out goes to the tail of the queue.",
-        Change(FarNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
-        verdict="came before it", needs=under(routes=("news",), pace=HASTY), seed=1),
+        Change(PagedOutNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
+        verdict="came before it", needs=under(routes=("news",), workload=HASTY), seed=1),
     Bug("priorities-forgotten", "Recovery gives all messages the lowest priority.",
         Change(Queue.recover, "min(priority, self.max_priority)", "0"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
-        Change(Queue._note_return, "entry.redelivered = True", "pass"),
+        Change(Queue._mark_redelivered, "entry.redelivered = True", "pass"),
         verdict="does not say `redelivered`", needs=under(), seed=1),
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._load_segment, "contents.doubtful_below if contents.clean else contents.end", "0"),

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from chaos.frame import Violated
 from chaos.rabbit.queues import Queue, Route
 
-NO_ACK = "gift"
+NO_ACK = "no-ack"
 """The settlement of a delivery to a consumer with `no-ack`.  The server settles it as soon as it has sent it."""
 
 
@@ -20,7 +20,7 @@ class Message:
     """One message as its publisher knows it.
 
     stream       the name of the publisher's channel; only messages of one channel have an order
-    life         the server's incarnation in which it was published
+    incarnation  that of the server, in which it was published
     answer       the confirm: "ack", "nack" or "rollback"; it is empty until the server has replied
     returned     whether it came back as unroutable
     """
@@ -33,7 +33,7 @@ class Message:
     persistent: bool
     priority: int
     ttl_s: float | None
-    life: int
+    incarnation: int
     sent_at: float
     answer: str = ""
     answered_at: float = 0.0
@@ -46,7 +46,7 @@ class Delivery:
 
     flagged      whether it had the flag `redelivered`
     asked_at     the earliest time at which the server can have sent it; before that, the prefetch limit was reached
-    place        its sequence number among all methods that the connection has received
+    sequence     its sequence number among all methods that the connection has received
     returns      the `x-delivery-count` of a quorum queue
     death        why it was dead-lettered, according to `x-death`; empty if it is no dead letter
     settled      "ack", "reject", "requeue" or NO_ACK; empty while it is not settled
@@ -58,7 +58,7 @@ class Delivery:
     reader: Reader
     at: float
     asked_at: float
-    place: int
+    sequence: int
     flagged: bool
     returns: int
     death: str
@@ -72,7 +72,7 @@ class Reader:
     """The history of one consumer on one connection.  `alone` says whether it is an exclusive consumer."""
 
     queue: Queue
-    life: int
+    incarnation: int
     alone: bool
     prefetch: int
     began_at: float
@@ -96,10 +96,10 @@ class Reader:
             self.released.append(now)
             self.unsure.append(delivery)
 
-    def answered(self, place: int, now: float) -> None:
+    def answered(self, sequence: int, now: float) -> None:
         """Note that the server has answered a request about the queue, so it has received all earlier settlements."""
         for delivery in self.unsure:
-            delivery.certain = place
+            delivery.certain = sequence
             delivery.certain_at = now
         self.unsure.clear()
 

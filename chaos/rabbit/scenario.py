@@ -6,12 +6,12 @@
     operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
     progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
-               (workload.py)
+               (base_run.py)
     checked    nothing that was confirmed is missing                                      checker.py
     empty      the server is ended once more, and comes back with empty queues: no settled message returns
 
 Clients need not disconnect before a fault.  A client notes with each reply how often the server had ended before (its
-`life`).  The outcome of what was in flight counts as unknown.
+`incarnation`).  The outcome of what was in flight counts as unknown.
 
 Source: RabbitMQ documentation, "Reliability Guide".  Next: real.py has real processes,
 simulated.py a simulated host.
@@ -40,15 +40,15 @@ from chaos.frame import (
 )
 from chaos.losses import Anomaly, Losses
 from chaos.rabbit import stories
+from chaos.rabbit.base_run import BaseRun
 from chaos.rabbit.checker import History, Windows
-from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher
+from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Publisher, Workload
 from chaos.rabbit.operators import Operator
 from chaos.rabbit.owners import Owned, Owner, read_all
 from chaos.rabbit.progress import check_blocked, drain_stock, fill_stock
 from chaos.rabbit.queues import ROUTES, count_ready, declare
 from chaos.rabbit.records import Strike
 from chaos.rabbit.wire import Client, Fault
-from chaos.rabbit.workload import Workload
 from chaos.summary import Summary
 from chaos.timeline import Moment
 from chaos.violations import with_story
@@ -90,7 +90,7 @@ class Plan:
     consumers: int = 2  # of each queue that several may share
     routes: tuple[str, ...] = tuple(ROUTES)
     faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS, ALARMS and MIDWAY
-    pace: Pace = field(default_factory=Pace)
+    workload: Workload = field(default_factory=Workload)
     windows: Windows = field(default_factory=Windows)
     load_s: tuple[float, float] = (0.1, 0.6)
     pause_s: tuple[float, float] = (0.1, 1.0)  # how long a pause, a cut or a disk fault lasts
@@ -172,7 +172,7 @@ class Report(frame.Report):
         recording.lost(history.lost)
 
 
-class Run(Workload):
+class Run(BaseRun):
     """One run: the nemesis and the final checks.  The clients get their connections from it."""
 
     def __init__(self, server: Server, plan: Plan, random: Random, note: Note = quiet) -> None:
@@ -181,7 +181,7 @@ class Run(Workload):
         self.note = note
         self.report = Report()
         self.rounds = timeline.rounds_of(plan.rounds)
-        super().__init__(History(plan.windows), plan.pace, plan.routes, random, plan.calm_s)
+        super().__init__(History(plan.windows), plan.workload, plan.routes, random, plan.calm_s)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave that running."""
@@ -342,7 +342,7 @@ class Run(Workload):
     async def _check_progress(self, fault: str) -> None:
         """Raise Violated unless a consumer can drain a queue now."""
         try:
-            async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
+            async with asyncio.timeout(self.plan.workload.answer_s), self._client() as client:
                 await drain_stock(client)
         except LOST as error:
             raise Violated(f"no progress during {fault}: a consumer cannot drain its queue: {error!r}") from None
@@ -356,7 +356,7 @@ class Run(Workload):
         last: object = None
         while self.now() < deadline:
             try:
-                async with asyncio.timeout(self.plan.pace.answer_s), self._client() as client:
+                async with asyncio.timeout(self.plan.workload.answer_s), self._client() as client:
                     return await action(client)
             except LOST as error:
                 last = error
@@ -367,12 +367,12 @@ class Run(Workload):
 
     async def join(self) -> tuple[Client, int]:
         """Return a new connection and the number of times that the server has ended.  Raises one of LOST."""
-        life = self.history.life
+        incarnation = self.history.incarnation
         client = await Client.connected(self.server.connect)
-        if self.history.life != life:
+        if self.history.incarnation != incarnation:
             await client.hang_up()
             raise ConnectionError("the server died during the handshake")
-        return client, life
+        return client, incarnation
 
 
 async def run(server: Server, plan: Plan, random: Random, note: Note = quiet) -> Report:

@@ -77,7 +77,7 @@ class ClusterHost(VirtualHost):
         if home == LOG:
             proxy.local = ReplicatedQueue(self._quorum_host, name, **declared)
             replica.queues[proxy.number] = proxy.local
-            proxy.local.survives = False  # so it does not use the message log; the Raft log keeps its messages
+            proxy.local.survives_restart = False  # so it does not use the message log; the Raft log keeps its messages
         elif home == member.id and member.home.is_reconciled:
             member.home.open(proxy)
         return proxy
@@ -123,7 +123,9 @@ class ReplicatedQueue(QuorumQueue):
     def bytes_without(self, spared: int) -> int:
         if self.host.log_format >= SIZES_FORMAT:
             return super().bytes_without(spared)
-        return self.ready_bytes * (self.ready - spared) // self.ready  # each message counts at the average size
+        return (
+            self.ready_bytes * (self.ready_count - spared) // self.ready_count
+        )  # each message counts at the average size
 
 
 class QuorumHost(VirtualHost):

@@ -73,8 +73,8 @@ class QueueProxy(Queue):
     def reject(self, entry: Any) -> None:
         self.outbox.settle(entry.channel, "reject", entry.number)
 
-    def requeue(self, entries: Iterable[Any], *, lost: bool = False) -> None:
-        outcome = "lost" if lost else "requeue"
+    def requeue(self, entries: Iterable[Any], *, channel_closed: bool = False) -> None:
+        outcome = "lost" if channel_closed else "requeue"
         for entry in entries:
             self.outbox.settle(entry.channel, outcome, entry.number)
 
@@ -93,7 +93,7 @@ class QueueProxy(Queue):
         if self.local is not None:
             self.local.use_policy(definition)
 
-    def expire(self) -> None:
+    def delete_if_unused(self) -> None:
         """Do nothing: only the real queue knows whether it is used."""
 
     def delete(self) -> int:
@@ -107,8 +107,8 @@ class RemoteSubscription(Subscription):
 
     __slots__ = ("_proxy", "_used_credit", "channel_number", "number")
 
-    def __init__(self, channel: Channel, tag: str, asked: BasicConsume, queue: QueueProxy) -> None:
-        super().__init__(channel, tag, no_ack=asked.no_ack, exclusive=asked.exclusive, arguments=asked.arguments)
+    def __init__(self, channel: Channel, tag: str, method: BasicConsume, queue: QueueProxy) -> None:
+        super().__init__(channel, tag, no_ack=method.no_ack, exclusive=method.exclusive, arguments=method.arguments)
         self.queue = self._proxy = queue
         self.channel_number = queue.outbox.number_of(channel)
         self.number = next(queue.outbox.numbers)

@@ -177,13 +177,13 @@ class _Survivor:
         for incarnation in replica.incarnations.values():
             for channel in incarnation.channels.values():
                 for delivery in channel.unacked.values():
-                    delivery.deliveries += 1
+                    delivery.delivery_count += 1
                     self._unacked[delivery.queue.number].append(delivery)
 
     def rows(self, proxy: QueueProxy) -> Iterator[_Row]:
         """Yield the messages of a queue in their order, and then the dead letters that were on their way to it."""
         if (queue := self.member.replica.queues.get(proxy.number)) is not None:
-            ready = [queue.take() for _ in range(queue.ready)]  # in the order that their priorities give them
+            ready = [queue.take() for _ in range(queue.ready_count)]  # in the order that their priorities give them
             yield from self._quorum_entries(chain(self._unacked[queue.number], ready), priority=0)
             if queue.held_letters is not None:
                 yield from self._quorum_entries(queue.held_letters.in_memory(), HELD)
@@ -195,11 +195,11 @@ class _Survivor:
 
     def _quorum_entries(self, entries: Iterable[Entry], priority: int) -> Iterator[_Row]:
         """Yield the entries of a quorum queue.  Those that were delivered have a place, and come first."""
-        for entry in sorted(entries, key=lambda entry: entry.place or inf):
+        for entry in sorted(entries, key=lambda entry: entry.position or inf):
             expires_at_ms = entry.expires_at_ms
             if expires_at_ms:
                 expires_at_ms -= self.member.replica.ahead_ms  # from the log's time to the wall clock's
-            yield _Row(entry.message, expires_at_ms, priority, entry.deliveries)
+            yield _Row(entry.message, expires_at_ms, priority, entry.delivery_count)
 
     def _stored_entries(self, queue: int | None) -> Iterator[_Row]:
         """Yield what the message log holds for the queue with this number."""

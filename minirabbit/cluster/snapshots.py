@@ -31,8 +31,8 @@ from minirabbit.queues import limits
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
-from minirabbit.queues.ready_messages import Line
-from minirabbit.queues.weighted_lines import WeightedLines
+from minirabbit.queues.ready_messages import ReadyMessages
+from minirabbit.queues.weighted_messages import WeightedMessages
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.store.definitions import DEPTH_MAX
@@ -45,14 +45,14 @@ if TYPE_CHECKING:
 
 OF_THE_REPLICA = ("applied", "last_change", "cluster_id", "last_queue")
 OF_THE_QUEUE = (
-    *("used_at", "ready", "ready_bytes", "unacked", "unacked_bytes", "dead_lettered", *OF_A_QUEUE),
+    *("used_at", "ready_count", "ready_bytes", "unacked", "unacked_bytes", "dead_lettered", *OF_A_QUEUE),
     *("_last_position", "may_expire", "expiry_at_ms"),
 )
 OF_A_PROXY = ("name", "number", "home", "durable", "auto_delete")
 OF_A_CONSUMER = ("no_ack", "exclusive", "priority", "prefetch", "credit", "paused", "unacked", "stalled")
-OF_AN_ENTRY = ("message", "expires_at_ms", "deliveries", "place")
+OF_AN_ENTRY = ("message", "expires_at_ms", "delivery_count", "position")
 """The attributes that are stored of each kind of object, in this order."""
-TIMERS = (limits.on_expiry, limits.catch_up, Queue.expire, HeldLetters.forward_soon)
+TIMERS = (limits.on_expiry, limits.catch_up, Queue.delete_if_unused, HeldLetters.forward_soon)
 """What a timer may call.  A snapshot has the position in this list."""
 
 SHARED_BYTES = 1024
@@ -154,7 +154,7 @@ def _member_state(incarnation: Incarnation, entries: list[Entry]) -> tuple[Any, 
         entries += unacked.values()
         deliveries = [(delivery, entry.queue.number, _number_of(entry.consumer)) for delivery, entry in unacked.items()]
         channels.append((number, channel.last_delivery, consumers, deliveries))
-    return incarnation.id, vars(incarnation.settings), incarnation.last_number, incarnation.is_up, channels
+    return incarnation.id, vars(incarnation.settings), incarnation.last_sequence, incarnation.is_up, channels
 
 
 def _number_of(consumer: Any) -> int:
@@ -164,20 +164,20 @@ def _number_of(consumer: Any) -> int:
 
 def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: list[Entry]) -> tuple[Any, ...]:
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
-    line = queue.waiting
+    line = queue.ready
     subscribers = queue.subscribers
     extras: dict[str, Any] = {}  # what only RabbitMQ 4.2 has
     if subscribers.is_yielding:
         extras["is_yielding"] = True
 
     # The messages: the high ones, the returned ones, and all others.
-    if isinstance(line, WeightedLines):
+    if isinstance(line, WeightedMessages):
         extras["high"] = line.turn, line.normal_taken, list(line.comes_after)
-        entries += line.high.near
+        entries += line.high.resident
         line = line.normal
-    assert isinstance(line, Line)
+    assert isinstance(line, ReadyMessages)
     entries += sorted(line.returned)
-    entries += line.near
+    entries += line.resident
 
     # The consumers, and whose turn it is.
     by_age = [consumers[each] for each in subscribers.consumers]
@@ -280,9 +280,9 @@ def _restore_member(
     replica: Replica, node: int, state: Any, consumers: dict[tuple[int, int], ConsumerStandIn], rows: Rows
 ) -> None:
     """Restore what `_member_state` has returned, and add the member's consumers to `consumers`."""
-    incarnation_id, settings, last_number, is_up, channels = state
+    incarnation_id, settings, last_sequence, is_up, channels = state
     incarnation = replica.add_incarnation(node, incarnation_id, settings)
-    incarnation.last_number = last_number
+    incarnation.last_sequence = last_sequence
     incarnation.is_up = is_up
     for channel_number, last_delivery, consumer_states, deliveries in channels:
         channel = incarnation.channel(channel_number)
@@ -309,18 +309,18 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         return [_entry(queue, row) for row in islice(rows, count)]
 
     # The messages: the high ones, the returned ones, and all others.
-    line = cast(Line, queue.waiting)
+    line = cast(ReadyMessages, queue.ready)
     high_count = 0
     if "high" in extras:
         turn, normal_taken, comes_after = extras["high"]
         high_count = len(comes_after)
-        lines = WeightedLines(queue, line, turn)
+        lines = WeightedMessages(queue, line, turn)
         lines.normal_taken = normal_taken
         lines.comes_after = deque(comes_after)
-        lines.high.near += next_entries(high_count)
-        queue.waiting = lines
+        lines.high.resident += next_entries(high_count)
+        queue.ready = lines
     line.returned += next_entries(returned_count)  # a sorted list is a heap
-    line.near += next_entries(queue.ready - high_count - returned_count)
+    line.resident += next_entries(queue.ready_count - high_count - returned_count)
 
     # The consumers, and whose turn it is.
     subscribers = queue.subscribers
@@ -339,10 +339,10 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
 
 
 def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:
-    address, header, body, expires_at_ms, deliveries, place = row
+    address, header, body, expires_at_ms, deliveries, position = row
     entry = Entry(Message(address, header, body, persistent=True), queue, expires_at_ms)
-    entry.deliveries = deliveries
+    entry.delivery_count = deliveries
     entry.redelivered = deliveries > 0
-    entry.place = place
+    entry.position = position
     queue.large_headers.add(entry)
     return entry

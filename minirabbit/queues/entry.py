@@ -13,35 +13,35 @@ if TYPE_CHECKING:
     from minirabbit.queues.consumers import Consumer
     from minirabbit.queues.queue import Queue
 
-ENTRY_OCTETS = 400
+ENTRY_BYTES = 400
 """What a message costs in memory beside its body: three Python objects, a small header and its address."""
 
 
 class Entry:
     """A message that waits in a queue, or that was delivered and is not acknowledged yet.
 
-    message        what was published; a quorum queue replaces it by a copy with `x-delivery-count`
-    queue          the queue that holds it
-    consumer       the consumer that holds it; None while it waits, and for one that Basic.Get took
-    number         its number in the message log, if this queue asked the log to keep it; else 0
-    priority       0 in a queue without priorities
-    place          its position among the messages of its priority, given at the first delivery; 0 before that
-    expires_at_ms  when its time to live ends; 0 if it has none
-    redelivered    whether it may have been delivered before
-    deliveries     how many deliveries failed
-    large_header   the header that counts for the memory alarm (large_headers.py); None if it is small
-    is_paged_out   it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
+    message         what was published; a quorum queue replaces it by a copy with `x-delivery-count`
+    queue           the queue that holds it
+    consumer        the consumer that holds it; None while it waits, and for one that Basic.Get took
+    number          its number in the message log, if this queue asked the log to keep it; else 0
+    priority        0 in a queue without priorities
+    position        its order among the messages of its priority, given at the first delivery; 0 before that
+    expires_at_ms   when its time to live ends; 0 if it has none
+    redelivered     whether it may have been delivered before
+    delivery_count  how many deliveries failed
+    large_header    the header that counts for the memory alarm (large_headers.py); None if it is small
+    is_paged_out    it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
     """
 
     __slots__ = (
         "consumer",
-        "deliveries",
+        "delivery_count",
         "expires_at_ms",
         "is_paged_out",
         "large_header",
         "message",
         "number",
-        "place",
+        "position",
         "priority",
         "queue",
         "redelivered",
@@ -53,13 +53,13 @@ class Entry:
         self.consumer: Consumer | None = None
         self.number = 0
         self.priority = priority
-        self.place = 0
+        self.position = 0
         self.expires_at_ms = expires_at_ms
         self.redelivered = False
-        self.deliveries = 0
+        self.delivery_count = 0
         self.large_header: bytes | None = None
         self.is_paged_out = False
 
     def __lt__(self, other: Entry) -> bool:
         """Whether this message comes before another one of the same priority.  The heap of requeued messages uses this."""
-        return self.place < other.place
+        return self.position < other.position

@@ -99,7 +99,7 @@ class HeldLetters(Queue):
 
         # While the disk refuses writes, forwarded letters would pile up in memory.
         may_go_on = self.store.refusing is None
-        while may_go_on and self.ready > len(failed) and timers.work_left > 0:
+        while may_go_on and self.ready_count > len(failed) and timers.work_left > 0:
             entry = None
             is_done = False
             with isolated("forwarding a held dead letter") if isolate else nullcontext():
@@ -115,38 +115,38 @@ class HeldLetters(Queue):
                 self._pause_ms = RETRY_MIN_MS
             else:
                 # The letter counts against the queue's limits again at once, but returns to the line after the loop.
-                self.ready += 1
+                self.ready_count += 1
                 self.ready_bytes += len(entry.message.body)
                 failed.append(entry)
                 may_go_on = len(failed) < FAILURES_MAX
 
-        if not self.ready:
+        if not self.ready_count:
             self._warned = False
             timers.cancel(self, HeldLetters.forward_soon)
             return
         for entry in failed:
-            self.waiting.put_back(entry)
-        has_untried = may_go_on and self.ready > len(failed)
+            self.ready.put_back(entry)
+        has_untried = may_go_on and self.ready_count > len(failed)
         delay_ms = 0 if has_untried else self._pause_ms
         timers.at(self.host.now_ms + delay_ms, self, HeldLetters.forward_soon)
         self._pause_ms = min(2 * self._pause_ms, RETRY_MAX_MS)
 
     def _try_forward(self, entry: Entry) -> bool:
         """Offer a letter to the targets that do not have it yet.  Return whether it need not be held any longer."""
-        if not entry.place:
+        if not entry.position:
             self._last_position += 1
-            entry.place = self._last_position
-        self.offered = entry.place
-        reached = self._reached.setdefault(entry.place, set())  # it stays there if the next line raises
+            entry.position = self._last_position
+        self.offered = entry.position
+        reached = self._reached.setdefault(entry.position, set())  # it stays there if the next line raises
         obstacle = self.host.forward_letter(self.source, entry.message, reached)
-        del self._reached[entry.place]
+        del self._reached[entry.position]
         if not obstacle:
             return True
 
         keeps = self.source.rules.at_least_once  # a policy may have ended the guarantee
         if keeps:
-            self._reached[entry.place] = reached
-        drops_last_letter = not keeps and not self.ready
+            self._reached[entry.position] = reached
+        drops_last_letter = not keeps and not self.ready_count
         if obstacle != UNDER_WAY and (not self._warned or drops_last_letter):
             self._warned = True
             fate = "wait" if keeps else "are dropped, because its strategy is no longer at-least-once"

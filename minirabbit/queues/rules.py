@@ -32,7 +32,7 @@ class Rules:
     delivery_limit           how often a message of a quorum queue may come back; a negative number sets no limit
     names_delivery_limit     whether an argument or the policy has that number, so that the broker's default does not count
     consumer_timeout         milliseconds that a delivery may stay unacknowledged, instead of the broker's setting
-    limits_messages          whether one of message_ttl, max_length and max_bytes is set
+    has_message_limits       whether one of message_ttl, max_length and max_bytes is set
     """
 
     __slots__ = (
@@ -41,7 +41,7 @@ class Rules:
         "dead_letter_routing_key",
         "delivery_limit",
         "expires",
-        "limits_messages",
+        "has_message_limits",
         "max_bytes",
         "max_length",
         "message_ttl",
@@ -77,7 +77,7 @@ class Rules:
         self.dead_letter_exchange = text("dead-letter-exchange")
         self.dead_letter_routing_key = text("dead-letter-routing-key")
         self.wants_at_least_once = text("dead-letter-strategy") == "at-least-once"
-        self.limits_messages = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
+        self.has_message_limits = (self.message_ttl, self.max_length, self.max_bytes) != (None, None, None)
 
     @property
     def at_least_once(self) -> bool:
@@ -87,11 +87,11 @@ class Rules:
         """
         return self.wants_at_least_once and self.overflow == REJECT and self.dead_letter_exchange is not None
 
-    def exceeded_by(self, messages: int, octets: int) -> bool:
+    def exceeded_by(self, messages: int, size_bytes: int) -> bool:
         """Whether this number of ready messages, or this total size of their bodies, exceeds a limit."""
         if self.max_length is not None and messages > self.max_length:
             return True
-        return self.max_bytes is not None and octets > self.max_bytes
+        return self.max_bytes is not None and size_bytes > self.max_bytes
 
     def expiry_of(self, properties: Properties, now_ms: int) -> int:
         """Return when a new message expires, or 0 for never.  The shorter time to live counts: its own or the queue's."""

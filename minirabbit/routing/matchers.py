@@ -29,8 +29,8 @@ D = TypeVar("D")
 """The type of a destination."""
 
 
-class Asked(Protocol):
-    """The properties of a message that a matcher may ask for.  `wire.properties.Properties` has them."""
+class RoutingProperties(Protocol):
+    """The properties of a message that a matcher may read.  `wire.properties.Properties` has them."""
 
     @property
     def headers(self) -> Mapping[str, object]: ...
@@ -45,10 +45,10 @@ class Asked(Protocol):
 class Matcher(Protocol[Q]):
     """An index of the bindings of one exchange.  It finds the matching bindings without testing each of them.
 
-    by_key   whether `match` depends only on the routing key.  If so, its result can be cached for that key
+    depends_only_on_key   if True, `match` ignores the properties, so its result can be cached for each routing key
     """
 
-    by_key: bool
+    depends_only_on_key: bool
 
     def check(self, binding: Binding[Q]) -> None:
         """Raise PreconditionFailed if this kind of exchange cannot have such a binding."""
@@ -59,7 +59,7 @@ class Matcher(Protocol[Q]):
     def remove(self, binding: Binding[Q]) -> None:
         """Remove a binding that was added."""
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations that take a message with these routing keys, each once."""
 
 
@@ -84,7 +84,7 @@ class Destinations(dict[D, int], Generic[D]):
 class DirectMatcher(Generic[Q]):
     """A binding matches if its key equals the routing key."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         self._destinations_of_key: dict[str, Destinations[Exchange | Q]] = {}
@@ -103,7 +103,7 @@ class DirectMatcher(Generic[Q]):
         if not destinations:
             del self._destinations_of_key[binding.key]
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return the destinations bound with one of the keys: one dict lookup for each key."""
         if len(keys) == 1:
             return self._destinations_of_key.get(keys[0], ())
@@ -116,7 +116,7 @@ class DirectMatcher(Generic[Q]):
 class FanoutMatcher(Generic[Q]):
     """Every binding matches every message."""
 
-    by_key = True
+    depends_only_on_key = True
 
     def __init__(self, exchange: Exchange) -> None:
         self._destinations: Destinations[Exchange | Q] = Destinations()
@@ -132,6 +132,6 @@ class FanoutMatcher(Generic[Q]):
         """Remove a binding, in O(1)."""
         self._destinations.remove(binding.destination)
 
-    def match(self, keys: Sequence[str], properties: Asked) -> Collection[Exchange | Q]:
+    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
         """Return all destinations of the exchange."""
         return self._destinations

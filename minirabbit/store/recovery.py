@@ -39,7 +39,7 @@ from durable.disk import Disk
 from durable.replace_file import rewrite_or_sync
 from minirabbit.store.contents import Contents
 from minirabbit.store.contract import Recovered
-from minirabbit.store.errors import REMEDY, CorruptLog, damaged, missing
+from minirabbit.store.errors import REMEDY, CorruptLog, corrupt, missing
 from minirabbit.store.segment import GUARD, SUFFIX, Segment, Segments, segment_path
 from minirabbit.store.segment_markers import Expected
 from minirabbit.store.segment_scan import Examined
@@ -196,7 +196,7 @@ class Recovery:
             path = segment_path(self._folder, serial)
             last = Examined(path, self._disk.read(path)).last_batch
         if last_durable > last:
-            raise damaged(
+            raise corrupt(
                 examined.path, examined.end, f"batch {last_durable} was on the disk, and the last one found is {last}"
             )
 
@@ -374,7 +374,7 @@ class Recovery:
             # The last batch says that the stop was clean, and that all before it is durable.  So nothing is rewritten.
             # That batch is cut off, or a crash of this run could look like a clean stop.
             with closing(self._disk.open(last.path, "a")) as file:
-                file.truncate(last.last_place)
+                file.truncate(last.last_batch_offset)
                 file.fsync_now()
             last.cut(self._disk.read(last.path))
             self.last_batch = last.before_last

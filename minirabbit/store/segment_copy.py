@@ -38,7 +38,7 @@ from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.segment import Segment, Segments
 
 NUMBERS_AT_ONCE = 10_000
-OCTETS_AT_ONCE = 64 * 1024
+BYTES_AT_ONCE = 64 * 1024
 """The bytes that are copied in one step."""
 
 Deliveries = Mapping[int, Mapping[int, int]]
@@ -110,7 +110,7 @@ class SegmentCopy:
                     self._copy_messages(source.pread(size, position), index, gone)
                     position += size
                     copied += size
-                    if copied >= OCTETS_AT_ONCE:
+                    if copied >= BYTES_AT_ONCE:
                         copied = 0
                         yield
             finally:
@@ -168,7 +168,7 @@ class SegmentCopy:
         batch = Batch(0, HEADER.unpack_from(source))
         if not self._rows:
             self._first = batch.first
-        offset = batch.data_place
+        offset = batch.data_offset
         offsets: dict[int, int] = {}  # message number -> where its data begins in `source`
         copied = set()
         for number, queue, head_size, body_size, expires_at_ms, priority, flags in batch.read_rows(memoryview(source)):
@@ -204,14 +204,14 @@ class SegmentCopy:
                 self.contents.add_kept(queue, priority, array("Q", (number, body_size)))
                 if deliveries := self._deliveries.get(queue, {}).get(number):
                     self.contents.returned.setdefault(queue, array("Q")).extend((number, deliveries))
-        if self._data_bytes >= OCTETS_AT_ONCE:
+        if self._data_bytes >= BYTES_AT_ONCE:
             self._end_batch()
 
     def _end_batch(self) -> None:
         """Write the rows that were collected as one batch."""
         if self._rows:
             if self.size >= self.contents.indexed:
-                self.contents.add_place(self._first, self.size)
+                self.contents.add_to_index(self._first, self.size)
             last = self.group[-1].last_batch  # all batches of the copy have this number
             self._append(
                 encode_batch(last, durable=last, first=self._first, rows=self._rows, notes=[], data=self._data)

@@ -34,18 +34,18 @@ def consumer_state(consumer):
 
 def entry_state(entry):
     message = fields(entry.message, "address header body persistent")
-    names = "expires_at_ms deliveries redelivered place"
+    names = "expires_at_ms delivery_count redelivered position"
     return entry.queue.name, message, fields(entry, names), consumer_state(entry.consumer)
 
 
 def queue_state(queue):
     counts = "published delivered delivered_no_ack redelivered acked got got_no_ack get_empty dead_lettered"
-    names = "name used_at ready ready_bytes unacked unacked_bytes _last_position may_expire expiry_at_ms"
+    names = "name used_at ready_count ready_bytes unacked unacked_bytes _last_position may_expire expiry_at_ms"
     held = queue.held_letters
     return {
         **fields(queue, f"{counts} {names}"),
         "rules": fields(queue.rules, "expires delivery_limit dead_letter_exchange overflow"),
-        "waiting": [*map(entry_state, sorted(queue.waiting.returned)), *map(entry_state, queue.waiting.near)],
+        "ready": [*map(entry_state, sorted(queue.ready.returned)), *map(entry_state, queue.ready.resident)],
         "consumers": [consumer_state(each) for each in (queue.active, *queue.consumers)],
         "turns": [consumer_state(each) for line in queue.subscribers._lines for each in line],
         "held": held and (held._pause_ms, held._reached, queue_state(held)),
@@ -81,7 +81,7 @@ def state(node):
         },
         "owners": {key: list(owner.exclusive_queues) for key, owner in replica.owners.items()},
         "members": {
-            number: (fields(each, "id settings last_number is_up"), {n: channel_state(c) for n, c in each.channels.items()})
+            number: (fields(each, "id settings last_sequence is_up"), {n: channel_state(c) for n, c in each.channels.items()})
             for number, each in replica.incarnations.items()
         },
         "queues": {number: queue_state(queue) for number, queue in replica.queues.items()},
@@ -170,10 +170,14 @@ def test_nothing_is_left_of_an_earlier_snapshot(cluster):
     node = restored(cluster, empty)
     node.broker.users.loopback_only = loopback_only = {"ann"}
     for data in (cluster.a.snapshot(), empty, cluster.a.snapshot(), empty):
-        node.replica.work = node.replica.backlog.size_bytes = 1
+        node.replica.bytes_since_snapshot = node.replica.backlog.size_bytes = 1
         node.member.restore(data)
         assert state(node) == state(restored(cluster, data))
-        assert (node.replica.work, node.replica.backlog.size_bytes, node.broker.users.loopback_only) == (
+        assert (
+            node.replica.bytes_since_snapshot,
+            node.replica.backlog.size_bytes,
+            node.broker.users.loopback_only,
+        ) == (
             0,
             restored(cluster, data).replica.backlog.size_bytes,
             loopback_only,

@@ -4,7 +4,7 @@ import pytest
 
 from minirabbit.errors import NotImplemented_
 from minirabbit.message import Message, address_of
-from minirabbit.queues.consumers import Budget, end_subscriptions
+from minirabbit.queues.consumers import ChannelPrefetch, end_subscriptions
 from minirabbit.queues.queue import Queue
 from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
@@ -62,7 +62,7 @@ def test_minus_one_is_no_limit(host):
     publish(queue, "a")
     for _ in range(30):
         queue.requeue([queue.get(no_ack=False)])
-    assert queue.ready == 1
+    assert queue.ready_count == 1
 
 
 def test_with_a_limit_returned_messages_come_first_in_the_order_of_their_return(host):
@@ -101,14 +101,14 @@ def test_a_consumer_without_a_prefetch_limit_holds_at_most_2000_deliveries(host,
     queue = quorum(host)
     queue.add_consumer(Client(**options))
     publish(queue, *"x" * 2001)
-    assert queue.ready == left
+    assert queue.ready_count == left
 
 
 def test_a_common_limit_of_the_channel_is_refused(host):
     """The error text was recorded from RabbitMQ."""
     text = "NOT_IMPLEMENTED - queue 'jobs' in vhost '/' does not support global qos"
     with pytest.raises(NotImplemented_) as caught:
-        quorum(host).add_consumer(Client(budget=Budget(3)))
+        quorum(host).add_consumer(Client(channel_prefetch=ChannelPrefetch(3)))
     assert caught.value.text == text
 
 
@@ -134,6 +134,6 @@ def test_normal_messages_outside_memory_keep_every_third_turn():
     publish(queue, *"abc")
     while queue.page_out():
         pass
-    assert queue.waiting.count_far() == 3
+    assert queue.ready.count_paged_out() == 3
     publish(queue, *"123456", priority=9)
     assert "".join(drain(queue)) == "12a34b56c"

@@ -14,7 +14,7 @@ from random import Random
 from chaos import timeline
 from chaos.frame import Violated, fork
 from chaos.rabbit.checker import History
-from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Pace, Publisher, Subscription
+from chaos.rabbit.clients import LOST, RECONNECT_S, Consumer, Publisher, Subscription, Workload
 from chaos.rabbit.queues import Queue, count_consumers, count_ready, reachable
 from chaos.rabbit.wire import Client
 from chaos.violations import Severity, with_story
@@ -26,15 +26,17 @@ DRAIN_PREFETCH = 50
 SEARCH_S = 15.0  # after a wrong delivery, a run looks for a lost message for at most so long
 
 
-class Workload:
-    """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.Place`.
+class BaseRun:
+    """The clients of one run.  A subclass adds `join`, and then implements the protocol `clients.RunContext`.
 
     calm_s   the timeout of each step after the last fault
     """
 
-    def __init__(self, history: History, pace: Pace, routes: tuple[str, ...], random: Random, calm_s: float) -> None:
+    def __init__(
+        self, history: History, workload: Workload, routes: tuple[str, ...], random: Random, calm_s: float
+    ) -> None:
         self.history = history
-        self.pace = pace
+        self.workload = workload
         self.routes = routes
         self.calm_s = calm_s
         self.publishing = True
@@ -44,7 +46,7 @@ class Workload:
         self._random = random
 
     async def join(self) -> tuple[Client, int]:
-        """Return a new connection, as `Place.join` describes it."""
+        """Return a new connection, as `RunContext.join` describes it."""
         raise NotImplementedError
 
     @asynccontextmanager
@@ -152,7 +154,7 @@ class Workload:
         async with self._client() as client:
             if queue.quorum and await count_consumers(client, queue.name):
                 return False
-            consumer = Subscription(self, client, self.history.life, queue, prefetch=DRAIN_PREFETCH, last=True)
+            consumer = Subscription(self, client, self.history.incarnation, queue, prefetch=DRAIN_PREFETCH, last=True)
             await consumer.open()
 
             while True:
@@ -177,6 +179,6 @@ async def _stays_empty(consumer: Subscription) -> bool:
         return False
 
     # With at-least-once dead-lettering, another queue may still hold messages for this one.
-    timeout_s = RETRY_S if consumer.queue.late else 0
+    timeout_s = RETRY_S if consumer.queue.at_least_once else 0
     has_received = await consumer.take(timeout_s)
     return not has_received

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.ready_messages import Line
+from minirabbit.queues.ready_messages import ReadyMessages
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
@@ -35,8 +35,8 @@ def _is_normal_turn(turn: int, normal_taken: int, high_comes_after: int) -> bool
     return turn % TURNS == TURNS - 1 and normal_taken < high_comes_after
 
 
-class WeightedLines:
-    """The ready messages of a quorum queue, with the methods of a `Line`.
+class WeightedMessages:
+    """The ready messages of a quorum queue, with the methods of a `ReadyMessages`.
 
     normal        the queue's own line, which also has all returned messages
     turn          counts the messages that leave, modulo TURNS
@@ -46,24 +46,24 @@ class WeightedLines:
 
     __slots__ = ("_queue", "comes_after", "high", "normal", "normal_taken", "turn")
 
-    def __init__(self, queue: Queue, normal: Line, turn: int) -> None:
+    def __init__(self, queue: Queue, normal: ReadyMessages, turn: int) -> None:
         self._queue = queue
         self.normal = normal
-        self.high = Line(queue, HIGH)
+        self.high = ReadyMessages(queue, HIGH)
         self.turn = turn % TURNS
         self.normal_taken = 0
         self.comes_after: deque[int] = deque()
 
-    def _next_line(self) -> Line:
+    def _next_line(self) -> ReadyMessages:
         """Return the line whose first message leaves next."""
-        if self.normal.returned or self.normal.returned_far or not self.comes_after:
+        if self.normal.returned or self.normal.returned_paged_out or not self.comes_after:
             return self.normal
         return self.normal if _is_normal_turn(self.turn, self.normal_taken, self.comes_after[0]) else self.high
 
     def add(self, entry: Entry) -> None:
         """Put a message at the end of its line."""
         if entry.priority == HIGH:
-            self.comes_after.append(self.normal_taken + len(self.normal.near) + self.normal.far.count)
+            self.comes_after.append(self.normal_taken + len(self.normal.resident) + self.normal.paged_out.count)
             self.high.add(entry)
         else:
             self.normal.add(entry)
@@ -88,14 +88,14 @@ class WeightedLines:
     def take(self) -> Entry:
         """Remove the message that leaves next, and return it.  At least one must be waiting."""
         line = self._next_line()
-        if not (line.returned or line.returned_far):
+        if not (line.returned or line.returned_paged_out):
             self.turn = (self.turn + 1) % TURNS
             if line is self.high:
                 self.comes_after.popleft()
             else:
                 self.normal_taken += 1
         if not self.comes_after:
-            self._queue.waiting = self.normal
+            self._queue.ready = self.normal
         return line.take()
 
     def page_out(self) -> Message | None:
@@ -113,7 +113,7 @@ class WeightedLines:
     def first_few(self, count: int) -> list[Entry]:
         """Return the `count` messages that leave next, or all if there are fewer.  They stay in their lines."""
         of_normal_line = self.normal.first_few(count)
-        returned_count = len(self.normal.returned) + len(self.normal.returned_far)
+        returned_count = len(self.normal.returned) + len(self.normal.returned_paged_out)
         entries = of_normal_line[:returned_count]
         normal = deque(of_normal_line[returned_count:])
 
@@ -129,15 +129,15 @@ class WeightedLines:
             turn += 1
         return [*entries, *normal][:count]
 
-    def count_far(self) -> int:
+    def count_paged_out(self) -> int:
         """How many messages wait as numbers."""
-        return self.normal.count_far() + self.high.count_far()
+        return self.normal.count_paged_out() + self.high.count_paged_out()
 
-    def all_lines(self) -> list[Line]:
+    def all_lines(self) -> list[ReadyMessages]:
         """Return the line of each priority."""
         return [self.high, self.normal]
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
-        self._queue.waiting = self.normal
+        self._queue.ready = self.normal
         return self.normal.clear() + self.high.clear()
