@@ -56,7 +56,7 @@ BUGS = [
         Change(Master.flush, "replica.sent = offset", "replica.sent = replica.acknowledged = offset"),
         verdict="by WAIT, but only", needs=under("split"), seed=1),
     Bug("waitaof-before-own-fsync", "WAITAOF counts the master's append-only file before its fsync.",
-        Change(server.waitaof, "persistence.durable_offset >= offset", "persistence.written_offset >= offset"),
+        Change(server.waitaof, "persistence.durable_offset >= offset", "persistence.queued_offset >= offset"),
         verdict="in the master's log by WAITAOF", needs=under("kill", waitaof=True), seed=1),
     Bug("replica-reports-before-fsync", "A replica reports an offset as durable when it is only written.",
         Change(Replica._advance_fsynced, "log.durable_offset", "log.flushed_offset"),

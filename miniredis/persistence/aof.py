@@ -8,7 +8,7 @@ r"""The append-only file (AOF), or log: every change, stored as a command that r
 
 Each byte is first queued, then flushed, then durable.  Three offsets count the bytes through all files of one process:
 
-    written_offset    the end of the log: commands have written this far, if only to a queue    when a command has run
+    queued_offset    the end of the log: commands have written this far, if only to a queue    when a command has run
     flushed_offset    handed to write(): survives the death of the process                      once per turn, before replies
     durable_offset    fsynced: survives a power failure                                         when `appendfsync` says so
 
@@ -111,7 +111,7 @@ class Log:
     ) -> None:
         self.settings = settings
         self.clock = clock
-        self.written_offset = 0  # the end of the log, with the bytes that are still queued
+        self.queued_offset = 0  # the end of the log, with the bytes that are still queued
         self.durable_offset = 0
         self.incomplete = False
         self.delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
@@ -157,7 +157,7 @@ class Log:
         """The number of bytes that are queued but not flushed yet."""
         if not self._buffer:
             return 0
-        end_of_queue = self.written_offset
+        end_of_queue = self.queued_offset
         return end_of_queue - self.flushed_offset
 
     @property
@@ -191,7 +191,7 @@ class Log:
 
         data = b"".join(pieces)
         self._buffer.append(data)
-        self.written_offset += len(data)
+        self.queued_offset += len(data)
 
     # -- bytes out ------------------------------------------------------------------------------------------------
 
@@ -281,7 +281,7 @@ class Log:
         The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
         """
         self.close()
-        end_of_queue = self.written_offset
+        end_of_queue = self.queued_offset
         self._file_offset = end_of_queue  # the offsets skip the dropped bytes
         self._buffer.clear()
         self.incomplete = True

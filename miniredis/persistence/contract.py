@@ -88,7 +88,7 @@ class Persistence(Protocol):
         """Load the append-only file again, for DEBUG LOADAOF."""
 
     @property
-    def written_offset(self) -> int:
+    def queued_offset(self) -> int:
         """The end of the append-only file, including the bytes that are only queued."""
 
     @property
@@ -110,7 +110,7 @@ class ReplicaStorage(Protocol):
     log: Log
 
     @property
-    def written_offset(self) -> int:
+    def queued_offset(self) -> int:
         """The end of the append-only file, including the bytes that are only queued."""
 
     @property
@@ -129,7 +129,7 @@ class NoPersistence:
 
     def __init__(self, now_ms: int) -> None:
         self.state = PersistenceState(last_save_ms=now_ms)
-        self.written_offset = self.durable_offset = 0
+        self.queued_offset = self.durable_offset = 0
         self.log_is_whole = True
 
     def save(self) -> bool:

@@ -67,7 +67,7 @@ class BusyScript:
             client.abort(NOT_LOGGED)
         elif not server.failed:
             server.answering.pop(client, None)
-            client.send_replies(client.take_replies(server.persistence.written_offset))
+            client.send_replies(client.take_replies(server.persistence.queued_offset))
 
     def _hand_over(self) -> None:
         self._handing_over = False

@@ -96,7 +96,7 @@ async def test_the_commands_of_one_turn_of_the_loop_share_one_write():
     told.log.flush(sync=False)
     told.log.flush(sync=False)
     assert (list(map(len, writes)), told.log.buffered) == ([2723], 0)
-    assert told.log.flushed_offset == told.log.written_offset == 2723
+    assert told.log.flushed_offset == told.log.queued_offset == 2723
 
 
 async def test_offsets_follow_each_byte_to_the_disk():
@@ -104,7 +104,7 @@ async def test_offsets_follow_each_byte_to_the_disk():
     told.append((0, b"SET k v"))
     told.log.flush(sync=True)
     told.append((0, b"SET k v"))
-    assert (told.log.written_offset, told.log.flushed_offset, told.log.durable_offset) == (77, 77, 0)
+    assert (told.log.queued_offset, told.log.flushed_offset, told.log.durable_offset) == (77, 77, 0)
     await told.file.release()
     assert (told.durable, told.log.durable_offset) == ([50], 50)
 
@@ -117,7 +117,7 @@ async def test_offsets_count_on_in_the_next_file():
     told.log.open(next_file)
     told.append((0, b"SET k v"))
     assert bytes(next_file.content) == bytes(told.file.content)  # each file begins with its own SELECT
-    assert (told.log.written_offset, told.log.durable_offset) == (100, 50)
+    assert (told.log.queued_offset, told.log.durable_offset) == (100, 50)
     told.log.flush_now()
     assert told.log.durable_offset == 100
 
@@ -126,9 +126,9 @@ async def test_offsets_do_not_count_the_earlier_content_of_a_file():
     file = BrokenFile()
     file.append(b"x" * 1000)
     told = Told(file)
-    assert (told.log.written_offset, told.log.durable_offset) == (0, 0)
+    assert (told.log.queued_offset, told.log.durable_offset) == (0, 0)
     told.append((0, b"SET k v"))
-    assert told.log.written_offset == 50
+    assert told.log.queued_offset == 50
 
 
 # -- everysec --------------------------------------------------------------------------------------------------------
@@ -146,7 +146,7 @@ async def test_every_second_one_fsync_begins_if_there_is_something_new():
             begun.append(tenth)
             await told.file.release()
     assert begun == [0, 10, 20, 33]
-    assert told.log.durable_offset == told.log.written_offset
+    assert told.log.durable_offset == told.log.queued_offset
 
 
 async def test_a_sync_with_nothing_new_does_not_put_off_the_next_fsync():
@@ -197,7 +197,7 @@ async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_n
 
     fresh = BrokenFile()
     told.log.open_incomplete(fresh)
-    assert (told.log.buffered, told.log.written_offset, told.log.flushed_offset) == (0, 77, 77)
+    assert (told.log.buffered, told.log.queued_offset, told.log.flushed_offset) == (0, 77, 77)
     told.log.append([(0, [b"SET", b"k", b"3"])])
     told.log.flush(sync=True)
     await fresh.release()

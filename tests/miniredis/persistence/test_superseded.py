@@ -116,7 +116,7 @@ async def test_after_a_failure_at_any_step_a_start_is_refused_or_has_every_durab
         try:
             for key, folder in (("a", "/b"), ("b", "/a")):
                 server.ask(f"SET {key} 1")
-                offsets[key] = server.persistence.written_offset
+                offsets[key] = server.persistence.queued_offset
                 assert server.ask(f"CONFIG SET dir {folder}") == "OK"
         except Struck:
             is_struck = True

@@ -37,7 +37,7 @@ def test_waitaof_ends_when_the_last_byte_of_the_write_is_durable_on_the_replica(
 @pytest.mark.parametrize("first", ["master", "replica"])
 def test_waitaof_for_both_sides_waits_for_the_slower_one(first):
     harness, replica = after_a_write(appendonly=True)
-    harness.files.written_offset = 50
+    harness.files.queued_offset = 50
     assert harness.ask("WAITAOF 1 1 0") == NOTHING
     answers = []
     for side in sorted(["master", "replica"], key=lambda side: side != first):

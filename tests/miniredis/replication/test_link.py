@@ -510,7 +510,7 @@ def logging_replica():
     harness, offsets = Harness(appendonly=True), []
     assert harness.link() == ["REPLCONF ACK 100 FACK 100"]
     for written in (10, 20):
-        harness.files.written_offset = written
+        harness.files.queued_offset = written
         harness.stream("SET k 1", "REPLCONF GETACK *")
         offsets.append(harness.history.offset)
         assert harness.requests() == [f"REPLCONF ACK {offsets[-1]} FACK 100"]

@@ -175,7 +175,7 @@ async def test_under_always_a_replica_gets_nothing_that_the_master_could_lose(cl
     cluster.world.slow_disk("a", 500)
     (await master.client()).send([(b"SET", b"k", b"1")])
     await eventually(lambda: b"k" in replica.server.engine.databases[0].values)
-    assert master.server.persistence.durable_offset == master.server.persistence.written_offset
+    assert master.server.persistence.durable_offset == master.server.persistence.queued_offset
 
 
 @simulated
