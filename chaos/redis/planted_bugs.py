@@ -19,7 +19,7 @@ from miniredis.persistence.files import FilePersistence
 from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.rdb_streams import write_stream
 from miniredis.persistence.saving import Saver
-from miniredis.persistence.snapshotter import SteppedCopy
+from miniredis.persistence.snapshotter import SteppedSnapshot
 from miniredis.scripting.functions import Functions
 from miniredis.server import Server
 from miniredis.session import Session
@@ -115,7 +115,7 @@ BUGS = [
         Change(Log.open, "self._database = NO_DATABASE", "pass"),
         verdict="only the first|no number of them explains", needs=CRASHES, seed=2),
     Bug("base-without-fsync", "The manifest names a new base file before that file is durable.",
-        Change(SteppedCopy.step, "asyncio.ensure_future(self._file.fsync()).add_done_callback(self._synced)",
+        Change(SteppedSnapshot.step, "asyncio.ensure_future(self._file.fsync()).add_done_callback(self._synced)",
                "self._end(None)"),
         verdict="cannot read .*base.rdb", needs=CRASHES, seed=1),
     Bug("rewrite-drops-new-writes", "A rewrite drops the writes that arrived while it ran.",

@@ -20,7 +20,7 @@ from miniredis.wire.replies import NO_REPLY, OK, Status
 if TYPE_CHECKING:
     from miniredis.session import Session
 
-COPYING = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
+SYNC_FLAGS = ADMIN | NOSCRIPT | NO_ASYNC_LOADING | NO_MULTI
 
 
 @command("SLAVEOF <host port | NO ONE>", ADMIN | NOSCRIPT | STALE | NO_ASYNC_LOADING, group="server")
@@ -53,7 +53,7 @@ def checked_host(word: bytes) -> str:
     return host
 
 
-@command("PSYNC replicationid offset", COPYING, since="2.8.0", group="server", arity=-3)
+@command("PSYNC replicationid offset", SYNC_FLAGS, since="2.8.0", group="server", arity=-3)
 def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) -> Any:
     """Become a replica that gets the stream from byte `offset` on, or else a full resync.  O(N) in the bytes sent."""
     if more and more[0].upper() == b"FAILOVER":
@@ -62,7 +62,7 @@ def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) 
     return _attach(session, replication_id.decode("latin-1").lower(), received, old_sync=False)
 
 
-@command("SYNC", COPYING, group="server")
+@command("SYNC", SYNC_FLAGS, group="server")
 def sync(session: Session) -> Any:
     """Become a replica that gets a full resync and then the stream, but no offsets.  O(N) in all keys."""
     return _attach(session, "?", -1, old_sync=True)  # no history has this id, so the resync is a full one

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.persistence import rdb
 from miniredis.persistence.contract import PersistenceState
-from miniredis.persistence.snapshotter import Copying, Progress, Snapshotter
+from miniredis.persistence.snapshotter import Progress, RunningSnapshot, Snapshotter
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -35,12 +35,12 @@ class Child:
         self.engine = engine
         self.snapshotter = snapshotter
         self.state = state
-        self.copying: Copying | None = None
+        self.snapshot: RunningSnapshot | None = None
         self.path = ""  # the temporary file
 
     @property
     def running(self) -> bool:
-        return self.copying is not None
+        return self.snapshot is not None
 
     def begin(
         self, kind: str, path: str, done: Callable[[str | None], None], parts: Collection[bytes] | None = None
@@ -51,7 +51,7 @@ class Child:
         chunks = partial(snapshot_bytes, engine, base=kind == "aof", parts=parts)
         started_us = engine.clock.monotonic_us()
         try:
-            self.copying = self.snapshotter.begin(path, chunks, done)
+            self.snapshot = self.snapshotter.begin(path, chunks, done)
         except OSError as error:
             logger.error("cannot start a child: %s", error)
             return False
@@ -70,14 +70,14 @@ class Child:
     def ended(self) -> int:
         """Forget the child, and return how many seconds it ran."""
         state = self.state
-        self.copying = None
+        self.snapshot = None
         state.child = None
         return (self.engine.clock.now_ms() - state.child_started_ms) // 1000
 
     def cancel(self, kind: str) -> None:
         """Stop the child and remove its file, if a child of this kind is running."""
-        if self.copying is not None and self.state.child == kind:
-            self.copying.cancel()
+        if self.snapshot is not None and self.state.child == kind:
+            self.snapshot.cancel()
             self.ended()
 
 

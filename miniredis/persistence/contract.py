@@ -14,7 +14,7 @@ from typing import Protocol
 from durable.disk import Disk, File
 from miniredis.persistence.aof import Log
 
-CopyWritten = Callable[[Callable[[], File] | None], None]
+SnapshotWritten = Callable[[Callable[[], File] | None], None]
 """Gets a function that opens the snapshot, which works only during this call.  It gets None after a failure."""
 
 
@@ -69,11 +69,11 @@ class Persistence(Protocol):
     def begin_rewrite(self) -> bool:
         """Start a child that rewrites the append-only file."""
 
-    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+    def begin_snapshot(self, done: SnapshotWritten, parts: Collection[bytes] | None = None) -> bool:
         """Start a child that writes a snapshot for replicas.  `parts` is as in `rdb.snapshot`."""
 
-    def cancel_copy(self) -> None:
-        """Stop the child of `begin_copy`.  Its `done` is not called."""
+    def cancel_snapshot(self) -> None:
+        """Stop the child of `begin_snapshot`.  Its `done` is not called."""
 
     def everything_removed(self) -> None:
         """Cancel a running snapshot after FLUSHALL.  If there are save points, save an empty snapshot."""
@@ -141,10 +141,10 @@ class NoPersistence:
     def begin_rewrite(self) -> bool:
         return False
 
-    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+    def begin_snapshot(self, done: SnapshotWritten, parts: Collection[bytes] | None = None) -> bool:
         return False
 
-    def cancel_copy(self) -> None:
+    def cancel_snapshot(self) -> None:
         pass
 
     def everything_removed(self) -> None:

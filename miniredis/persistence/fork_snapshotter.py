@@ -28,7 +28,7 @@ from typing import NoReturn
 
 from durable.disk import Disk, File
 from durable.real_disk import RealDisk
-from miniredis.persistence.snapshotter import Chunks, Copying, Done, Progress
+from miniredis.persistence.snapshotter import Chunks, Done, Progress, RunningSnapshot
 from serving.system import die_with_parent, highest_descriptor
 
 # The bytes written between two lines of progress, and between two fsyncs.  A single fsync at the end would keep the disk
@@ -37,13 +37,13 @@ REPORT_EVERY = 4 * 1024 * 1024
 
 
 class ForkSnapshotter:
-    """Forks a child for every copy.  Needs the running asyncio loop, in the main thread."""
+    """Forks a child for every snapshot.  Needs the running asyncio loop, in the main thread."""
 
     def __init__(self, disk: Disk | None = None) -> None:
         """Create a snapshotter.  Tests may pass the `disk` that the child writes to."""
         self.disk = disk
 
-    def begin(self, path: str, chunks: Chunks, done: Done) -> Copying:
+    def begin(self, path: str, chunks: Chunks, done: Done) -> RunningSnapshot:
         """Fork a child that writes `chunks` to `path`, and return at once.  Raises OSError.
 
         `chunks` is a function that yields the bytes of the snapshot, and only the child calls it.
@@ -67,7 +67,7 @@ class ForkSnapshotter:
             os.close(write_end)  # only the child keeps this end, so the pipe ends when the child does
 
         os.set_blocking(read_end, False)
-        return ForkedCopy(loop, child, read_end, path, done)
+        return ForkedSnapshot(loop, child, read_end, path, done)
 
     def _run_child(self, parent: int, report: int, path: str, chunks: Chunks) -> NoReturn:
         """Take the five steps at the top of this file.  `report` is the pipe to the parent."""
@@ -78,7 +78,7 @@ class ForkSnapshotter:
             forget_signals()
             close_all_but(report)
             gc.disable()  # a collection would touch, and so copy, every page
-            write_copy(self.disk or RealDisk(), path, chunks, report)
+            write_snapshot(self.disk or RealDisk(), path, chunks, report)
             os._exit(0)
         except BaseException as error:
             with suppress(BaseException):
@@ -103,7 +103,7 @@ def close_all_but(kept: int) -> None:
     os.closerange(kept + 1, highest_descriptor() + 1)
 
 
-def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
+def write_snapshot(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
     """Write and sync the file in the child, and send the progress to the pipe `report`.  Raises OSError."""
     progress = Progress()
     parent = os.getppid()
@@ -130,7 +130,7 @@ def write_copy(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
     os.write(report, b"done %d %d\n" % (progress.keys, progress.bytes))
 
 
-class ForkedCopy:
+class ForkedSnapshot:
     """The parent's side: watches the pipe, and collects the child when it has ended."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, child: int, pipe: int, path: str, done: Done) -> None:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.persistence.aof import Log
 from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
-from miniredis.persistence.contract import CopyWritten
+from miniredis.persistence.contract import SnapshotWritten
 from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.snapshotter import Progress
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 UNFINISHED = "temp-{}.rdb"  # with the id of the process
-UNFINISHED_COPY = "temp-copy-{}.rdb"
+UNFINISHED_RESYNC = "temp-copy-{}.rdb"
 
 
 class Saver:
@@ -126,10 +126,10 @@ class Saver:
         self._put_in_place(path, is_in_log=False)
         self.engine.dirty = 0
 
-    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None) -> bool:
+    def begin_snapshot(self, done: SnapshotWritten, parts: Collection[bytes] | None) -> bool:
         """Start a child that writes a snapshot for replicas.  The file has no name any more while it is sent."""
         folder = self.engine.data_folder.refresh_name()  # by its name, since this child goes on if `dir` changes
-        path = join(folder, temporary_name(self.engine, UNFINISHED_COPY))
+        path = join(folder, temporary_name(self.engine, UNFINISHED_RESYNC))
 
         def ended(error: str | None) -> None:
             self._child.ended()

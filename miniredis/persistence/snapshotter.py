@@ -1,4 +1,4 @@
-"""Snapshotters: how a copy of the keyspace, as it is at this moment, gets into a file while the server goes on.
+"""Snapshotters: how the keyspace, as it is at this moment, gets into a file while the server goes on.
 
 There are two implementations.  `begin` gets a function that yields the bytes.  The file holds the data as it was during
 the call of `begin`, and no later change.
@@ -24,7 +24,7 @@ from durable.disk import Disk, DiskError, File
 
 @dataclass(slots=True)
 class Progress:
-    """How far a copy has come."""
+    """How far a snapshot has come."""
 
     keys: int = 0
     bytes: int = 0
@@ -37,17 +37,17 @@ Done = Callable[[str | None], None]
 """Called once at the end, with the reason when it failed.  Not called after `cancel`."""
 
 
-class Copying(Protocol):
-    """A copy under way."""
+class RunningSnapshot(Protocol):
+    """A snapshot that is being written."""
 
     progress: Progress
 
     def cancel(self) -> None:
-        """Stop the copy, and remove its file."""
+        """Stop the snapshot, and remove its file."""
 
 
 class Snapshotter(Protocol):
-    def begin(self, path: str, chunks: Chunks, done: Done) -> Copying:
+    def begin(self, path: str, chunks: Chunks, done: Done) -> RunningSnapshot:
         """Start writing to `path`.  Raises OSError when it cannot even begin."""
 
 
@@ -60,15 +60,15 @@ class StepSnapshotter:
         self.call_later = call_later
         self.tick = tick
 
-    def begin(self, path: str, chunks: Chunks, done: Done) -> Copying:
-        copying = SteppedCopy(self, path, done)
-        copying.remaining = iter(list(chunks(copying.counted)))
-        self.call_later(self.tick, copying.step)
-        return copying
+    def begin(self, path: str, chunks: Chunks, done: Done) -> RunningSnapshot:
+        snapshot = SteppedSnapshot(self, path, done)
+        snapshot.remaining = iter(list(chunks(snapshot.counted)))
+        self.call_later(self.tick, snapshot.step)
+        return snapshot
 
 
-class SteppedCopy:
-    """One copy of a StepSnapshotter."""
+class SteppedSnapshot:
+    """One snapshot of a StepSnapshotter."""
 
     remaining: Iterator[bytes]
 

@@ -216,7 +216,7 @@ class Master:
             replica.sent = history.offset
             if not replica.old_sync:
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
-        if not engine.persistence.begin_copy(self._snapshot_written, parts):
+        if not engine.persistence.begin_snapshot(self._snapshot_written, parts):
             self._snapshot_written(None)
 
     def _waits_for_more(self, waiting: list[ConnectedReplica]) -> bool:
@@ -292,7 +292,7 @@ class Master:
             replica.snapshot.close()
             replica.snapshot = None
         if replica.state == SAVING and not any(other.state == SAVING for other in self.replicas):
-            self.engine.persistence.cancel_copy()
+            self.engine.persistence.cancel_snapshot()
         if not replica.session.closing:
             replica.session.close(reason)
         self.engine.replication.update_guard()

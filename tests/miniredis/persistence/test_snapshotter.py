@@ -17,7 +17,7 @@ import uvloop
 
 from durable.real_disk import RealDisk
 from miniredis.persistence import fork_snapshotter
-from miniredis.persistence.fork_snapshotter import ForkSnapshotter, write_copy
+from miniredis.persistence.fork_snapshotter import ForkSnapshotter, write_snapshot
 from miniredis.persistence.snapshotter import StepSnapshotter
 from serving.signals import handling_signals
 from tests.durable.broken_disk import BrokenFile
@@ -43,10 +43,10 @@ def run(request):
 async def snapshot(kind, path, chunks, meanwhile=lambda: None, disk=None):
     """Take a snapshot and return (error, keys, bytes).  `meanwhile` runs right after it has begun."""
     ended = asyncio.get_running_loop().create_future()
-    copying = SNAPSHOTTERS[kind](disk).begin(str(path), chunks, ended.set_result)
+    snapshot = SNAPSHOTTERS[kind](disk).begin(str(path), chunks, ended.set_result)
     meanwhile()
     error = await ended
-    return error, copying.progress.keys, copying.progress.bytes
+    return error, snapshot.progress.keys, snapshot.progress.bytes
 
 
 @each_kind
@@ -120,8 +120,8 @@ def test_progress_is_told_while_the_child_writes(run, tmp_path):
 
     async def main():
         ended = asyncio.get_running_loop().create_future()
-        copying = ForkSnapshotter().begin(str(tmp_path / "temp"), chunks, ended.set_result)
-        await eventually(lambda: told.add((copying.progress.keys, copying.progress.bytes)) or ended.done())
+        snapshot = ForkSnapshotter().begin(str(tmp_path / "temp"), chunks, ended.set_result)
+        await eventually(lambda: told.add((snapshot.progress.keys, snapshot.progress.bytes)) or ended.done())
         return await ended
 
     assert run(main()) is None
@@ -144,7 +144,7 @@ def test_the_child_syncs_its_file_at_each_interval_and_at_the_end(monkeypatch, p
     synced_sizes = []
     file = BrokenFile()
     file.fsync_now = lambda: synced_sizes.append(file.size())
-    write_copy(Mock(open=lambda *_: file), "temp", lambda progress: [b"x"] * 9, write_end)
+    write_snapshot(Mock(open=lambda *_: file), "temp", lambda progress: [b"x"] * 9, write_end)
     assert synced_sizes == [4, 8, 9]
     assert os.read(read_end, 100) == b"progress 0 4\nprogress 0 8\ndone 0 9\n"
 
@@ -160,7 +160,7 @@ def test_the_child_leaves_out_a_line_of_progress_if_the_pipe_is_full(monkeypatch
         yield b"data"
         os.read(read_end, 1 << 20)  # the parent reads at last
 
-    write_copy(Mock(open=lambda *_: BrokenFile()), "temp", chunks, write_end)
+    write_snapshot(Mock(open=lambda *_: BrokenFile()), "temp", chunks, write_end)
     assert os.read(read_end, 100) == b"done 0 4\n"
 
 
@@ -198,10 +198,10 @@ def test_a_child_that_exits_without_a_report_is_a_failed_snapshot(run, tmp_path)
 @pytest.mark.smoke
 def test_a_child_that_reports_its_end_and_then_fails_is_a_failed_snapshot(run, tmp_path, monkeypatch):
     def write_and_fail(*arguments):
-        write_copy(*arguments)
+        write_snapshot(*arguments)
         os._exit(3)
 
-    monkeypatch.setattr(fork_snapshotter, "write_copy", write_and_fail)
+    monkeypatch.setattr(fork_snapshotter, "write_snapshot", write_and_fail)
     outcome = run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
     assert outcome[0] == "the child ended with 3"
 
@@ -210,8 +210,8 @@ def test_a_child_that_reports_its_end_and_then_fails_is_a_failed_snapshot(run, t
 def test_the_report_decides_if_somebody_else_has_collected_the_child(run, tmp_path):
     async def main():
         ended = asyncio.get_running_loop().create_future()
-        copying = ForkSnapshotter().begin(str(tmp_path / "temp"), lambda progress: [b"data"], ended.set_result)
-        os.waitpid(copying.child, 0)  # noqa: ASYNC222  it blocks, so that it comes before the loop
+        snapshot = ForkSnapshotter().begin(str(tmp_path / "temp"), lambda progress: [b"data"], ended.set_result)
+        os.waitpid(snapshot.child, 0)  # noqa: ASYNC222  it blocks, so that it comes before the loop
         return await ended
 
     assert run(main()) is None
@@ -305,7 +305,7 @@ def test_the_child_looks_for_its_parent_before_each_chunk(monkeypatch, pipe):
     _, write_end = pipe
     file = BrokenFile()
     with pytest.raises(OSError, match="The server has ended"):
-        write_copy(Mock(open=lambda *_: file), "temp", chunks, write_end)
+        write_snapshot(Mock(open=lambda *_: file), "temp", chunks, write_end)
     assert file.content == b"first"
 
 

@@ -41,16 +41,16 @@ class Files(NoPersistence):
         self.adopted = []  # the durable bytes of each snapshot that has become this server's own
         self.on_durable = []
 
-    def begin_copy(self, done, parts=None):
+    def begin_snapshot(self, done, parts=None):
         if self.can_fork:
             self.state.child, self.done = "copy", done
             self.begun.append(parts)
         return self.can_fork
 
-    def cancel_copy(self):
+    def cancel_snapshot(self):
         self.state.child = None
 
-    def end_copy(self, data=b"snapshot"):
+    def end_snapshot(self, data=b"snapshot"):
         """End the child.  If `data` is None, it has failed."""
         self.state.child = None
         self.done(None if data is None else lambda: Snapshot(data))
@@ -94,7 +94,7 @@ class Harness(Redis):
     def online(self, *introduction, request="PSYNC ? -1"):
         """Connect a replica that takes a full resync and reads all of it."""
         replica = self.arrive(*introduction, request=request)
-        self.files.end_copy()
+        self.files.end_snapshot()
         self.read(replica)
         return replica
 

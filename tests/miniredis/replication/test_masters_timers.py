@@ -16,7 +16,7 @@ def in_state(harness, state):
     harness.files.state.child = "rdb" if state == "waiting" else None
     replica = harness.arrive()
     if state == "sending":
-        harness.files.end_copy()
+        harness.files.end_snapshot()
         harness.timers.timers.clear()  # it takes no byte, so the master's retries would change nothing
     return replica
 
@@ -60,7 +60,7 @@ def test_a_replica_is_not_silent_while_its_snapshot_is_written_or_while_it_takes
     harness = Harness(repl_timeout=5)
     replica = harness.arrive()
     harness.tick(9000)
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     for _ in range(2):  # it takes the length, and then the chunk, each after four seconds
         harness.clock.us += 4_000_000
         harness.replication.tick()

@@ -59,7 +59,7 @@ def test_any_other_replica_gets_a_full_resync_and_the_log_says_why(replication_i
     assert events(caplog) == [
         ("full-copy", f"The server on port 6379 starts a full resync of replica 127.0.0.1:7000, because {reason}")
     ]
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, len(stream))
     assert counts(harness) == {"full": 2, "partial": 0, "refused": int(replication_id != "?")}
 
@@ -75,7 +75,7 @@ def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_me
     replica = harness.arrive()
     harness.ask("SET while saving")
     harness.master.flush()
-    harness.files.end_copy(snapshot)
+    harness.files.end_snapshot(snapshot)
     file = replica.snapshot
     harness.ask("SET while sending")
     received = harness.read(replica)
@@ -87,7 +87,7 @@ def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_me
 def test_the_next_chunk_waits_until_the_replica_has_taken_the_one_before():
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy(bytes(2 * CHUNK + 7))
+    harness.files.end_snapshot(bytes(2 * CHUNK + 7))
     harness.said(replica.session)
     sizes = []
     for _ in range(4):
@@ -101,11 +101,11 @@ def test_a_replica_that_comes_during_a_snapshot_gets_the_next_one_with_its_own_o
     first = harness.arrive()
     harness.ask("SET k 1")
     late = harness.arrive()
-    harness.files.end_copy(b"first")
+    harness.files.end_snapshot(b"first")
     assert harness.read(late) == b""
     harness.tick()
     harness.ask("SET k 2")
-    harness.files.end_copy(b"second")
+    harness.files.end_snapshot(b"second")
     one, two = commands("SELECT 0", "SET k 1"), commands("SELECT 0", "SET k 2")
     assert harness.read(late) == full_resync(harness, len(one), b"second") + two
     assert harness.read(first) == full_resync(harness, 0, b"first") + one + two
@@ -118,7 +118,7 @@ def test_a_change_that_is_still_pending_belongs_to_the_snapshot_and_not_to_the_s
     harness.files.state.child = None
     harness.engine.propagate(0, (b"DEL", b"expired"))
     harness.tick()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, len(commands("SELECT 0", "DEL expired")))
 
 
@@ -141,7 +141,7 @@ def test_only_replicas_that_want_the_same_parts_share_a_snapshot():
     harness.files.state.child = None
     harness.tick()
     assert [replica.state for replica in replicas] == ["saving", "waiting", "saving"]
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     harness.tick()
     assert harness.files.begun == [{b"functions"}, None]
 
@@ -182,7 +182,7 @@ def test_a_client_that_wants_only_the_snapshot_is_dropped_after_it():
     harness = Harness()
     replica = harness.arrive("rdb-only 1")
     harness.ask("SET k 1")
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, 0)
     assert (replica.session.closing, harness.master.replicas) == ("it wanted only the snapshot", [])
 
@@ -196,7 +196,7 @@ def test_a_master_that_cannot_start_a_child_drops_the_replica():
 def test_a_failed_snapshot_ends_only_the_replicas_that_it_was_for():
     harness = Harness()
     online, saving, waiting = harness.online(), harness.arrive(), harness.arrive()
-    harness.files.end_copy(None)
+    harness.files.end_snapshot(None)
     harness.advance(0)
     assert (harness.master.replicas, saving.state) == ([online, waiting], "saving")
 
@@ -207,7 +207,7 @@ def test_a_snapshot_that_cannot_be_read_ends_its_replica():
 
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     file, replica.snapshot.pread = replica.snapshot, fail
     harness.read(replica)
     assert (replica.session.closing, file.is_open) == ("its snapshot cannot be read: Input/output error", False)
@@ -216,7 +216,7 @@ def test_a_snapshot_that_cannot_be_read_ends_its_replica():
 def test_a_replica_that_leaves_during_its_snapshot_gets_no_more_and_is_told_of_once(caplog):
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     file = replica.snapshot
     harness.said(replica.session)
     caplog.set_level("INFO")
