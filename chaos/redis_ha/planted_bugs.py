@@ -77,7 +77,7 @@ BUGS = [
         Change(Shutdown.delay, "seconds > 0", "False"),
         verdict="lost in a graceful shutdown", needs=_in_episode("the master restarts", 2), seed=1),
     Bug("empty-master-is-copied", "A replica copies a master that has restarted without its data, as in Redis.",
-        Change(Replica._full_resync, "self._master_has_lost_data(copy.origin)", "False"),
+        Change(Replica._full_resync, "self._master_has_lost_data(resync.origin)", "False"),
         verdict="lost in an empty restart", needs=_in_episode("the master restarts empty", 2), seed=1),
     # Sentinel
     Bug("votes-twice", "A sentinel votes again in the same epoch.",

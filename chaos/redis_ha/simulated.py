@@ -44,7 +44,7 @@ SHORT_PERIODS = Periods(info_period=2000, publish_period=1000, tilt_period=4000,
 
 @dataclass(frozen=True)
 class Shape:
-    """The nodes of one run.  Unless it is `tuned`, the settings from `down_after_s` to `copy_delay_s` are the defaults."""
+    """The nodes of one run.  Unless it is `tuned`, the settings from `down_after_s` to `diskless_delay_s` are the defaults."""
 
     plan: Plan
     servers: int = 3
@@ -55,7 +55,7 @@ class Shape:
     down_after_s: int = 1
     persistence: str = "everysec"
     backlog_bytes: int = 1_000_000
-    copy_delay_s: int = 0
+    diskless_delay_s: int = 0
     clocks: str = "right"
     episode: str = "none"
     fast_paths: bool = True
@@ -97,7 +97,7 @@ def _draw_nodes_and_faults(world: World) -> Shape:
         down_after_s=down_after_s,
         persistence=world.draw("persistence", list(PERSISTENCE)),
         backlog_bytes=world.draw("backlog", (300, 3000, 1_000_000)),
-        copy_delay_s=world.draw("copy delay", (0, 0, 1)),
+        diskless_delay_s=world.draw("copy delay", (0, 0, 1)),
     )
 
 
@@ -134,7 +134,7 @@ class SimulatedHarness(Harness):
         shape = self.shape
         if not shape.tuned:
             return []
-        copies = f"repl-backlog-size {shape.backlog_bytes}", f"repl-diskless-sync-delay {shape.copy_delay_s}"
+        copies = f"repl-backlog-size {shape.backlog_bytes}", f"repl-diskless-sync-delay {shape.diskless_delay_s}"
         return ["hz 4", "repl-timeout 4", "repl-ping-replica-period 1", *copies, *PERSISTENCE[shape.persistence]]
 
     def _sentinel_lines(self) -> list[str]:

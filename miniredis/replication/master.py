@@ -171,7 +171,7 @@ class Master:
             # This replica has our data, but perhaps not our origin.  It must not refuse a later full resync for that.
             replication = self.engine.replication
             replication.origin = Origin(replication.origin.id, began_empty=False)
-            stats.partial_copies += 1
+            stats.partial_resyncs += 1
             lacking = history.offset - offset
             self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
             reply = f"+CONTINUE {history.id}" if b"psync2" in replica.capabilities else "+CONTINUE"
@@ -181,9 +181,9 @@ class Master:
             return
 
         # Any other replica needs a full resync.
-        stats.full_copies += 1
+        stats.full_resyncs += 1
         if replication_id != "?":
-            stats.partial_copies_refused += 1
+            stats.partial_resyncs_refused += 1
         if replication_id == "?":
             reason = "it is new or has restarted"
         elif replication_id == history.id and offset < history.start:

@@ -105,7 +105,7 @@ def test_a_full_resync_replaces_the_data_and_the_history_and_ends_the_replicas_b
         0: {b"x", b"y"},
         3: {b"z"},
     }
-    assert (below.session.closing, harness.replica.copy) == ("its data is outdated by a full resync", None)
+    assert (below.session.closing, harness.replica.resync) == ("its data is outdated by a full resync", None)
     assert events(caplog)[:2] == [
         ("copied", "The replica on port 6379 has loaded its copy from a:6379 (keys: 2)"),
         (
@@ -137,7 +137,7 @@ def test_a_large_snapshot_is_synced_each_time_it_crosses_the_limit(keeps_data):
     durable = []
     for size in (SYNC_EVERY - 1, 1, 1):
         harness.replica.receive(bytes(size))
-        durable.append(harness.replica.copy._file.durable_size())
+        durable.append(harness.replica.resync._file.durable_size())
     assert durable == ([0, SYNC_EVERY, SYNC_EVERY] if keeps_data else [0, 0, 0])
 
 
@@ -159,7 +159,7 @@ def test_the_file_of_an_abandoned_copy_is_closed():
     harness = Harness()
     harness.shake_hands()
     harness.replica.receive(FULL)
-    file = harness.replica.copy._file
+    file = harness.replica.resync._file
     harness.replica.lose("reset")
     with pytest.raises(OSError, match="Bad file descriptor"):
         file.pread(1, 0)
@@ -179,7 +179,11 @@ def loading():
 
 def test_clients_read_the_old_data_until_the_last_slice_is_loaded():
     harness = loading()
-    assert (harness.ask("GET k"), harness.replica.copy.loading, harness.replica.session.blocked) == ("old", True, True)
+    assert (harness.ask("GET k"), harness.replica.resync.loading, harness.replica.session.blocked) == (
+        "old",
+        True,
+        True,
+    )
     harness.advance(0)
     assert harness.ask("GET k") == "newer"
 

@@ -24,7 +24,7 @@ def with_history():
 
 def counts(harness):
     stats = harness.engine.stats
-    return {"full": stats.full_copies, "partial": stats.partial_copies, "refused": stats.partial_copies_refused}
+    return {"full": stats.full_resyncs, "partial": stats.partial_resyncs, "refused": stats.partial_resyncs_refused}
 
 
 @pytest.mark.parametrize("missed", [0, 1, BACKLOG - 1, BACKLOG])

@@ -148,7 +148,7 @@ async def test_a_promotion_during_a_full_resync_keeps_the_old_data(cluster):
     await master("DEBUG POPULATE 3000")
     await node("SET old 1", f"REPLICAOF a {PORT}")
     cluster.network.slow("a", "b", 1)
-    await eventually(lambda: node.replication.replica.copy is not None)
+    await eventually(lambda: node.replication.replica.resync is not None)
     assert await node("REPLICAOF NO ONE", "DBSIZE") == 1
     await asyncio.sleep(5)
     assert (await node("DBSIZE"), node.disk.listdir(".")) == (1, ["redis.conf"])
