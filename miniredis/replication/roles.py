@@ -147,7 +147,7 @@ class Replication:
         """
         engine = self.engine
         history = self.history
-        if not history.active or engine.pending or engine.obeying:
+        if not history.active or engine.pending or engine.from_master:
             return None
         return Position(history.id, history.offset, max(history.database, 0))
 

@@ -102,7 +102,8 @@ def test_only_a_master_takes_a_new_id_when_it_starts_from_a_snapshot(role):
 
 
 @pytest.mark.parametrize(
-    ("owner", "name", "value"), [("history", "active", False), ("engine", "pending", [()]), ("engine", "obeying", True)]
+    ("owner", "name", "value"),
+    [("history", "active", False), ("engine", "pending", [()]), ("engine", "from_master", True)],
 )
 def test_a_snapshot_has_no_position_without_a_history_or_in_the_middle_of_a_unit(owner, name, value):
     harness = Harness()
