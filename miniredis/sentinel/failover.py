@@ -65,7 +65,7 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     if rules.is_elected(votes, voters, group.settings.quorum) or failover.forced:
         sentinel.publish_about("+elected-leader", group, group.master)
         how = "by SENTINEL FAILOVER" if failover.forced else f"with {votes} of {voters} votes"
-        sentinel.tell("elected", f"leads the failover of epoch {failover.epoch}, {how}")
+        sentinel.log_event("elected", f"leads the failover of epoch {failover.epoch}, {how}")
         _enter_step(sentinel, group, failover, "select_slave", group.master)
     elif sentinel.now - failover.step_since > timeout:
         _give_up(sentinel, group, "not-elected", f"it has only {votes} of {voters} votes")
@@ -150,7 +150,9 @@ def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) ->
     assert chosen is not None
     if chosen.role == MASTER and chosen.info_at >= failover.step_since:
         sentinel.publish_about("+promoted-slave", group, chosen)
-        sentinel.tell("promoted", f"has promoted {chosen.address} to master of {group.name}, at offset {chosen.offset}")
+        sentinel.log_event(
+            "promoted", f"has promoted {chosen.address} to master of {group.name}, at offset {chosen.offset}"
+        )
         _enter_step(sentinel, group, failover, "reconf_slaves", group.master)
         switch_master(sentinel, group, chosen.address, failover.epoch)
     elif sentinel.now - failover.step_since > group.settings.failover_timeout:
@@ -162,7 +164,7 @@ def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) ->
 def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) -> None:
     """Tell the other replicas to follow the new master, a few at a time, and then end the failover.
 
-    A replica is first *untold*.  Once it was sent REPLICAOF, it is in `told_at`, and is *syncing* until it is in `done`.
+    A replica is first *untold*.  Once it was sent REPLICAOF, it is in `reconf_sent_at`, and is *syncing* until it is in `done`.
     """
     _forget_lost_requests(sentinel, group, failover)
     syncing_count = _note_progress(sentinel, group, failover)
@@ -174,7 +176,7 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
         if not _is_the_master(group, replica)
         and not replica.is_down
         and not holdings.refuses_master(group, replica)
-        and replica not in failover.told_at
+        and replica not in failover.reconf_sent_at
     ]
 
     # A replica may serve nothing while it loads its master's snapshot, so they take turns until the timeout.
@@ -192,16 +194,16 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
 
 def _forget_lost_requests(sentinel: Sentinel, group: Group, failover: Failover) -> None:
     """Count a syncing replica as untold again if it has restarted or was loading, so that it gets another REPLICAOF."""
-    syncing = [each for each in failover.told_at if each not in failover.done]
+    syncing = [each for each in failover.reconf_sent_at if each not in failover.done]
     for replica in syncing:
         if not replica.commands.is_open or _must_resend_replicaof(sentinel, group, replica):
-            del failover.told_at[replica]
+            del failover.reconf_sent_at[replica]
 
 
 def _note_progress(sentinel: Sentinel, group: Group, failover: Failover) -> int:
     """Mark the replicas that are linked to the new master as done, and return how many are still syncing."""
     syncing_count = 0
-    for replica, sent_at in failover.told_at.items():
+    for replica, sent_at in failover.reconf_sent_at.items():
         if replica in failover.done or replica.is_down:
             continue
         follows = group.has_master_at(replica.follows)
@@ -223,7 +225,7 @@ def _tell_next_replicas(
     reachable = [replica for replica in untold if replica.is_reachable]
     reachable.sort(key=lambda replica: replica.unconfirmed_since or NEVER)  # second attempts come after first ones
     for replica in reachable[:room]:
-        failover.told_at[replica] = sentinel.now
+        failover.reconf_sent_at[replica] = sentinel.now
         _make_replica(sentinel, group, replica, "+slave-reconf-sent")
 
 
@@ -245,7 +247,7 @@ def _enter_step(sentinel: Sentinel, group: Group, failover: Failover, step: str,
 def _give_up(sentinel: Sentinel, group: Group, event: str, reason: str) -> None:
     group.failover = None
     sentinel.publish_about(f"-failover-abort-{event}", group, group.master)
-    sentinel.tell("gave-up", f"gives up its failover: {reason}")
+    sentinel.log_event("gave-up", f"gives up its failover: {reason}")
 
 
 def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int) -> None:
@@ -323,11 +325,11 @@ def _make_replica(sentinel: Sentinel, group: Group, replica: Instance, event: st
     _set_master(sentinel, group, replica, master.host, str(master.port))
     sentinel.publish_about(event, group, replica)
     if replica.role == MASTER:
-        sentinel.tell(
+        sentinel.log_event(
             "demoted", f"demotes {replica.address} to a replica of {master}; writes that only it has are lost"
         )
     else:
-        sentinel.tell("reconfigured", f"tells the replica {replica.address} to follow {master}")
+        sentinel.log_event("reconfigured", f"tells the replica {replica.address} to follow {master}")
 
 
 def _set_master(sentinel: Sentinel, group: Group, server: Instance, host: str, port: str) -> None:

@@ -134,7 +134,9 @@ class Failover:
     step_since: int
     forced: bool  # by SENTINEL FAILOVER, without an election
     chosen: Instance | None = None
-    told_at: dict[Instance, int] = field(default_factory=dict)  # the replicas that were told to follow the new master
+    reconf_sent_at: dict[Instance, int] = field(
+        default_factory=dict
+    )  # the replicas that were told to follow the new master
     done: set[Instance] = field(default_factory=set)
 
 

@@ -146,11 +146,11 @@ class Sentinel:
             self.publish("+tilt", "#tilt mode entered")
             pause_s = (now - before) / 1000
             tilt_s = self.periods.tilt_period / 1000
-            self.tell("tilt", f"stood still for {pause_s:.1f} s, and takes no decision for {tilt_s:g} s (TILT)")
+            self.log_event("tilt", f"stood still for {pause_s:.1f} s, and takes no decision for {tilt_s:g} s (TILT)")
         elif self.tilt_since is not None and now - self.tilt_since >= self.periods.tilt_period:
             self.tilt_since = None
             self.publish("-tilt", "#tilt mode exited")
-            self.tell("tilt-ended", "takes decisions again")
+            self.log_event("tilt-ended", "takes decisions again")
 
     def save(self) -> bool:
         """Make the state durable, and return whether that has worked."""
@@ -235,6 +235,6 @@ class Sentinel:
             message = f"{instance.name} {instance.address.host} {instance.address.port} @ {message}"
         self.publish(channel, f"{instance.kind} {message}{more}")
 
-    def tell(self, event: str, predicate: str) -> None:
+    def log_event(self, event: str, predicate: str) -> None:
         """Log a sentence whose subject is this sentinel."""
         logger.info("Sentinel %d %s", self.settings.port, predicate, extra={"event": event}, stacklevel=2)

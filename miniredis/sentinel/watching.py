@@ -134,11 +134,13 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
     if reason and not instance.is_down:
         instance.down_since = now
         sentinel.publish_about("+sdown", group, instance)
-        sentinel.tell("suspected", f"suspects that the {NOUNS[instance.kind]} {instance.address} is down: {reason}")
+        sentinel.log_event(
+            "suspected", f"suspects that the {NOUNS[instance.kind]} {instance.address} is down: {reason}"
+        )
     elif not reason and instance.is_down:
         instance.down_since = None
         sentinel.publish_about("-sdown", group, instance)
-        sentinel.tell("returned", f"hears from the {NOUNS[instance.kind]} {instance.address} again")
+        sentinel.log_event("returned", f"hears from the {NOUNS[instance.kind]} {instance.address} again")
 
 
 def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> str:
@@ -327,5 +329,7 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
             master = group.known_as(master)
         if master != group.master.address:
             sentinel.publish_about("+config-update-from", group, sender)
-            sentinel.tell("switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}")
+            sentinel.log_event(
+                "switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}"
+            )
         failover.switch_master(sentinel, group, master, int(config_epoch))
