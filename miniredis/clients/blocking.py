@@ -108,7 +108,7 @@ def _in_order(line: dict[Session, None]) -> Iterator[Session]:
     yield from [session for session in line if session not in first]
 
 
-class Waiting:
+class BlockedClients:
     """The blocked sessions of all databases.  The line at each key is in `Database.blocked`."""
 
     def __init__(self, engine: Engine) -> None:

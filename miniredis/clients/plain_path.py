@@ -93,7 +93,7 @@ def _perform(session: Session, command: Command, request: Request) -> None:
     if isinstance(reply, Wait):
         session.reply(NO_REPLY)  # sends no reply, but a monitor gets the lines about its own commands
         engine.end_unit()
-        engine.waiting.block(session, command, request, reply)
+        engine.blocked_clients.block(session, command, request, reply)
     else:
         session.reply(reply)  # first, because the blocked clients that this command wakes are served later
         engine.end_unit()

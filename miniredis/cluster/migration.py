@@ -185,7 +185,7 @@ class Migration:
         self.keys.clear()
         engine.guards.discard("migrating")
         engine.pause.release()  # first, or a pipeline of MIGRATEs could hold the other clients forever
-        engine.waiting.fulfil(flight.session, flight.wait)
+        engine.blocked_clients.fulfil(flight.session, flight.wait)
         engine.end_unit()
 
 

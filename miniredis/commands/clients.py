@@ -259,12 +259,12 @@ def client_unblock(session: Session, number: bytes, *reason: bytes) -> int:
         with_error = word == b"ERROR"
     engine = session.engine
     target = engine.sessions.get(integer(number))
-    if target is None or target not in engine.waiting.sessions:
+    if target is None or target not in engine.blocked_clients.sessions:
         return 0
     if with_error:
-        engine.waiting.interrupt(target, RedisError("UNBLOCKED client unblocked via CLIENT UNBLOCK"))
+        engine.blocked_clients.interrupt(target, RedisError("UNBLOCKED client unblocked via CLIENT UNBLOCK"))
     else:
-        engine.waiting.time_out(target)
+        engine.blocked_clients.time_out(target)
     return 1
 
 

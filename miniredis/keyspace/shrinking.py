@@ -24,7 +24,7 @@ def shrink_tables(engine: Engine, tick: int) -> None:
     for shard in shards:
         for table in (shard.values, shard.expires, shard.touched, shard.weights):
             shrink(table)
-    for table in (database.watchers, database.blocked, engine.waiting.needed_keys):
+    for table in (database.watchers, database.blocked, engine.blocked_clients.needed_keys):
         shrink(table)
     # An OrderedDict takes ten times as long to rebuild, so it waits until it is ten times as empty.
     for table in (engine.tracking.readers, engine.replication.own_keys):

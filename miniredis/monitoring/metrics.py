@@ -46,7 +46,7 @@ def metrics_of(server: Server) -> list[Metric]:
         Metric("lazyfree_pending_objects", "gauge", "Values and flushed keys that wait to be freed.",
                lambda: engine.lazy_free.pending_objects),
         Metric("blocked_clients", "gauge", "Clients that wait in a command.",
-               lambda: len(engine.waiting.sessions)),
+               lambda: len(engine.blocked_clients.sessions)),
         Metric("net_input_bytes", "counter", "Bytes received.", lambda: stats.input_bytes),
         Metric("net_output_bytes", "counter", "Bytes sent.", lambda: stats.output_bytes),
         Metric("changes_since_save", "gauge", "Changes no snapshot holds yet.", lambda: engine.dirty),

@@ -358,7 +358,7 @@ class Master:
 
     def end_waits(self) -> None:
         """Reply to the waiting clients that have their acknowledgements, and forget those that wait no longer."""
-        waiting = self.engine.waiting
+        waiting = self.engine.blocked_clients
         for session, (wait, is_over) in list(self._waits.items()):
             if session not in waiting.sessions or is_over():
                 del self._waits[session]

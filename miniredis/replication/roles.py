@@ -79,8 +79,8 @@ class Replication:
             kind = "master-changed"
         logger.info(text, own_port, host, port, extra={"event": kind})
         self._take_role(Replica(engine, host, port))
-        for session in list(engine.waiting.sessions):
-            engine.waiting.interrupt(session, RedisError(UNBLOCKED))
+        for session in list(engine.blocked_clients.sessions):
+            engine.blocked_clients.interrupt(session, RedisError(UNBLOCKED))
             session.close("the server has become a replica")
         engine.call_later(0, self.tick)
 

@@ -94,10 +94,10 @@ class Shutdown:
         logger.warning("The shutdown is aborted, and the server goes on")
         self._stop_waiting()
         self.engine.pause.set_for_shutdown(False)
-        waiting = self.engine.waiting
-        for session, blocked in list(waiting.sessions.items()):
+        blocked_clients = self.engine.blocked_clients
+        for session, blocked in list(blocked_clients.sessions.items()):
             if blocked.command.name == "shutdown":
-                waiting.time_out(session)
+                blocked_clients.time_out(session)
         return True
 
     def _stop_waiting(self) -> None:

@@ -31,7 +31,7 @@ def outcome(pieces, fast_paths, **settings):
             session.run(reader.receive(piece))
         redis.advance(2)
         while session.blocked:
-            engine.waiting.time_out(session)
+            engine.blocked_clients.time_out(session)
             redis.turn()
         replies.append((redis.said(session), session.last_command, reader.buffered))
         if engine.eviction.limit:

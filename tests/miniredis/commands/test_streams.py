@@ -85,7 +85,7 @@ def test_a_consumer_is_told_when_its_group_goes_away_and_a_plain_reader_waits_on
     redis.advance(2)
     redis.ask("EXISTS s")
     assert (redis.heard(consumer), redis.heard(reader)) == (WRONG_TYPE if line == "SET s v" else NO_GROUP, NOTHING)
-    assert not redis.engine.waiting.needed_keys
+    assert not redis.engine.blocked_clients.needed_keys
 
 
 def test_a_write_is_logged_after_a_read_that_delivered_nothing_in_the_same_pipeline(redis):

@@ -54,7 +54,7 @@ async def test_the_transaction_of_sentinel_changes_the_role_for_good(cluster):
     master, node = await cluster.node("a"), await cluster.node("b")
     blocked = await node.client()
     blocked.send([as_bytes(["BLPOP", "list", 0])])
-    await eventually(lambda: node.server.engine.waiting.sessions)
+    await eventually(lambda: node.server.engine.blocked_clients.sessions)
     assert await node("MULTI", f"SLAVEOF a {PORT}", "CONFIG REWRITE", "EXEC") == [b"OK", b"OK"]
     assert (await blocked.receive()).code == "UNBLOCKED"
     cluster.world.power_loss("b")
