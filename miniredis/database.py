@@ -7,8 +7,8 @@ Every command reaches its data through here, so four duties are met in one place
     watching    a change marks the transactions that WATCH the key, and reaches the clients that have cached it
     notifying   a change counts as dirty, goes to keyspace subscribers, and wakes the clients that wait for the key
 
-Only look-ups for reading count as hits and misses.  A key's *stamp* says when or how often it was used, and its *weight* is
-its estimated size in bytes.  Flags of the engine, such as `touching` and `weighing`, say which duties are on (modes.py).
+Only look-ups for reading count as hits and misses.  A key's *stamp* says when or how often it was used.
+Flags of the engine, such as `touching` and `tracks_memory`, say which duties are on (modes.py).
 
 A large database keeps its dicts in shards (keyspace/shards.py).  So most methods first choose the shard of their key, by
 the first byte of its hash.  A small database is its own only shard.
@@ -38,7 +38,7 @@ Value = Any
 Kind = TypeVar("Kind")
 
 RESERVED_AT_ONCE = 5_000  # keys for which buckets are made in one step
-DATA = ("values", "expires", "touched", "weights", "shards", "keys", "expiring", "expiring_hashes", "expiry_cursor")
+DATA = ("values", "expires", "touched", "sizes", "shards", "keys", "expiring", "expiring_hashes", "expiry_cursor")
 """The attributes of a database that SWAPDB exchanges."""
 
 
@@ -55,10 +55,10 @@ class Database:
         "index",
         "keys",
         "shards",
+        "sizes",
         "touched",
         "values",
         "watchers",
-        "weights",
     )
 
     def __init__(self, engine: Engine, index: int) -> None:
@@ -67,7 +67,7 @@ class Database:
         self.values: MutableMapping[bytes, Value] = {}
         self.expires: MutableMapping[bytes, int] = {}  # ms since 1970, for keys that have a time to live
         self.touched: MutableMapping[bytes, int] = {}  # LRU: seconds of last use; LFU: see keyspace/rules.py
-        self.weights: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
+        self.sizes: MutableMapping[bytes, int] = {}  # bytes of each key, while `maxmemory` is set
         self.shards: list[Shard] | None = None  # once it is large; the four mappings above are then views of these
         self.keys = self._new_index()  # the keys of `values`, for scans and random picks
         self.expiring = Buckets(engine.bucket_seed)  # the keys of `expires`
@@ -270,13 +270,13 @@ class Database:
         self.values = ShardedDict([shard.values for shard in shards], self.values)
         self.expires = ShardedDict([shard.expires for shard in shards], self.expires)
         self.touched = ShardedDict([shard.touched for shard in shards], self.touched)
-        self.weights = ShardedDict([shard.weights for shard in shards], self.weights)
+        self.sizes = ShardedDict([shard.sizes for shard in shards], self.sizes)
 
     def store_strings(self, pairs: Sequence[bytes]) -> None:
         """Store alternating keys and values, for MSET.  This equals `store` and `changed` for each, but is faster."""
         engine = self.engine
         # The shortcut at the end is right only if nothing needs to learn of each single key.
-        observed = engine.weighing or engine.notifying or engine.counting_uses or engine.tracked
+        observed = engine.tracks_memory or engine.notifying or engine.counting_uses or engine.tracked
         if observed or self.expiring.count or self.expiring_hashes or self.watchers or self.blocked:
             words = iter(pairs)
             for key in words:
@@ -314,8 +314,8 @@ class Database:
         # Remove the key from the index, and from the tables of eviction and expiry.
         self.keys.discard(key)
         shard.touched.pop(key, None)
-        if shard.weights:
-            self.engine.eviction.memory.booked -= shard.weights.pop(key, 0)
+        if shard.sizes:
+            self.engine.eviction.memory.total_bytes -= shard.sizes.pop(key, 0)
         if key in shard.expires:
             del shard.expires[key]
             self.expiring.discard(key)
@@ -376,8 +376,8 @@ class Database:
         engine.dirty += count
         if self.watchers or engine.tracked:
             self.invalidate(key)
-        if engine.weighing:
-            engine.weigh(self, key)
+        if engine.tracks_memory:
+            engine.measure(self, key)
         if engine.notifying:
             engine.notify(event, key, self.index)
 
@@ -387,13 +387,13 @@ class Database:
         """Note a change to the groups or counters of the stream at `key`.
 
         The change must be saved like any other.  But the entries are the same, so it concerns neither WATCH nor caches.
-        If `group` is given, no other group has changed, and so the others are not weighed again.
+        If `group` is given, no other group has changed, and so the others are not measured again.
         """
         engine = self.engine
         engine.dirty += count
-        if engine.weighing:
-            self.values[key].weigh_groups(group)
-            engine.weigh(self, key)
+        if engine.tracks_memory:
+            self.values[key].measure_groups(group)
+            engine.measure(self, key)
         if engine.notifying and event is not None:
             engine.notify(event, key, self.index)
 
@@ -441,11 +441,11 @@ class Database:
     def _empty(self) -> None:
         """Replace all tables with new ones.  They are not cleared, because lazy_free.py may keep the old ones."""
         for shard in self.all_shards:
-            self.engine.eviction.memory.booked -= sum(shard.weights.values())
+            self.engine.eviction.memory.total_bytes -= sum(shard.sizes.values())
         self.values = {}
         self.expires = {}
         self.touched = {}
-        self.weights = {}
+        self.sizes = {}
         self.shards = None
         self.keys = self._new_index()
         self.expiring = Buckets(self.engine.bucket_seed)
@@ -533,8 +533,8 @@ class Database:
         for field in fields:
             engine.propagate(self.index, (b"HDEL", key, field))
         self.note_deadlines(key, stored)
-        if engine.weighing:
-            engine.weigh(self, key)
+        if engine.tracks_memory:
+            engine.measure(self, key)
         if engine.notifying:
             engine.notify("hexpired", key, self.index)
         self.removed_if_empty(key, stored)

@@ -47,7 +47,7 @@ class Eviction:
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
-        self.memory = MemoryCount(engine, on_weighed=self._check_limit)
+        self.memory = MemoryCount(engine, on_measured=self._check_limit)
         self.pool: list[tuple[int, int, bytes]] = []  # (badness, database, key), the worst last
         self._samples_due = 0  # below 0 if more keys were sampled than the victims so far have asked for
         self.next_database = 0

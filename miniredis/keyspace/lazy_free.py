@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy
 from typing import Any, NamedTuple
 
+from miniredis.keyspace.sizes import size_of
 from miniredis.keyspace.slots import KeysBySlot
-from miniredis.keyspace.weights import weight_of
 from miniredis.monitoring.stats import Stats
 from miniredis.values.hashes import Hash
 from miniredis.values.lists import List
@@ -36,7 +36,7 @@ class Job(NamedTuple):
 
     steps: Iterator[int]  # each `next` frees some elements, and says how many
     objects: int  # as INFO counts them: one for a value, and one for each key of a database
-    weight: int  # bytes
+    size: int  # bytes
 
 
 class LazyFree:
@@ -46,7 +46,7 @@ class LazyFree:
         self.call_later = call_later
         self.stats = stats
         self._jobs: deque[Job] = deque()
-        self._weight = 0
+        self._size = 0
 
     @property
     def pending_objects(self) -> int:
@@ -54,27 +54,27 @@ class LazyFree:
 
     def add(self, values: Iterable[Any]) -> None:
         """Free the large ones among `values` later, unless the queue is full.  The keyspace must drop all of them."""
-        if self._weight < BACKLOG_MAX:
+        if self._size < BACKLOG_MAX:
             for value in values:
                 if _length(value) > AT_ONCE_MAX:
                     steps = _empty(_parts(value))
-                    self._queue(Job(steps, objects=1, weight=weight_of(b"", value)))
+                    self._queue(Job(steps, objects=1, size=size_of(b"", value)))
 
     def flush(self, databases: Sequence[Database]) -> int:
         """Remove all keys of `databases`, and return their number.  They are freed later, unless the queue is full."""
-        if self._weight < BACKLOG_MAX:
+        if self._size < BACKLOG_MAX:
             for database in databases:
                 if len(database):
                     steps = _empty_database(copy(database))  # the copy keeps the old tables when `clear` replaces them
-                    # Weighing all keys would take long, so any database fills the queue.
-                    self._queue(Job(steps, objects=len(database), weight=BACKLOG_MAX))
+                    # Measuring all keys would take long, so any database fills the queue.
+                    self._queue(Job(steps, objects=len(database), size=BACKLOG_MAX))
         return sum(database.clear() for database in databases)
 
     def _queue(self, job: Job) -> None:
         if not self._jobs:
             self.call_later(0, self._free_some)
         self._jobs.append(job)
-        self._weight += job.weight
+        self._size += job.size
 
     def _free_some(self) -> None:
         """Free about STEP elements, and leave the rest to the next turn."""
@@ -86,7 +86,7 @@ class LazyFree:
                     self.call_later(0, self._free_some)
                     return
             job = self._jobs.popleft()
-            self._weight -= job.weight
+            self._size -= job.size
             self.stats.lazyfreed_objects += job.objects
 
 
@@ -144,7 +144,7 @@ def _empty_database(database: Database) -> Iterator[int]:
     if isinstance(database.keys, KeysBySlot):
         yield from _empty(database.keys.by_slot.values())
     for shard in database.all_shards:
-        yield from _empty([shard.expires, shard.touched, shard.weights])
+        yield from _empty([shard.expires, shard.touched, shard.sizes])
         while shard.values:
             _, value = shard.values.popitem()
             length = _length(value)

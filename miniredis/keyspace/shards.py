@@ -30,13 +30,13 @@ V = TypeVar("V")
 class Shard:
     """The part of a database's four dicts whose keys have the same first byte in their hash."""
 
-    __slots__ = ("expires", "touched", "values", "weights")
+    __slots__ = ("expires", "sizes", "touched", "values")
 
     def __init__(self) -> None:
         self.values: dict[bytes, Any] = {}
         self.expires: dict[bytes, int] = {}
         self.touched: dict[bytes, int] = {}
-        self.weights: dict[bytes, int] = {}
+        self.sizes: dict[bytes, int] = {}
 
 
 class ShardedDict(MutableMapping[bytes, V]):

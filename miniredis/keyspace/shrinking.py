@@ -22,7 +22,7 @@ def shrink_tables(engine: Engine, tick: int) -> None:
     if not database.shards:
         shards.append(database)
     for shard in shards:
-        for table in (shard.values, shard.expires, shard.touched, shard.weights):
+        for table in (shard.values, shard.expires, shard.touched, shard.sizes):
             shrink(table)
     for table in (database.watchers, database.blocked, engine.blocked_clients.needed_keys):
         shrink(table)

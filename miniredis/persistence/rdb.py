@@ -225,9 +225,9 @@ class Loading:
         if database.keys.count != expected_total:  # a key has overwritten another
             raise self._duplicate_error(database, first_key=pairs[0], count=count)
 
-        if self.engine.weighing and self._counts_for_maxmemory:  # add the size of each key to the used memory
+        if self.engine.tracks_memory and self._counts_for_maxmemory:  # add the size of each key to the used memory
             for key in pairs[::2]:
-                self.engine.weigh(database, key)
+                self.engine.measure(database, key)
         self.keys_loaded += count
 
     def _duplicate_error(self, database: Database, first_key: bytes, count: int = 1) -> RdbError:

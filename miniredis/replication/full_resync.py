@@ -92,7 +92,7 @@ class FullResync:
         old_keys = sum(map(len, self._databases))
         new_keys = sum(map(len, engine.databases))
         self.discard()
-        engine.eviction.memory.weigh_all()
+        engine.eviction.memory.measure_all()
 
         port = engine.settings.port
         text = "The replica on port %d has loaded its copy from %s (keys: %d)"

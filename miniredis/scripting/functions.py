@@ -62,7 +62,7 @@ class Functions:
         self.engine = engine
         self.libraries: dict[bytes, Library] = {}
         self.by_name: dict[bytes, Function] = {}  # in lower case: FCALL ignores the case
-        self.weight = 0  # the bytes of their texts, which `maxmemory` counts
+        self.size = 0  # the bytes of their texts, which `maxmemory` counts
         self._sandbox: Sandbox | None = None
         self._deadline_us: int | None = None  # while a client's library is being run
 
@@ -112,14 +112,14 @@ class Functions:
             del self.by_name[function_name]
         shrink(self.libraries)
         shrink(self.by_name)
-        self.weight -= len(library.code)
+        self.size -= len(library.code)
         return True
 
     def flush(self) -> None:
         """Remove all libraries, and everything that they have left in Lua."""
         self.libraries = {}
         self.by_name = {}
-        self.weight = 0
+        self.size = 0
         self._sandbox = None
 
     def load_is_overdue(self) -> bool:
@@ -140,7 +140,7 @@ class Functions:
             self.delete(name)
         self.libraries |= new
         self.by_name |= functions
-        self.weight += sum(len(library.code) for library in new.values())
+        self.size += sum(len(library.code) for library in new.values())
 
     def _compile(self, code: bytes, taken: Collection[bytes]) -> Library:
         """Run the text of a library whose name must not be `taken`, and return the library.  Raises RedisError."""

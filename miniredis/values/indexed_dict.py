@@ -25,7 +25,7 @@ class IndexedDict(dict[bytes, V]):
 
     __slots__ = ("element_bytes", "encoding", "index")
 
-    element_bytes: int | None  # the total length of the keys and values, once keyspace/weights.py has asked for it
+    element_bytes: int | None  # the total length of the keys and values, once keyspace/sizes.py has asked for it
     encoding: str
     index: Buckets | None
 

@@ -34,7 +34,7 @@ class List(deque[bytes]):
         super().__init__(elements)
         self.encoding = "listpack"
         self.packed_size: int | None = listpack.EMPTY_SIZE if not self else None
-        self.element_bytes: int | None = None  # the total length of the elements; see keyspace/weights.py
+        self.element_bytes: int | None = None  # the total length of the elements; see keyspace/sizes.py
 
     @classmethod
     def from_chain(cls, elements: Sequence[bytes], settings: RedisSettings) -> List:

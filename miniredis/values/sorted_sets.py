@@ -92,7 +92,7 @@ class SortedSet:
         self.order: list[Pair] | SortedList = order if len(order) <= PLAIN_MAX else SortedList(order)
         self.encoding = "listpack"
         self.index: Buckets | None = None  # for ZSCAN; indexing.py says when it is built
-        self.element_bytes: int | None = None  # the total length of the members; see keyspace/weights.py
+        self.element_bytes: int | None = None  # the total length of the members; see keyspace/sizes.py
 
     def __len__(self) -> int:
         return len(self.scores)

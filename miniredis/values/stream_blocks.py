@@ -96,7 +96,7 @@ class Block:
     counting deleted entries: `first_id`, `last_id`, `added` and `listpack_bytes`.
     """
 
-    __slots__ = ("_content", "added", "first_id", "last_id", "length", "listpack_bytes", "names", "weight")
+    __slots__ = ("_content", "added", "first_id", "last_id", "length", "listpack_bytes", "names", "size")
 
     def __init__(self, first_id: StreamId, names: tuple[bytes, ...]) -> None:
         self.first_id = self.last_id = first_id
@@ -107,7 +107,7 @@ class Block:
         # A listpack begins with the numbers of live and of deleted entries, the names with their number, and a 0.
         names_bytes = integer_size(len(names)) + sum(map(entry_size, names))
         self.listpack_bytes = EMPTY_SIZE + 3 * SMALL_INTEGER_BYTES + names_bytes
-        self.weight = BLOCK_BYTES  # bytes of memory
+        self.size = BLOCK_BYTES  # bytes of memory
         self._content: Content | bytes = ([], [])
 
     def copy(self) -> Self:
@@ -130,7 +130,7 @@ class Block:
         ids.append(entry_id)
         entries.append(entry)
         self.last_id = entry_id
-        self.weight += ENTRY_BYTES + len(entry)
+        self.size += ENTRY_BYTES + len(entry)
         if self.added < SMALL_INTEGER_MAX:  # the fast path of `_count`
             self.length += 1
             self.added += 1
@@ -160,13 +160,13 @@ class Block:
         self.last_id = ids[-1]
         self.length = self.added = len(ids)
         self.listpack_bytes = listpack_bytes
-        self.weight += _weight_of(entries)
+        self.size += _size_of(entries)
 
     def remove(self, start: int, stop: int) -> None:
         """Remove the entries at the positions from `start` up to, and without, `stop`.  The block is left unpacked."""
         ids, entries = self._unpack()
-        self.weight -= (stop - start) * ENTRY_BYTES
-        self.weight -= sum(map(len, entries[start:stop]))
+        self.size -= (stop - start) * ENTRY_BYTES
+        self.size -= sum(map(len, entries[start:stop]))
         del ids[start:stop]
         del entries[start:stop]
         self._count(len(ids), self.added)
@@ -181,23 +181,23 @@ class Block:
 
     def pack(self) -> None:
         """Compress the entries, unless they are compressed already or too large."""
-        if not isinstance(self._content, bytes) and self.weight <= PACKED_MAX:
+        if not isinstance(self._content, bytes) and self.size <= PACKED_MAX:
             ids, entries = self._content
             steps = list(map(sub, ids, [0, *ids]))  # the differences between ids compress far better than the ids
             serialized = marshal.dumps((steps, entries), MARSHAL_VERSION)
             self._content = bytes(lz4.compress_block(serialized))
-            self.weight = BLOCK_BYTES + len(self._content) + sum(map(len, self.names))
+            self.size = BLOCK_BYTES + len(self._content) + sum(map(len, self.names))
 
     def _unpack(self) -> Content:
         """Return the ids and the entries as lists that may be changed."""
         if isinstance(self._content, bytes):
             ids, entries = _unpacked(self._content)
             self._content = ids.copy(), entries.copy()
-            self.weight = BLOCK_BYTES + _weight_of(entries)
+            self.size = BLOCK_BYTES + _size_of(entries)
         return self._content
 
 
-def _weight_of(entries: list[Entry]) -> int:
+def _size_of(entries: list[Entry]) -> int:
     """Return the bytes of memory that these entries take while they are not packed."""
     return len(entries) * ENTRY_BYTES + sum(map(len, entries))
 

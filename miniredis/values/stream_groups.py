@@ -69,7 +69,7 @@ class Group:
     pending: dict[StreamId, Delivery] = field(default_factory=dict)
     _unsorted: dict[StreamId, None] = field(default_factory=dict)
     _sorted: SortedList = field(default_factory=SortedList)
-    counted_weight: int = 0  # its part of the sum that `Stream.weigh_groups` keeps
+    counted_size: int = 0  # its part of the sum that `Stream.measure_groups` keeps
     _name_bytes: int = 0  # the total length of the consumers' names
 
     @property
@@ -133,7 +133,7 @@ class Group:
         return [self.consumers[name] for name in sorted(self.consumers)]
 
     @property
-    def weight(self) -> int:
+    def size(self) -> int:
         """The bytes of memory that the group takes, roughly."""
         names = len(self.name) + self._name_bytes
         return GROUP_BYTES + names + len(self.consumers) * CONSUMER_BYTES + len(self.pending) * PENDING_BYTES

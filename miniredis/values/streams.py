@@ -45,10 +45,10 @@ class Stream:
     """The value of a key of the type `stream`."""
 
     __slots__ = (
-        "_groups_weight",
+        "_groups_size",
         "_read_last",
         "blocks",
-        "blocks_weight",
+        "blocks_size",
         "entries_added",
         "first_id",
         "groups",
@@ -61,46 +61,46 @@ class Stream:
 
     def __init__(self) -> None:
         self.blocks: list[Block] = []
-        self.blocks_weight = 0
+        self.blocks_size = 0
         self.length = 0
         self.first_id: StreamId = 0  # of the first entry that is still there; 0 if the stream is empty
         self.last_id: StreamId = 0  # every new id must be greater, even if this entry was deleted
         self.max_deleted_id: StreamId = 0  # the greatest id that XDEL has removed
         self.entries_added = 0  # in the whole life of the stream
         self.groups: dict[bytes, Group] = {}
-        self._groups_weight: int | None = None  # None until `weigh_groups` is called
+        self._groups_size: int | None = None  # None until `measure_groups` is called
         self._read_last = 0  # the index of the block where `after` has last read; it is only a hint
 
     @property
-    def weight(self) -> int:
+    def size(self) -> int:
         """The bytes of memory that the stream takes, roughly."""
-        return STREAM_BYTES + self.blocks_weight + sum(group.weight for group in self.groups.values())
+        return STREAM_BYTES + self.blocks_size + sum(group.size for group in self.groups.values())
 
     @property
-    def running_weight(self) -> int:
-        """The same as `weight` in O(1), provided that `weigh_groups` is called after every change of a group."""
-        if self._groups_weight is None:
-            return STREAM_BYTES + self.blocks_weight + self.weigh_groups()
-        return STREAM_BYTES + self.blocks_weight + self._groups_weight
+    def running_size(self) -> int:
+        """The same as `size` in O(1), provided that `measure_groups` is called after every change of a group."""
+        if self._groups_size is None:
+            return STREAM_BYTES + self.blocks_size + self.measure_groups()
+        return STREAM_BYTES + self.blocks_size + self._groups_size
 
-    def weigh_groups(self, changed: Group | None = None) -> int:
-        """Update and return the sum of the groups' weights.  If only one group has `changed`, the others are skipped."""
-        if changed is None or self._groups_weight is None:
+    def measure_groups(self, changed: Group | None = None) -> int:
+        """Update and return the sum of the groups' sizes.  If only one group has `changed`, the others are skipped."""
+        if changed is None or self._groups_size is None:
             for group in self.groups.values():
-                group.counted_weight = group.weight
-            self._groups_weight = sum(group.counted_weight for group in self.groups.values())
+                group.counted_size = group.size
+            self._groups_size = sum(group.counted_size for group in self.groups.values())
         else:
-            before = changed.counted_weight
-            changed.counted_weight = changed.weight
-            self._groups_weight += changed.counted_weight - before
-        return self._groups_weight
+            before = changed.counted_size
+            changed.counted_size = changed.size
+            self._groups_size += changed.counted_size - before
+        return self._groups_size
 
     def copy(self) -> Stream:
         """Return an equal stream that shares nothing that can change."""
         stream = copy.copy(self)
         stream.blocks = [block.copy() for block in self.blocks]
         stream.groups = {name: group.copy() for name, group in self.groups.items()}
-        stream._groups_weight = None
+        stream._groups_size = None
         return stream
 
     def sorted_groups(self) -> list[Group]:
@@ -125,9 +125,9 @@ class Stream:
             self.append_block(block)
 
         id_text = format_id(entry_id)
-        weight_before = block.weight
+        size_before = block.size
         block.append(entry_id, encode_entry(id_text, fields), fields)
-        self.blocks_weight += block.weight - weight_before
+        self.blocks_size += block.size - size_before
 
         if not self.length:
             self.first_id = entry_id
@@ -144,7 +144,7 @@ class Stream:
             if block.names == previous.names:
                 block.names = previous.names  # one tuple serves all blocks
         self.blocks.append(block)
-        self.blocks_weight += block.weight
+        self.blocks_size += block.size
         self.length += block.length
 
     def set_last_id(self, last_id: StreamId) -> None:
@@ -159,9 +159,9 @@ class Stream:
             self.blocks[-1].last_id = min(self.blocks[-1].last_id, last_id)
 
     def _pack(self, block: Block) -> None:
-        self.blocks_weight -= block.weight
+        self.blocks_size -= block.size
         block.pack()
-        self.blocks_weight += block.weight
+        self.blocks_size += block.size
 
     # -- reading --------------------------------------------------------------------------------------------------
 
@@ -288,13 +288,13 @@ class Stream:
     def _remove_blocks(self, start: int, stop: int) -> None:
         for block in self.blocks[start:stop]:
             self.length -= block.length
-            self.blocks_weight -= block.weight
+            self.blocks_size -= block.size
         del self.blocks[start:stop]
 
     def _remove_entries(self, block: Block, start: int, stop: int) -> None:
-        self.blocks_weight -= block.weight
+        self.blocks_size -= block.size
         block.remove(start, stop)
-        self.blocks_weight += block.weight
+        self.blocks_size += block.size
         self.length -= stop - start
 
     def find_first_id(self) -> None:

@@ -133,7 +133,7 @@ def test_rates_are_the_mean_of_the_last_samples():
     assert (rates.commands, rates.input_bytes) == (50.0, 1000.0)
 
 
-def test_memory_usage_weighs_a_key():
+def test_memory_usage_measures_a_key():
     redis = Redis()
     assert redis("MEMORY", "USAGE", "nokey") == b"$-1\r\n"
     redis("SET", "k", "x" * 1000)

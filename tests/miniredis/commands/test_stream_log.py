@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from miniredis.command import find
-from miniredis.keyspace.weights import weight_of
+from miniredis.keyspace.sizes import size_of
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.oracles.generators import streams
 
@@ -62,13 +62,13 @@ def test_a_consumer_that_got_nothing_is_kept(line):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("seed", [1, 2, 7])
-def test_random_requests_leave_the_same_groups_in_the_log_and_are_weighed_exactly(seed):
+def test_random_requests_leave_the_same_groups_in_the_log_and_are_measured_exactly(seed):
     redis = Redis(maxmemory=2**30)
     for number, words in enumerate(islice(streams.requests(Random(seed)), 2000)):
         if b"BLOCK" not in words:
             redis(*words)
         database = redis.client.database
-        assert database.weights == {key: weight_of(key, value) for key, value in database.values.items()}
+        assert database.sizes == {key: size_of(key, value) for key, value in database.values.items()}
         if number % 250 == 249:
             again = replayed(redis)
             assert [groups_of(again, key) for key in database.values] == [

@@ -134,13 +134,13 @@ def test_entries_and_deliveries_take_little_memory_and_maxmemory_counts_it(redis
     try:
         for number in range(count):
             redis("XADD", "s", "*", "sensor", number, "value", number % 997 / 10)
-        entries, booked = tracemalloc.get_traced_memory()[0], redis.engine.eviction.used()
+        entries, total_bytes = tracemalloc.get_traced_memory()[0], redis.engine.eviction.used()
         redis("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
         both = tracemalloc.get_traced_memory()[0]
     finally:
         tracemalloc.stop()
     assert entries / count < 52 and (both - entries) / count < 296
-    assert (booked, redis.engine.eviction.used()) == pytest.approx((entries, both), rel=0.3)
+    assert (total_bytes, redis.engine.eviction.used()) == pytest.approx((entries, both), rel=0.3)
     redis.ask("XTRIM s MAXLEN 0")
     redis.ask("XGROUP DESTROY s g")
     assert redis.engine.eviction.used() < 1000
@@ -196,11 +196,11 @@ def test_an_entry_that_was_deleted_unread_leaves_no_lag(redis):
     assert lag(redis) == 0
 
 
-def test_with_maxmemory_a_request_weighs_only_the_group_that_it_changes(redis, monkeypatch):
+def test_with_maxmemory_a_request_measures_only_the_group_that_it_changes(redis, monkeypatch):
     redis.ask("CONFIG SET maxmemory 1gb")
     redis.ask("XGROUP CREATE s other 0")
-    weighed = set()
-    monkeypatch.setattr(Group, "weight", property(lambda group: weighed.add(group.name) or 0))
+    measured = set()
+    monkeypatch.setattr(Group, "size", property(lambda group: measured.add(group.name) or 0))
     for line in ("XADD s 1 a 1", "XREADGROUP GROUP g c STREAMS s >", "XCLAIM s g d 0 1", "XACK s g 1"):
         redis.ask(line)
-    assert weighed == {b"g"}
+    assert measured == {b"g"}

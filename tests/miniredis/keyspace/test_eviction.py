@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from miniredis.keyspace.weights import weight_of
+from miniredis.keyspace.sizes import size_of
 from tests.miniredis.engine_fixtures import Redis
 
 VALUE = "v" * 200
@@ -14,7 +14,7 @@ def filled(policy: str, **settings) -> Redis:
     return Redis(maxmemory=100_000, maxmemory_policy=policy, **settings)
 
 
-def test_the_account_is_what_weighing_everything_anew_gives():
+def test_the_account_is_what_measuring_everything_anew_gives():
     redis = filled("noeviction")
     for number in range(50):
         redis("SET", f"k{number}", "x" * number)
@@ -23,9 +23,11 @@ def test_the_account_is_what_weighing_everything_anew_gives():
     redis("RENAME", "k6", "k7")
     redis("SET", "k8", "")
     database = redis.engine.databases[0]
-    assert redis.engine.eviction.memory.booked == sum(weight_of(key, value) for key, value in database.values.items())
+    assert redis.engine.eviction.memory.total_bytes == sum(
+        size_of(key, value) for key, value in database.values.items()
+    )
     redis.engine.databases[0].clear()
-    assert redis.engine.eviction.memory.booked == 0
+    assert redis.engine.eviction.memory.total_bytes == 0
 
 
 def test_without_a_policy_writes_are_refused_and_reads_and_deletions_are_not():

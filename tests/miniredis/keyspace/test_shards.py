@@ -9,9 +9,9 @@ import pytest
 from xxhash import xxh3_64_digest
 
 import miniredis.database
-from miniredis.keyspace.memory import WEIGHINGS_MAX
+from miniredis.keyspace.memory import MEASUREMENTS_MAX
 from miniredis.keyspace.shards import SPLIT_KEYS
-from miniredis.keyspace.weights import weight_of
+from miniredis.keyspace.sizes import size_of
 from miniredis.persistence.rdb import snapshot
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.test_rdb import contents, loaded
@@ -39,7 +39,7 @@ def history(seed: int) -> tuple[Redis, list[object]]:
         if step % 50 == 0:
             redis.engine.expiry.run(100)
             replies.append((sorted(redis.ask("KEYS *")), redis.ask("SCAN 0"), redis.ask("RANDOMKEY")))
-            replies.append(redis.engine.eviction.memory.booked)
+            replies.append(redis.engine.eviction.memory.total_bytes)
     return redis, replies
 
 
@@ -52,7 +52,7 @@ def test_replies_and_log_are_the_same_with_and_without_shards(seed, request):
     assert split.client.database.shards and not whole.client.database.shards
     assert replies == expected
     assert split.written == whole.written
-    for name in ("values", "expires", "touched", "weights"):
+    for name in ("values", "expires", "touched", "sizes"):
         assert sorted(getattr(split.client.database, name)) == sorted(getattr(whole.client.database, name))
 
 
@@ -74,9 +74,11 @@ def test_keys_are_evicted_from_shards(split_early, policy):
     database = redis.client.database
     assert database.shards
     assert 100 < len(database) == len(database.values) == len(database.expires) == len(database.touched) < 200
-    assert redis.engine.eviction.memory.booked == sum(weight_of(key, value) for key, value in database.values.items())
+    assert redis.engine.eviction.memory.total_bytes == sum(
+        size_of(key, value) for key, value in database.values.items()
+    )
     redis.ask("FLUSHALL")
-    assert (redis.engine.eviction.memory.booked, database.shards, database.values) == (0, None, {})
+    assert (redis.engine.eviction.memory.total_bytes, database.shards, database.values) == (0, None, {})
 
 
 def test_counted_keys_fill_the_shards_about_evenly_but_not_in_step():
@@ -102,16 +104,16 @@ def test_an_asynchronous_flush_frees_the_keys_over_many_turns(split_early):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("meanwhile", ["SWAPDB 0 1", "FLUSHALL", "DEL 0 3998", "SET new 1", "CONFIG SET maxmemory 0"])
-def test_the_keys_are_weighed_rightly_whatever_happens_between_two_turns(split_early, meanwhile):
+def test_the_keys_are_measured_rightly_whatever_happens_between_two_turns(split_early, meanwhile):
     at_once, in_turns = Redis(maxmemory=1 << 30), Redis()
     for redis in (at_once, in_turns):
-        redis("MSET", *range(3 * WEIGHINGS_MAX))
+        redis("MSET", *range(3 * MEASUREMENTS_MAX))
         redis.ask("CONFIG SET maxmemory 1gb")
         redis.ask(meanwhile)
         redis.advance(0)
-    held = sum(weight_of(key, value) for each in at_once.engine.databases for key, value in each.values.items())
+    held = sum(size_of(key, value) for each in at_once.engine.databases for key, value in each.values.items())
     expected = 0 if meanwhile == "CONFIG SET maxmemory 0" else held
-    assert [redis.engine.eviction.memory.booked for redis in (at_once, in_turns)] == [expected, expected]
+    assert [redis.engine.eviction.memory.total_bytes for redis in (at_once, in_turns)] == [expected, expected]
 
 
 @pytest.mark.slow

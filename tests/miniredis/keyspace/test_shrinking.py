@@ -55,7 +55,7 @@ def test_a_collection_shrinks_and_counts_less_for_maxmemory(fill, remove):
     run(redis, fill, ALL)
     run(redis, remove, MOST)
     assert max(map(getsizeof, tables_at_k(redis))) < SMALL
-    assert redis.client.database.weights[b"k"] < 2 * SMALL
+    assert redis.client.database.sizes[b"k"] < 2 * SMALL
 
 
 def test_the_deadlines_of_a_hash_shrink_while_its_fields_stay():
@@ -86,7 +86,7 @@ OTHER_TABLES = {
     "hashes that expire": ("HSET # f v; HEXPIRE # 9 FIELDS 1 f", "DEL %",
                            lambda redis: [redis.client.database.expiring_hashes]),
     "keys": ("SET # v EX 9", "DEL %",
-             lambda redis: [getattr(redis.client.database, name) for name in ("values", "expires", "touched", "weights")]),
+             lambda redis: [getattr(redis.client.database, name) for name in ("values", "expires", "touched", "sizes")]),
     "watched keys": ("WATCH %", "UNWATCH", lambda redis: [redis.client.database.watchers]),
     "blocked keys": ("BLPOP % 0.001", "wait", lambda redis: [redis.client.database.blocked]),
     "channels": ("SUBSCRIBE %", "UNSUBSCRIBE %", lambda redis: [redis.engine.pubsub.channels, redis.client.channels]),

@@ -109,10 +109,10 @@ def test_frequencies_survive_under_a_policy_that_goes_by_them():
     assert after("OBJECT", "FREQ", "k") == before("OBJECT", "FREQ", "k") == b":5\r\n"
 
 
-def test_what_is_loaded_is_weighed_while_memory_is_bounded():
+def test_what_is_loaded_is_measured_while_memory_is_bounded():
     before, after = filled(maxmemory=10**9), Redis(maxmemory=10**9)
     loaded(b"".join(snapshot(before.engine)), into=after)
-    assert set(after.engine.databases[3].weights) == set(after.engine.databases[3].values)
+    assert set(after.engine.databases[3].sizes) == set(after.engine.databases[3].values)
 
 
 def test_a_file_is_read_from_the_middle_of_another():

@@ -141,7 +141,7 @@ def test_a_large_snapshot_is_synced_each_time_it_crosses_the_limit(keeps_data):
     assert durable == ([0, SYNC_EVERY, SYNC_EVERY] if keeps_data else [0, 0, 0])
 
 
-def test_a_full_resync_keeps_expired_keys_and_weighs_all_and_tells_caching_clients():
+def test_a_full_resync_keeps_expired_keys_and_measures_all_and_tells_caching_clients():
     harness = Harness(maxmemory=1 << 30)
     caching = harness.connect()
     for line in ("HELLO 3", "CLIENT TRACKING ON", "GET k"):
@@ -151,7 +151,10 @@ def test_a_full_resync_keeps_expired_keys_and_weighs_all_and_tells_caching_clien
     harness.advance(0)
     same = Harness(maxmemory=1 << 30)
     same.ask("SET k 1 PX 5")
-    assert (harness.ask("DBSIZE"), harness.engine.eviction.memory.booked) == (1, same.engine.eviction.memory.booked)
+    assert (harness.ask("DBSIZE"), harness.engine.eviction.memory.total_bytes) == (
+        1,
+        same.engine.eviction.memory.total_bytes,
+    )
     assert harness.heard(caching) == ["invalidate", None]
 
 

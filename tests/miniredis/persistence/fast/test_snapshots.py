@@ -100,7 +100,7 @@ def outcome(data, fast_paths, piece=1 << 20, keep_expired=False, **settings):
     except RdbError as error:
         return "a key twice" if "twice" in error.reason and ": " not in error.reason else str(error)
     keys = [
-        (key, described(value), at_ms, database.touched[key], database.weights.get(key))
+        (key, described(value), at_ms, database.touched[key], database.sizes.get(key))
         for database in redis.engine.databases
         for key, value, at_ms in database.items()
     ]

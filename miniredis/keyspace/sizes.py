@@ -1,11 +1,11 @@
-"""The weight of a key: an estimate of the bytes that it and its value take in memory.
+"""The size of a key: an estimate of the bytes that it and its value take in memory.
 
 A string is measured.  A collection cannot be measured after every write.  A sample of it will not do for `maxmemory`
 either, because one large element in the sample would count thousands of times.  So the lengths of its elements are added
 up once, and from then on every change updates that sum, `element_bytes`.  Without `maxmemory` the sum stays None, which
 keeps writes cheap, and MEMORY USAGE and INFO take samples.
 
-Python's overhead for each key and element is added.  Next: memory.py adds the weights up.
+Python's overhead for each key and element is added.  Next: memory.py adds the sizes up.
 """
 
 from itertools import islice
@@ -17,7 +17,7 @@ from miniredis.values.sorted_sets import SortedSet
 from miniredis.values.streams import Stream
 from miniredis.values.strings import STRING
 
-KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and weights, and a pointer in a bucket
+KEY_OVERHEAD = 150  # bytes: entries in the dicts of values, stamps and sizes, and a pointer in a bucket
 EXPIRY_OVERHEAD = 90
 ELEMENT_OVERHEAD = 8  # a pointer in a deque; a dict's overhead is part of its getsizeof
 SCORED_OVERHEAD = 8 + 56 + 24  # of a sorted set: a pointer in the list, the pair, the score
@@ -26,11 +26,11 @@ BYTES_OVERHEAD = getsizeof(b"")
 SAMPLES = 5
 EMPTY_BYTES = 16  # the least that a server uses: `maxmemory 1` is the usual way to make an empty Redis refuse writes
 
-# A million distinct ints would take 28 MB.  So weights are rounded to steps of 16, and keys share these int objects.
+# A million distinct ints would take 28 MB.  So sizes are rounded to steps of 16, and keys share these int objects.
 STEPS = [step * 16 for step in range(4096)]
 
 
-def weight_of(key: bytes, value: Any, samples: int = SAMPLES, running: bool = False) -> int:
+def size_of(key: bytes, value: Any, samples: int = SAMPLES, running: bool = False) -> int:
     """Return the bytes of `key` and `value`, rounded up to 16.
 
     samples  how many elements are measured if a collection has no running sum; 0 means all
@@ -40,19 +40,19 @@ def weight_of(key: bytes, value: Any, samples: int = SAMPLES, running: bool = Fa
     if isinstance(value, STRING):
         size += getsizeof(value)
     elif type(value) is Stream:
-        size += value.running_weight if running else value.weight
+        size += value.running_size if running else value.size
     else:
         if running and value.element_bytes is None:
-            value.element_bytes = _measure(value, samples=0)
-        size += elements_weight(value, samples)
+            value.element_bytes = _total_length(value, samples=0)
+        size += collection_size(value, samples)
 
     step = (size + 15) // 16
     return STEPS[step] if step < len(STEPS) else step * 16
 
 
-def elements_weight(value: Any, samples: int) -> int:
+def collection_size(value: Any, samples: int) -> int:
     """Return the bytes of a collection, from its running sum or else from its first `samples` elements."""
-    size: int = _measure(value, samples) if value.element_bytes is None else value.element_bytes
+    size: int = _total_length(value, samples) if value.element_bytes is None else value.element_bytes
     if type(value) is SortedSet:
         return size + getsizeof(value.scores) + len(value.scores) * (BYTES_OVERHEAD + SCORED_OVERHEAD)
     if type(value) is Hash:
@@ -62,7 +62,7 @@ def elements_weight(value: Any, samples: int) -> int:
     return size + getsizeof(value) + len(value) * (BYTES_OVERHEAD + ELEMENT_OVERHEAD)
 
 
-def _measure(value: Any, samples: int) -> int:
+def _total_length(value: Any, samples: int) -> int:
     """Estimate the total length of a collection's elements from the first `samples` of them; 0 means all."""
     count = len(value)
     sampled = min(samples or count, count)

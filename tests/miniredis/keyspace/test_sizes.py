@@ -8,7 +8,7 @@ from sys import getsizeof
 import pytest
 
 from miniredis.commands.lists import LONG
-from miniredis.keyspace import memory, weights
+from miniredis.keyspace import memory, sizes
 from miniredis.persistence.rdb import snapshot
 from miniredis.values.hashes import Hash
 from tests.effort import THOROUGH
@@ -50,7 +50,7 @@ def skewed_writes(kind, random, count):
 
 def true_bytes(database):
     """Return the size of all Python objects that hold the data.  An object that two keys share counts for each."""
-    total = sum(map(getsizeof, (database.values, database.touched, database.weights)))
+    total = sum(map(getsizeof, (database.values, database.touched, database.sizes)))
     for item in database.values.items():
         seen, left = set(), list(item)
         while left:
@@ -83,7 +83,7 @@ def test_used_memory_is_within_a_factor_of_two_under_skewed_writes(kind, limited
             continue
         database = redis.client.database
         for key, value in database.values.items():
-            assert database.weights[key] == weights.weight_of(key, value), words[0]
+            assert database.sizes[key] == sizes.size_of(key, value), words[0]
             if hasattr(value, "element_bytes"):
                 texts = [*getattr(value, "scores", value), *(value.values() if type(value) is Hash else ())]
                 assert value.element_bytes == sum(map(len, texts)), words[0]
@@ -134,11 +134,11 @@ def test_a_write_does_not_iterate_over_its_hash(monkeypatch):
 
 
 def test_a_new_limit_measures_only_one_large_collection_in_a_turn(monkeypatch):
-    monkeypatch.setattr(memory, "WEIGHINGS_MAX", 10)
+    monkeypatch.setattr(memory, "MEASUREMENTS_MAX", 10)
     redis = Redis()
     for key in "abc":
         redis("RPUSH", key, *range(1000))
     redis("CONFIG", "SET", "maxmemory", LIMIT)
-    assert len(redis.client.database.weights) == 1
+    assert len(redis.client.database.sizes) == 1
     redis.advance(1)
-    assert len(redis.client.database.weights) == 3
+    assert len(redis.client.database.sizes) == 3
