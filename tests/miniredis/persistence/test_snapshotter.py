@@ -43,10 +43,10 @@ def run(request):
 async def snapshot(kind, path, chunks, meanwhile=lambda: None, disk=None):
     """Take a snapshot and return (error, keys, bytes).  `meanwhile` runs right after it has begun."""
     ended = asyncio.get_running_loop().create_future()
-    snapshot = SNAPSHOTTERS[kind](disk).begin(str(path), chunks, ended.set_result)
+    running = SNAPSHOTTERS[kind](disk).begin(str(path), chunks, ended.set_result)
     meanwhile()
     error = await ended
-    return error, snapshot.progress.keys, snapshot.progress.bytes
+    return error, running.progress.keys, running.progress.bytes
 
 
 @each_kind
@@ -120,8 +120,8 @@ def test_progress_is_told_while_the_child_writes(run, tmp_path):
 
     async def main():
         ended = asyncio.get_running_loop().create_future()
-        snapshot = ForkSnapshotter().begin(str(tmp_path / "temp"), chunks, ended.set_result)
-        await eventually(lambda: told.add((snapshot.progress.keys, snapshot.progress.bytes)) or ended.done())
+        running = ForkSnapshotter().begin(str(tmp_path / "temp"), chunks, ended.set_result)
+        await eventually(lambda: told.add((running.progress.keys, running.progress.bytes)) or ended.done())
         return await ended
 
     assert run(main()) is None
@@ -210,8 +210,8 @@ def test_a_child_that_reports_its_end_and_then_fails_is_a_failed_snapshot(run, t
 def test_the_report_decides_if_somebody_else_has_collected_the_child(run, tmp_path):
     async def main():
         ended = asyncio.get_running_loop().create_future()
-        snapshot = ForkSnapshotter().begin(str(tmp_path / "temp"), lambda progress: [b"data"], ended.set_result)
-        os.waitpid(snapshot.child, 0)  # noqa: ASYNC222  it blocks, so that it comes before the loop
+        running = ForkSnapshotter().begin(str(tmp_path / "temp"), lambda progress: [b"data"], ended.set_result)
+        os.waitpid(running.child, 0)  # noqa: ASYNC222  it blocks, so that it comes before the loop
         return await ended
 
     assert run(main()) is None
