@@ -11,7 +11,7 @@ from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.dump import Unsupported, is_intact, load
 from miniredis.persistence.dump import dump as payload_of
 from miniredis.persistence.rdb_writer import Encoding

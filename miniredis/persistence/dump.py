@@ -20,8 +20,8 @@ from typing import Any
 
 from miniredis.errors import RedisError
 from miniredis.persistence import rdb_format as rdb
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_reader import READABLE, read_value, refusal_of
 from miniredis.persistence.rdb_source import Source

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Iterable
 from itertools import pairwise
 
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 HEADER = struct.Struct("<II")  # width and count
 _CODES = {2: "h", 4: "i", 8: "q"}  # the format of `struct` for each width

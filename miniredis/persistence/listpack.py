@@ -26,7 +26,7 @@ Source: "Listpack specification" (antirez/listpack) and Redis `listpack.c`.
 from collections.abc import Iterable
 
 from miniredis.numbers import parse_integer
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 HEADER = 6
 END = b"\xff"

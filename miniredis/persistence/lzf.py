@@ -19,7 +19,7 @@ Source: liblzf 3.6 (Marc Lehmann), `lzf_c.c` and `lzf_d.c`, with the settings of
 
 import zlib
 
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 BLOCK = 16 * 1024  # bytes whose slots are computed at once
 LITERAL_MAX = 32  # bytes in one literal run

@@ -26,7 +26,7 @@ from durable.disk import File
 from miniredis.numbers import parse_float, parse_integer
 from miniredis.persistence import intset, listpack, quicklist, ziplist, zipmap
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.rdb_format import Limits, RdbError, RdbRefused
 from miniredis.persistence.rdb_source import Source
 from miniredis.persistence.rdb_streams import read_stream
@@ -308,8 +308,8 @@ def read_value(kind: int, source: Source, limits: Limits, repairs: list[str] | N
         if kind in STREAMS:
             return (yield from read_stream(kind, source, repairs))
         return (yield from SERIES[kind](source, limits))
-    except Corrupt as damage:
-        raise RdbError(str(damage), position) from None
+    except Corrupt as corruption:
+        raise RdbError(str(corruption), position) from None
 
 
 def _strings(source: Source, count: int) -> Generator[None, None, list[bytes]]:

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from miniredis.persistence import lzf
 from miniredis.persistence import rdb_format as rdb
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.fast import lzf as fast_lzf
 from miniredis.persistence.rdb_format import RdbError
 
@@ -162,5 +162,5 @@ class Source:
         decompress = fast_lzf.decompress if self.fast_paths else lzf.decompress
         try:
             return decompress(self.take(packed_size), size)
-        except Corrupt as damage:
-            raise RdbError(str(damage), position) from None
+        except Corrupt as corruption:
+            raise RdbError(str(corruption), position) from None

@@ -32,7 +32,7 @@ from itertools import chain, islice
 from miniredis.numbers import INT64_MAX, parse_integer
 from miniredis.persistence import listpack
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import streams as fast_streams
 from miniredis.persistence.rdb_format import RdbRefused
 from miniredis.persistence.rdb_source import Source

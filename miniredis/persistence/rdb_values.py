@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack, quicklist
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.rdb_format import Limits
 from miniredis.values.hashes import DEADLINE_MAX_MS, Hash
 from miniredis.values.lists import List

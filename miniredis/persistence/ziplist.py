@@ -19,7 +19,7 @@ Numbers are little-endian, the lengths of strings big-endian.
 Source: Redis 6.2 `ziplist.c`.
 """
 
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 HEADER = 10
 COUNT_UNKNOWN = 0xFFFF

@@ -11,7 +11,7 @@ left when a shorter one replaced it.  A count of 254 or more means "count them y
 Source: Redis 2.4 `zipmap.c`.
 """
 
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 END = 0xFF
 BIG = 0xFE

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from miniredis.persistence import listpack, quicklist
 from miniredis.persistence import rdb_format as rdb
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import lzf
 from miniredis.persistence.rdb_format import Limits
 from miniredis.persistence.rdb_reader import BLOCKS, scored_members

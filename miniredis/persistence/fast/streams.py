@@ -14,7 +14,7 @@ from operator import lt
 
 from miniredis.numbers import parse_integer
 from miniredis.persistence import listpack as plain_listpack
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import listpack
 from miniredis.values.stream_blocks import Block
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId, split_id

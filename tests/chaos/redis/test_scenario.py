@@ -22,7 +22,7 @@ PLAN = Plan(
 
 
 class Redis(RealServer):
-    """Debian's redis-server on files in `folder`, which a test may damage between a kill and the restart."""
+    """Debian's redis-server on files in `folder`, which a test may corrupt between a kill and the restart."""
 
     def __init__(self, folder, *directives):
         port = free_port()

@@ -1,4 +1,4 @@
-"""The messages of the bus and nodes.conf: what is written is read again, and damage is refused."""
+"""The messages of the bus and nodes.conf: what is written is read again, and corruption is refused."""
 
 from random import Random
 
@@ -32,7 +32,7 @@ def test_a_message_is_read_as_it_was_written(message):
     assert decode(encode(message)) == message
 
 
-def test_a_damaged_message_is_refused_or_has_only_harmless_texts():
+def test_a_corrupt_message_is_refused_or_has_only_harmless_texts():
     random, refused = Random(1), 0
     for _ in range(2000):
         frame = bytearray(encode(random.choice(MESSAGES)))
@@ -59,7 +59,7 @@ def test_the_file_is_written_as_it_was_read():
      ("4 connected\n", "4 connected 7\n")],
     ids=["cut short", "no self", "slot", "range", "port", "unknown node", "twice", "replica with slots"],
 )  # fmt: skip
-def test_a_damaged_file_is_refused(old, new):
+def test_a_corrupt_file_is_refused(old, new):
     with pytest.raises(ValueError, match=r"cannot understand|must have one line"):
         read_view(FILE.replace(old, new), Random(1))
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.damage import Corrupt
 from miniredis.persistence.dump import dump, is_intact, load
 from miniredis.persistence.rdb_writer import Encoding
 from tests.miniredis.persistence.keyspaces import LIMITS, everything, shape

@@ -3,7 +3,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from miniredis.persistence import listpack
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 
 numbers = st.integers(-(2**63), 2**63 - 1).map(lambda number: b"%d" % number)
 elements = st.binary(max_size=200) | numbers | st.integers(0, 20_000).map(lambda size: b"x" * size)
@@ -66,8 +66,8 @@ def test_a_corrupt_listpack_is_told_apart_or_reads_as_another(values, data):
     packed[data.draw(st.integers(0, len(packed) - 1))] ^= data.draw(st.integers(1, 255))
     try:
         assert all(isinstance(value, bytes) for value in listpack.decode(bytes(packed)))
-    except Corrupt as damage:
-        assert 0 <= damage.offset <= len(packed)
+    except Corrupt as corruption:
+        assert 0 <= corruption.offset <= len(packed)
 
 
 @pytest.mark.parametrize(
@@ -82,9 +82,9 @@ def test_a_corrupt_listpack_is_told_apart_or_reads_as_another(values, data):
     ],
 )
 def test_each_kind_of_corruption_has_its_name(packed, reason):
-    with pytest.raises(Corrupt) as damage:
+    with pytest.raises(Corrupt) as corruption:
         listpack.decode(bytes.fromhex(packed))
-    assert damage.value.reason == reason
+    assert corruption.value.reason == reason
 
 
 @pytest.mark.parametrize(

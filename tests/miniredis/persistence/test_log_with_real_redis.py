@@ -218,7 +218,7 @@ async def test_we_take_over_the_one_file_log_of_an_older_redis_as_redis_does(tmp
     assert manifests[0] == manifests[1]
 
 
-# -- damage -----------------------------------------------------------------------------------------------------
+# -- corruption -------------------------------------------------------------------------------------------------
 
 TAILS = {
     "half a command": b"*3\r\n$3\r\nSET\r\n$4\r\nhal",

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.lzf import compress, decompress
 from tests.miniredis.persistence.real_values import bulk
 from tests.oracles.real_redis import real_redis
@@ -67,9 +67,9 @@ def test_the_bytes_are_those_of_liblzf():
     ],
 )
 def test_corruption_is_told_and_nothing_is_allocated_for_it(packed, size, reason):
-    with pytest.raises(Corrupt) as damage:
+    with pytest.raises(Corrupt) as corruption:
         decompress(packed, size)
-    assert damage.value.reason == reason
+    assert corruption.value.reason == reason
 
 
 @given(st.binary(max_size=60), st.integers(0, 5_000))

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from miniredis.persistence import intset, listpack, quicklist, ziplist, zipmap
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from tests.miniredis.persistence import old_encodings as old
 
 numbers = st.integers(-(2**63), 2**63 - 1).map(lambda number: b"%d" % number)
@@ -48,7 +48,7 @@ def test_the_largest_member_sets_the_width_of_all(largest, width):
 @pytest.mark.heavy
 @pytest.mark.parametrize("decode", [ziplist.decode, zipmap.decode, intset.decode, listpack.decode])
 @given(data=st.data())
-def test_corrupt_bytes_raise_damaged_and_nothing_else(decode, data):
+def test_corrupt_bytes_raise_corrupt_and_nothing_else(decode, data):
     whole = {
         ziplist.decode: old.ziplist([b"one", b"2", b"x" * 300, b"40000", b""]),
         zipmap.decode: old.zipmap({b"one": b"2", b"three": b"x" * 260}, 2),
@@ -61,8 +61,8 @@ def test_corrupt_bytes_raise_damaged_and_nothing_else(decode, data):
             packed[data.draw(st.integers(0, len(packed) - 1))] = data.draw(st.integers(0, 255))
     try:
         decode(bytes(packed))
-    except Corrupt as damage:
-        assert 0 <= damage.offset <= len(whole) + 5
+    except Corrupt as corruption:
+        assert 0 <= corruption.offset <= len(whole) + 5
 
 
 def test_a_quicklist_node_holds_eight_kilobytes():

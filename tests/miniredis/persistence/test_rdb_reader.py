@@ -337,7 +337,7 @@ def test_reading_stops_exactly_behind_the_file():
     assert one.position == len(data)
 
 
-# -- damage ----------------------------------------------------------------------------------------------------------
+# -- corruption ------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -400,10 +400,10 @@ SAMPLE = old.file(
 )
 @example([], len(SAMPLE))
 def test_a_corrupt_file_is_read_or_ends_in_an_error_with_its_place(changes, size):
-    damaged = bytearray(SAMPLE)
+    corrupt = bytearray(SAMPLE)
     for place, byte in changes:
-        damaged[place] = byte
-    data = bytes(damaged[:size])
+        corrupt[place] = byte
+    data = bytes(corrupt[:size])
     try:
         events(data, 64, verify=False)
     except RdbError as error:

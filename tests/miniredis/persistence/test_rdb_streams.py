@@ -1,4 +1,4 @@
-"""Streams in files and payloads: each server reads what the other wrote, and damage is refused."""
+"""Streams in files and payloads: each server reads what the other wrote, and corruption is refused."""
 
 import json
 from itertools import islice

@@ -3,7 +3,7 @@
 The clock is kept out.  Ids are given, or follow a last id that lies far in the future.  An entry counts as idle only if a
 claim has set its time of delivery back by days.
 
-A block always has room for the largest entry.  With smaller blocks, Redis 7.2.4 sometimes answers with damaged entries.
+A block always has room for the largest entry.  With smaller blocks, Redis 7.2.4 sometimes answers with corrupt entries.
 """
 
 import re

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from miniredis.persistence import lzf as plain
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import lzf as fast
 from tests.effort import THOROUGH
 from tests.miniredis.engine_fixtures import Redis
@@ -26,8 +26,8 @@ def texts(count):
 def outcome(decompress, packed, size):
     try:
         return decompress(packed, size)
-    except Corrupt as damage:
-        return damage.reason, damage.args
+    except Corrupt as corruption:
+        return corruption.reason, corruption.args
 
 
 def test_the_library_is_in_use_wherever_it_is_a_dependency():

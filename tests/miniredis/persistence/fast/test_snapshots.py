@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from miniredis.persistence import listpack, rdb, rdb_streams
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import listpack as fast_listpack
 from miniredis.persistence.fast import streams as fast_streams
 from miniredis.persistence.rdb_format import RdbError
@@ -165,8 +165,8 @@ def test_a_client_that_waits_for_a_loaded_list_is_woken():
 def result(function, *arguments):
     try:
         return function(*arguments)
-    except Corrupt as damage:
-        return damage.args
+    except Corrupt as corruption:
+        return corruption.args
 
 
 def one_byte_changed(data, random):
