@@ -79,8 +79,8 @@ class EndedByClients(NoHost):
         super().__init__()
         self._server = server
 
-    def shut_down(self, wish: ShutdownOptions) -> bool:
-        return self._server.shut_down(wish)
+    def shut_down(self, options: ShutdownOptions) -> bool:
+        return self._server.shut_down(options)
 
 
 class WithConfigFile(EndedByClients):

@@ -49,8 +49,8 @@ class Host(Protocol):
 
     def use(self) -> ProcessUse: ...
 
-    def shut_down(self, wish: ShutdownOptions) -> bool:
-        """End the process with the options in `wish`.  Return False if a save failed and the server continues."""
+    def shut_down(self, options: ShutdownOptions) -> bool:
+        """End the process with these `options`.  Return False if a save failed and the server continues."""
 
     def stop_shutdown(self) -> bool:
         """Cancel a shutdown that the host itself delays, for SHUTDOWN ABORT.  Return False if there is none."""
@@ -80,7 +80,7 @@ class NoHost:
     def use(self) -> ProcessUse:
         return ProcessUse()
 
-    def shut_down(self, wish: ShutdownOptions) -> bool:
+    def shut_down(self, options: ShutdownOptions) -> bool:
         return False
 
     def stop_shutdown(self) -> bool:

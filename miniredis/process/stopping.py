@@ -21,22 +21,22 @@ if TYPE_CHECKING:
 logger = logging.getLogger("miniredis")
 
 
-def shut_down(server: Server, wish: ShutdownOptions) -> bool:
+def shut_down(server: Server, options: ShutdownOptions) -> bool:
     """Carry out a SHUTDOWN, or begin its wait for replicas.  Return False if a save failed and the server continues.
 
     While a script runs too long, only NOSAVE ends the server; any other SHUTDOWN raises Busy.  The script's changes
     are incomplete, so they are neither saved nor logged.
     """
-    if server.rescuing and wish.save is not False:
+    if server.rescuing and options.save is not False:
         raise server.engine.scripts.busy_error()
-    may_wait = not wish.now and not server.rescuing
-    if may_wait and server.engine.shutdown.delay(lambda: _save_and_end(server, wish)):
+    may_wait = not options.now and not server.rescuing
+    if may_wait and server.engine.shutdown.delay(lambda: _save_and_end(server, options)):
         return True
-    return _save_and_end(server, wish)
+    return _save_and_end(server, options)
 
 
-def _save_and_end(server: Server, wish: ShutdownOptions) -> bool:
-    if not server.persistence.prepare_stop(wish) and not wish.force:
+def _save_and_end(server: Server, options: ShutdownOptions) -> bool:
+    if not server.persistence.prepare_stop(options) and not options.force:
         server.engine.shutdown.abort()
         return False
     server.engine.shutdown.finish()

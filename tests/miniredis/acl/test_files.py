@@ -22,7 +22,7 @@ def server_of(path, *arguments):
     lines = read_redis_conf(path.read_text(), include=lambda name: include_files(str(path.parent / name)))
     loaded = OPTIONS.load(lines, overrides)
     redis = Redis(arguments="", user=loaded.user, requirepass=loaded.requirepass, aclfile=loaded.aclfile)
-    redis.engine.host = Machine(redis.engine.settings, str(path), lambda wish: False, str(path.parent), overrides)
+    redis.engine.host = Machine(redis.engine.settings, str(path), lambda options: False, str(path.parent), overrides)
     if loaded.aclfile:
         redis.engine.acl.load_file()
     return redis
