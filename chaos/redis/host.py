@@ -172,7 +172,7 @@ def make_scripts_busy(server: Server, random: Random, interruption: Interruption
             interruption.happen()
             scripts.become_busy()
             engine.serve_while_busy()
-            if scripts.kill_asked:
+            if scripts.kill_requested:
                 return scripts.for_lua(RedisError("ERR killed"))
         return reply
 

@@ -62,11 +62,11 @@ class Operator:
     async def set_appendonly(self) -> None:
         """Switch the log off if it is on, and mostly on again a moment later."""
         promise = self.promise
-        asked_at = self.now()
+        requested_at = self.now()
         await self.call("CONFIG", "SET", "appendonly", "no")
         if promise.logged:
             promise.logged = False
-            promise.durable_until = asked_at
+            promise.durable_until = requested_at
         if self.random.random() < 0.8:
             await asyncio.sleep(self.random.uniform(0, 0.5))
             await self.call("CONFIG", "SET", "appendonly", "yes")
@@ -91,10 +91,10 @@ class Operator:
 
     async def save(self, *command: str) -> None:
         """Send a command that writes a snapshot."""
-        asked_at = self.now()
+        requested_at = self.now()
         await self.call(*command)
         if command != ("BGSAVE",) or await self._saw(SAVED):
-            self.promise.saved(asked_at)
+            self.promise.saved(requested_at)
 
 
 OPERATIONS: dict[str, Callable[[Operator], Awaitable[object]]] = {

@@ -49,9 +49,9 @@ class Promise:
         if self.logged and self.appendfsync in WINDOW_S:
             self.durable_until = max(self.durable_until, self._history.now() - WINDOW_S[self.appendfsync])
 
-    def saved(self, asked_at: float) -> None:
-        """Note that a snapshot is complete, which was asked for at the time `asked_at`."""
-        self.durable_until = max(self.durable_until, asked_at)
+    def saved(self, requested_at: float) -> None:
+        """Note that a snapshot is complete, which was asked for at the time `requested_at`."""
+        self.durable_until = max(self.durable_until, requested_at)
 
     def crashed(self, at: float, power_failed: bool) -> None:
         """Note a crash at the time `at`.  Call this after the last replies have arrived."""

@@ -85,17 +85,17 @@ class History:
         at = self.acknowledged_at[write]
         return any(write.server == each.master and each.since <= at <= each.until for each in self.failovers)
 
-    def check(self, contents: Contents, asked_at: float) -> None:
-        """Compare a slot with its writes.  The clients go on during a read, so only those before `asked_at` must be there."""
+    def check(self, contents: Contents, requested_at: float) -> None:
+        """Compare a slot with its writes.  The clients go on during a read, so only those before `requested_at` must be there."""
         writes = [write for write in self.writes if write.slot == contents.slot]
         for write in writes:
             if write.marks:
-                self._check_write(write, contents, asked_at)
+                self._check_write(write, contents, requested_at)
         increments = [write for write in writes if write.kind == "counter" and write.outcome != "refused"]
-        self._check_counter(increments, contents, asked_at)
+        self._check_counter(increments, contents, requested_at)
 
-    def _check_write(self, write: Write, contents: Contents, asked_at: float) -> None:
-        is_due = self.acknowledged_at.get(write, inf) < asked_at
+    def _check_write(self, write: Write, contents: Contents, requested_at: float) -> None:
+        is_due = self.acknowledged_at.get(write, inf) < requested_at
         if is_due:
             self.examined.add(write)
         for key, number in sorted(write.marks):
@@ -108,9 +108,9 @@ class History:
             elif not copies and is_due:
                 self._note_loss(write, f"{place} lacks {number}")
 
-    def _check_counter(self, increments: list[Write], contents: Contents, asked_at: float) -> None:
+    def _check_counter(self, increments: list[Write], contents: Contents, requested_at: float) -> None:
         found = f"{{{TAGS[contents.slot]}}}counter on {contents.node} is {contents.counter}"
-        due = [write for write in increments if self.acknowledged_at.get(write, inf) < asked_at]
+        due = [write for write in increments if self.acknowledged_at.get(write, inf) < requested_at]
         self.examined.update(due)
         # A counter does not show which increments it lacks.  So those that may be lost are blamed first.
         due.sort(key=lambda write: (write in self.lost, self.may_lose(write)))

@@ -220,8 +220,8 @@ class Run:
             async with asyncio.timeout(self.plan.recovery_timeout_s), self.admin.cluster.connected(master) as client:
                 return await read_slot(client, master, slot)
 
-        asked_at = self.now()
-        self.history.check(await self._until(f"{master} still does not serve slot {slot}", read), asked_at)
+        requested_at = self.now()
+        self.history.check(await self._until(f"{master} still does not serve slot {slot}", read), requested_at)
 
     async def _until_in_sync(self, master: str, replica: str) -> None:
         """Wait until the replica has all that the master has now."""

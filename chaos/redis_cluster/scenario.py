@@ -226,8 +226,8 @@ class Run:
                 side = random.sample(members, random.randint(1, max(1, len(members) // 2)))
                 self.note(f"fault: {fault} of {', '.join(side)}")
                 if fault == "forced failovers":  # all replicas at once, so that they ask in the same epoch
-                    asked = (self.admin.ask(node, "CLUSTER", "FAILOVER", "FORCE") for node in members)
-                    await asyncio.gather(*asked, return_exceptions=True)
+                    requests = (self.admin.ask(node, "CLUSTER", "FAILOVER", "FORCE") for node in members)
+                    await asyncio.gather(*requests, return_exceptions=True)
                 else:
                     harness.begin(fault, side)
                 await asyncio.sleep(random.choice((0.1, 1, 2.5)) * self.timeout_s)

@@ -30,7 +30,7 @@ class Pause:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.what: str | None = None  # WRITES, ALL, or None: nothing is held
-        self._asked: str | None = None  # what CLIENT PAUSE holds
+        self._requested: str | None = None  # what CLIENT PAUSE holds
         self._for_shutdown = self._for_failover = False
         # A transaction that begins a pause still runs to its end.  Its writes must remove the expired keys that they replace.
         self.waits_for_exec = False
@@ -45,7 +45,7 @@ class Pause:
     def begin(self, what: str, timeout_ms: int) -> None:
         """Hold WRITES or ALL commands for `timeout_ms`, as CLIENT PAUSE asks."""
         now_ms = self.engine.monotonic_ms()
-        self._asked = ALL if ALL in (what, self._asked) else WRITES
+        self._requested = ALL if ALL in (what, self._requested) else WRITES
         self.until_ms = max(self.until_ms, now_ms + timeout_ms)
         if self.timer is not None:
             self.timer.cancel()
@@ -54,7 +54,7 @@ class Pause:
 
     def end(self) -> None:
         """End the pause of CLIENT PAUSE.  The held clients continue at the end of this turn."""
-        self._asked = None
+        self._requested = None
         self.until_ms = 0
         if self.timer is not None:
             self.timer.cancel()
@@ -100,8 +100,8 @@ class Pause:
         """Set `what` to the strictest of the pauses that last."""
         if self.is_asleep:
             self.what = ALL
-        elif self._asked:
-            self.what = self._asked
+        elif self._requested:
+            self.what = self._requested
         elif self._for_shutdown or self._for_failover:
             self.what = WRITES
         else:

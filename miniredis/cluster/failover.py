@@ -116,8 +116,8 @@ class Failover:
         election = self.election
 
         # While it waits, this replica may learn that others have more of the stream.  Those go first.
-        has_asked = election.epoch is not None
-        if not has_asked and not self.manual:
+        has_requested_votes = election.epoch is not None
+        if not has_requested_votes and not self.manual:
             rank = self._rank()
             if rank > election.rank:
                 election.starts_at += (rank - election.rank) * RANK_DELAY_MS
@@ -125,7 +125,7 @@ class Failover:
 
         if not election.starts_at <= now <= election.starts_at + duration:
             return
-        if has_asked:
+        if has_requested_votes:
             self._count_votes(election)
         else:
             self._ask_for_votes(election)

@@ -107,7 +107,7 @@ def replconf(session: Session, *words: bytes) -> Any:
             return NO_REPLY
         if option == b"getack":
             if replication.replica is not None:
-                replication.replica.is_asked = True
+                replication.replica.ack_requested = True
             return NO_REPLY
         _apply_replconf(_replica_state(session), option, value)
     return OK

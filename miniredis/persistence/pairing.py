@@ -62,7 +62,7 @@ class Pairing:
         self.folder = LogFolder(disk, engine.data_folder.path, self.settings.appenddirname, self._usual_name)
         self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
         self._has_saved = False  # whether this process, or an earlier one with this log, has saved a snapshot
-        self._log_was_asked_for = False  # by an earlier start
+        self._log_was_requested = False  # by an earlier start
 
     @property
     def _snapshot_path(self) -> str:
@@ -77,13 +77,13 @@ class Pairing:
         return self.settings.appendonly and not self.settings.is_given("appendonly")
 
     @property
-    def log_is_asked_for(self) -> bool:
+    def log_is_requested(self) -> bool:
         return self.settings.appendonly and self.settings.is_given("appendonly")
 
     @property
     def log_is_temporary(self) -> bool:
         """Whether a graceful shutdown deletes the log."""
-        return self.log_is_default and not self._log_was_asked_for
+        return self.log_is_default and not self._log_was_requested
 
     @property
     def _keeps_nothing(self) -> bool:
@@ -99,7 +99,7 @@ class Pairing:
         """Go on with the files of `other`, which are in a new `dir`."""
         self.folder = other.folder
         self._continued = other._continued
-        self._log_was_asked_for = False
+        self._log_was_requested = False
 
     # -- the start ------------------------------------------------------------------------------------------------
 
@@ -113,7 +113,7 @@ class Pairing:
         second.read()
 
         logs = [usual, second]
-        if self.log_is_asked_for:
+        if self.log_is_requested:
             if not self.is_in_use(usual):
                 usual.upgrade()
             logs.sort(key=lambda log: log.manifest.note.temporary)  # of two logs, the temporary one is another's
@@ -133,7 +133,7 @@ class Pairing:
         note = log.manifest.note
         if not log.exists:
             return False
-        if self.log_is_asked_for and not note.temporary:
+        if self.log_is_requested and not note.temporary:
             return True
 
         if self._keeps_nothing or self.is_in_use(log):
@@ -152,7 +152,7 @@ class Pairing:
         """Go on with a log that the start loads."""
         note = log.manifest.note
         self.folder = log
-        self._log_was_asked_for = not note.temporary
+        self._log_was_requested = not note.temporary
         self._has_saved = note.mentions(self.settings.dbfilename)
         snapshot = self._present_snapshot()
         if snapshot.fingerprint == NO_FILE or snapshot in note.snapshots:
@@ -187,8 +187,8 @@ class Pairing:
         # Servers with their own `dbfilename` may share a folder, and start at the same moment.
         may_share = settings.dbfilename != "dump.rdb" and not settings.is_given("appendfilename")
         # A later start with `appendonly yes` must find its log as it has left it.
-        was_asked_for = usual.has_one_file_log or (usual.exists and not usual.manifest.note.temporary)
-        return may_share or was_asked_for or self._is_of_another_server(usual)
+        was_requested = usual.has_one_file_log or (usual.exists and not usual.manifest.note.temporary)
+        return may_share or was_requested or self._is_of_another_server(usual)
 
     def free_usual_log(self) -> LogFolder | None:
         """Return the log with the usual name, if ours has another and may take that.  Raises ManifestError, OSError."""

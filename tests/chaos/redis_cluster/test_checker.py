@@ -20,7 +20,7 @@ def checked(copies, at=None, server="redis-1", kind="list", outcome="acknowledge
     if at is not None:
         history.acknowledged_at[write] = at
     marks = Counter(dict.fromkeys(write.marks, copies))
-    history.check(Contents("redis-4", SLOT, marks, copies if kind == "counter" else 0), asked_at=10.0)
+    history.check(Contents("redis-4", SLOT, marks, copies if kind == "counter" else 0), requested_at=10.0)
     return history
 
 

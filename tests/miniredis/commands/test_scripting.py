@@ -184,7 +184,7 @@ def test_a_script_that_has_written_cannot_be_killed(redis):
     def meanwhile() -> None:
         answers.append(redis("SCRIPT", "KILL", client=other))
         if len(answers) == 3:
-            engine.scripts.kill_asked = True
+            engine.scripts.kill_requested = True
 
     engine.serve_while_busy = meanwhile
     ticks = iter(range(10**9))

@@ -89,14 +89,14 @@ async def test_a_graceful_shutdown_leaves_only_the_snapshot():
     assert await value_at_a_start(server.disk) == "v"
 
 
-@pytest.mark.parametrize("asked_by", ["an earlier start", "CONFIG SET"])
-async def test_a_log_that_was_asked_for_outlives_a_graceful_shutdown(asked_by):
+@pytest.mark.parametrize("requested_by", ["an earlier start", "CONFIG SET"])
+async def test_a_log_that_was_asked_for_outlives_a_graceful_shutdown(requested_by):
     """Redis would start empty without it."""
     disk = new_disk()
-    if asked_by == "an earlier start":
+    if requested_by == "an earlier start":
         stop(await start(disk, YES))
     server = await start(disk)
-    if asked_by == "CONFIG SET":
+    if requested_by == "CONFIG SET":
         server("CONFIG", "SET", "appendonly", "yes")
     server("SET", "k", "v")
     stop(server)
