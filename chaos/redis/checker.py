@@ -314,27 +314,29 @@ class History:
         if not self.may_have_lost and len(numbers) != len(set(numbers)):
             self.violations.append("INCR gave the same number twice")
 
-    def check_claims(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
-        """Check that the key named `place` holds each acknowledged value exactly once, and nothing that was not sent."""
+    def check_claims(self, key_name: str, claims: list[Claim], found: list[bytes]) -> None:
+        """Check that the key named `key_name` holds each acknowledged value exactly once, and nothing that was not sent."""
         present = set(found)
         self.lost += sum(claim.acknowledged_at is not None and claim.value not in present for claim in claims)
-        self._check_values(place, claims, found)
+        self._check_values(key_name, claims, found)
 
-    def _check_values(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
+    def _check_values(self, key_name: str, claims: list[Claim], found: list[bytes]) -> None:
         present = set(found)
         lost = [claim for claim in claims if self.must_stand(claim.acknowledged_at) and claim.value not in present]
         invented = sorted(present - {claim.value for claim in claims})
         if lost:
-            text = f"{place}: {count_of(len(lost), 'acknowledged values are')} missing, {_values_of(lost)}"
-            write = f"adding the value {as_shown(lost[-1].value)} to {place}"
-            self.report(text, stories.LOST_WRITE, f"{place} lacks that value", write, lost[-1].acknowledged_at)
+            text = f"{key_name}: {count_of(len(lost), 'acknowledged values are')} missing, {_values_of(lost)}"
+            write = f"adding the value {as_shown(lost[-1].value)} to {key_name}"
+            self.report(text, stories.LOST_WRITE, f"{key_name} lacks that value", write, lost[-1].acknowledged_at)
         if invented:
-            self.violations.append(f"{place}: {count_of(len(invented), 'values')} that nobody wrote, {shown(invented)}")
+            self.violations.append(
+                f"{key_name}: {count_of(len(invented), 'values')} that nobody wrote, {shown(invented)}"
+            )
         if len(found) != len(present):
-            text = f"{place}: {count_of(len(found) - len(present), 'values appear')} twice"
+            text = f"{key_name}: {count_of(len(found) - len(present), 'values appear')} twice"
             [(value, copies)] = Counter(found).most_common(1)
             self.report(
-                text, stories.APPLIED_TWICE, f"{place} has {copies} copies of {as_shown(value)}, sent only once"
+                text, stories.APPLIED_TWICE, f"{key_name} has {copies} copies of {as_shown(value)}, sent only once"
             )
 
     def check_pool(self, pool: Pool, found: list[bytes]) -> None:

@@ -100,13 +100,15 @@ class History:
             self.examined.add(write)
         for key, number in sorted(write.marks):
             copies = contents.marks[key, number]
-            place = f"{key.decode()} on {contents.node}"
+            location = f"{key.decode()} on {contents.node}"
             if copies > 1:
-                self._report(write, Severity.DUPLICATED, "A write was applied twice.", f"{place} has {copies} copies")
+                self._report(
+                    write, Severity.DUPLICATED, "A write was applied twice.", f"{location} has {copies} copies"
+                )
             elif copies and write.outcome == "refused":
-                self._report(write, Severity.WRONG, "A refused write was applied.", f"{place} has {number}")
+                self._report(write, Severity.WRONG, "A refused write was applied.", f"{location} has {number}")
             elif not copies and is_due:
-                self._note_loss(write, f"{place} lacks {number}")
+                self._note_loss(write, f"{location} lacks {number}")
 
     def _check_counter(self, increments: list[Write], contents: Contents, requested_at: float) -> None:
         found = f"{{{TAGS[contents.slot]}}}counter on {contents.node} is {contents.counter}"

@@ -147,13 +147,13 @@ class Search:
     """The arguments of a search: its centre, its shape, and the form of the reply.
 
     GEORADIUS and GEORADIUSBYMEMBER have their centre and shape before the options.  If the centre is a member and the
-    key does not exist, the centre (`place`) stays None.  The search then finds nothing, but its other arguments are
+    key does not exist, `centre` stays None.  The search then finds nothing, but its other arguments are
     still checked.
     """
 
     def __init__(self, stored: SortedSet | None) -> None:
         self.stored = stored
-        self.place: tuple[float, float] | None = None  # longitude, latitude
+        self.centre: tuple[float, float] | None = None  # longitude, latitude
         self.from_member = False
         self.from_place = False
         self.size: tuple[float, ...] | None = None  # radius, or width and height, in units
@@ -176,7 +176,7 @@ class Search:
     def set_member(self, member: bytes) -> None:
         self.from_member = True
         if self.stored is not None:
-            self.place = _position_of(self.stored, member)
+            self.centre = _position_of(self.stored, member)
 
     def set_radius(self, radius: bytes, unit: bytes) -> None:
         number = float_number(radius, "ERR need numeric radius")
@@ -227,7 +227,7 @@ class Search:
                 self.set_member(rest[0])
                 at += 1
             elif search and word == b"FROMLONLAT" and len(rest) >= 2 and not self.from_member:
-                self.place = _parse_position(*rest[:2])
+                self.centre = _parse_position(*rest[:2])
                 self.from_place = True
                 at += 2
             elif search and word == b"BYRADIUS" and len(rest) >= 2 and not self._is_box():
@@ -255,10 +255,10 @@ class Search:
         """Return the members in the shape, sorted and limited as the options say."""
         if self.stored is None:
             return []
-        assert self.place is not None and self.size is not None
+        assert self.centre is not None and self.size is not None
         metres = [number * self.unit_m for number in self.size]
         shape_type = Circle if self._is_circle() else Box
-        shape = shape_type(*self.place, *metres)
+        shape = shape_type(*self.centre, *metres)
         found = _within(self.stored, shape, limit=self.count if self.any else 0)
 
         needs_nearest = self.count and not self.any
@@ -356,7 +356,7 @@ def _around_point(
 ) -> list[Any] | int:  # fmt: skip
     stored = db.read(key, SortedSet)
     search = Search(stored)
-    search.place = _parse_position(longitude, latitude)
+    search.centre = _parse_position(longitude, latitude)
     search.set_radius(radius, unit)
     return _radius(db, search, options, may_store=may_store)
 

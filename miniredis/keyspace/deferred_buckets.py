@@ -102,19 +102,19 @@ class DeferredBuckets(Buckets):
     def pick(self, random: Random) -> bytes:
         """Return a random key, by rejection sampling.
 
-        Imagine the buckets padded with gaps to one length, so that together they have `places` positions, and the backlogs
+        Imagine the buckets padded with gaps to one length, so that together they have so many `positions`, and the backlogs
         likewise.  Each try draws one of all these positions, until it finds a key there.  So all keys have the same chance.
         """
         if not self._waiting:
             return super().pick(random)
         draw = random.random
-        places = 3 * self.count + 4 * len(self._buckets)  # `longest` of `Buckets.pick`, for each bucket
+        positions = 3 * self.count + 4 * len(self._buckets)  # `longest` of `Buckets.pick`, for each bucket
         while True:
             lists = self._buckets if draw() < 0.5 else self._backlogs
             keys = lists[floor(draw() * len(lists))]
-            place = floor(draw() * places / len(lists))
-            if place < len(keys) and keys[place] not in self._removed:
-                return keys[place]
+            position = floor(draw() * positions / len(lists))
+            if position < len(keys) and keys[position] not in self._removed:
+                return keys[position]
 
     def _move(self, backlog: list[bytes], most: int) -> None:
         """Move up to `most` keys from the end of `backlog` into their buckets, and drop those that are marked as removed."""
