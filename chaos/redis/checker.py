@@ -1,7 +1,7 @@
 """The guarantees of Redis about crashes, checked by comparing the server's keys with the history of the clients.
 
     durability   An acknowledged write survives, and so does a value that a client has read.  A crash may lose only what
-                 the settings allow (promise.py).  `History.must_stand` applies this rule.
+                 the settings allow (guarantee.py).  `History.must_stand` applies this rule.
     prefix       The keys of one connection hold the result of its first n commands, for some n (`Session`, model.py).
     atomicity    A transaction or a script survives completely or not at all.
     once         A value in a shared key was sent by a client, and is there only once (`Claim`).

@@ -11,7 +11,7 @@ from random import Random
 from typing import cast
 
 from chaos.frame import LOST, Violated
-from chaos.redis.promise import WINDOW_S, Promise
+from chaos.redis.guarantee import WINDOW_S, Guarantee
 from chaos.redis.wire import Connect, PatientReader, Reply, ReplyError
 
 ANSWER_S = 10.0  # longer than two slow fsyncs
@@ -25,7 +25,7 @@ class Operator:
     """The operations.  Each raises ReplyError if the server refuses it, for instance because a child is running."""
 
     connect: Connect
-    promise: Promise
+    guarantee: Guarantee
     random: Random
     now: Callable[[], float]
 
@@ -61,25 +61,25 @@ class Operator:
 
     async def set_appendonly(self) -> None:
         """Switch the log off if it is on, and mostly on again a moment later."""
-        promise = self.promise
+        guarantee = self.guarantee
         requested_at = self.now()
         await self.call("CONFIG", "SET", "appendonly", "no")
-        if promise.logged:
-            promise.logged = False
-            promise.durable_until = requested_at
+        if guarantee.logged:
+            guarantee.logged = False
+            guarantee.durable_until = requested_at
         if self.random.random() < 0.8:
             await asyncio.sleep(self.random.uniform(0, 0.5))
             await self.call("CONFIG", "SET", "appendonly", "yes")
-            is_read_at_a_start = promise.starts_from_log or await self._setting("save") != b""
-            promise.logged = await self._saw(REWRITTEN) and is_read_at_a_start
+            is_read_at_a_start = guarantee.starts_from_log or await self._setting("save") != b""
+            guarantee.logged = await self._saw(REWRITTEN) and is_read_at_a_start
 
     async def set_appendfsync(self) -> None:
         policy = self.random.choice(("always", "everysec", "no"))
-        self.promise.settings_will_change()
+        self.guarantee.settings_will_change()
         await self.call("CONFIG", "SET", "appendfsync", policy)
-        self.promise.appendfsync_is_given = True
+        self.guarantee.appendfsync_is_given = True
         await asyncio.sleep(WINDOW_S.get(policy, 0))  # by then the new policy covers the earlier writes too
-        self.promise.appendfsync = policy
+        self.guarantee.appendfsync = policy
 
     async def set_maxmemory(self) -> None:
         """Lower the limit for a while, so that the server evicts keys or refuses writes."""
@@ -94,7 +94,7 @@ class Operator:
         requested_at = self.now()
         await self.call(*command)
         if command != ("BGSAVE",) or await self._saw(SAVED):
-            self.promise.saved(requested_at)
+            self.guarantee.saved(requested_at)
 
 
 OPERATIONS: dict[str, Callable[[Operator], Awaitable[object]]] = {

@@ -14,7 +14,7 @@ A client that loses its connection never learns what became of its last commands
 begins another with fresh keys: in each session the unknown commands are the last ones.  While the server is down a
 gate keeps the clients away, and the check reads a database that nobody is writing to.
 
-What must survive is the documented guarantee of the server's settings (promise.py).  Under `appendfsync always`, what the
+What must survive is the documented guarantee of the server's settings (guarantee.py).  Under `appendfsync always`, what the
 checker has once read after a crash must also be there at every later check.
 
 Source: redis.io/docs, "Redis persistence"; the check relies on recovery replaying a prefix of the log.
@@ -47,9 +47,9 @@ from chaos.frame import (
 from chaos.losses import Anomaly, Losses
 from chaos.redis.cache import CacheWriter
 from chaos.redis.checker import DATABASES, Claim, History, Session, Unit
+from chaos.redis.guarantee import WINDOW_S, Guarantee
 from chaos.redis.model import Model, draw
 from chaos.redis.operations import OPERATIONS, REWRITTEN, Operator
-from chaos.redis.promise import WINDOW_S, Promise
 from chaos.redis.shared_operations import SharedOperations
 from chaos.redis.streams import StreamWriter
 from chaos.redis.wire import Client, Command, PatientReader, Reply, ReplyError
@@ -170,7 +170,7 @@ class Run:
         self._stopped = False
         pin = plan.appendonly and (plan.appendfsync == "always" or "power_failure" not in plan.faults)
         self.history = History(WINDOW_S["everysec"], pin, self._now)
-        self._promise = Promise(self.history, plan.appendfsync, plan.appendonly, plan.defaults)
+        self._guarantee = Guarantee(self.history, plan.appendfsync, plan.appendonly, plan.defaults)
 
     async def run(self) -> Report:
         """Run the whole scenario against a server that has been started, and leave it running."""
@@ -205,7 +205,7 @@ class Run:
     # The nemesis
 
     async def _nemesis(self, random: Random) -> None:
-        operator = Operator(self.server.connect, self._promise, random, self._now)
+        operator = Operator(self.server.connect, self._guarantee, random, self._now)
         for number in self.rounds:
             if self.plan.operations:
                 await self._operate(operator, random)
@@ -236,8 +236,8 @@ class Run:
         """Stop the server under load, and start it again.  No loss is excused, unless the operator has left the log off."""
         await cast(ServerWithShutdown, self.server).stop_in_order()
         await self._close_gate()
-        if self._promise.starts_from_log and not self._promise.logged and not self.plan.defaults:
-            self._promise.crashed(self._now(), power_failed=True)  # the server may have no save points
+        if self._guarantee.starts_from_log and not self._guarantee.logged and not self.plan.defaults:
+            self._guarantee.crashed(self._now(), power_failed=True)  # the server may have no save points
         await self._start_and_check()
 
     async def _crash_in_a_stop_and_a_start(self, power_fails: bool) -> None:
@@ -246,7 +246,7 @@ class Run:
         began = self._now()
         await server.crash_midway("stop", power_fails)
         await self._close_gate()
-        self._promise.crashed(began, power_fails)
+        self._guarantee.crashed(began, power_fails)
         await server.crash_midway("start", power_fails)
         await self._start_and_check()
 
@@ -255,7 +255,7 @@ class Run:
         server = cast(ServerWithShutdown, self.server)
         await self._close_gate()
         await self._until("saves a snapshot", ("SAVE",), lambda reply: reply == b"OK")
-        self._promise.saved(self._now())
+        self._guarantee.saved(self._now())
         backup = server.back_up()
         await self._until("deletes all keys", ("FLUSHALL",), lambda reply: reply == b"OK")
         end = random.choice((server.kill, server.power_failure, server.stop_in_order, server.shut_down))
@@ -267,7 +267,7 @@ class Run:
         """Start the server, read all keys back, and let the writers in again."""
         await self.server.start()
         await self._until_ready()
-        self._promise.started()
+        self._guarantee.started()
         self.report.restarts += 1
         await self._check(nothing_in_flight=True)
         self._gate.set()
@@ -300,7 +300,7 @@ class Run:
         """
         since = self._now()
         server = cast(ServerWithDisk, self.server)
-        may_exit = self._promise.may_exit
+        may_exit = self._guarantee.may_exit
         await server.break_disk(fault)
         while random.random() < self.plan.rewrite_chance:
             await self._rewrite(random)
@@ -316,19 +316,19 @@ class Run:
         await self._close_gate()
         if ended:
             if not may_exit and not is_killed:
-                raise Violated(f"the server ended because of {fault}, with appendfsync {self._promise.appendfsync}")
-            self._promise.crashed(since, power_failed=False)
+                raise Violated(f"the server ended because of {fault}, with appendfsync {self._guarantee.appendfsync}")
+            self._guarantee.crashed(since, power_failed=False)
             if is_killed:
                 self.history.forget_reads(since)
             await self.server.start()
             await self._until_ready()
-            self._promise.started()
+            self._guarantee.started()
             self.report.restarts += 1
         await self._until("takes writes", ("SET", "shared:probe", "1"), lambda reply: reply == b"OK")
         await self._check(nothing_in_flight=ended)
         self._unavailable(since)
         self._gate.set()
-        await asyncio.sleep(2 * WINDOW_S.get(self._promise.appendfsync, 0))
+        await asyncio.sleep(2 * WINDOW_S.get(self._guarantee.appendfsync, 0))
 
     async def _until_rewritten(self) -> None:
         def rewritten(reply: Reply) -> bool:
@@ -377,7 +377,7 @@ class Run:
             await self._end_server(fault)
             await self.server.start()
         await self._until_ready()
-        self._promise.started()
+        self._guarantee.started()
         self._unavailable(since)
         self.report.restarts += 1
         await self._check(nothing_in_flight=True)
@@ -391,7 +391,7 @@ class Run:
             await self.server.kill()
         ended = self._now()
         await self._close_gate()
-        self._promise.crashed(ended, power_failed=fault == "power_failure")
+        self._guarantee.crashed(ended, power_failed=fault == "power_failure")
 
     async def _rewrite(self, random: Random) -> None:
         await self._begin_rewrite(random.choice(("BGREWRITEAOF", "BGREWRITEAOF", "BGSAVE")))

@@ -3,15 +3,15 @@
 from dataclasses import dataclass
 
 from chaos.clocks import draw_clocks
+from chaos.redis.guarantee import WINDOW_S
 from chaos.redis.operations import OPERATIONS
-from chaos.redis.promise import WINDOW_S
 from simulation.world import World
 
 STRESSES = ("crashes", "scripts", "memory", "streams")
 """What a seed puts a server under: crashes alone; scripts that take too long, and SHUTDOWN as well; too little memory;
 and the faults of "scripts" while clients use streams, consumer groups and functions."""
 MODES = ("default", "always", "everysec", "everysec", "no", "snapshots")
-"""No settings, the values of `appendfsync`, and a server without a log.  promise.py says what each guarantees."""
+"""No settings, the values of `appendfsync`, and a server without a log.  guarantee.py says what each guarantees."""
 LOADS_A_BACKUP = ("default", "snapshots")
 """The modes in which a snapshot can be restored.  With `appendonly yes`, a start reads only the log."""
 SPLIT_KEYS = (20_000, 3)

@@ -79,7 +79,9 @@ class Servers:
         self.holders: dict[tuple[int, bytes], set[str]] = defaultdict(set)  # the servers that have ever held it
         self.lists: dict[str, list[tuple[bytes, ...]]] = {}  # of each server, at the last look
         self.masters: set[str] = set()  # the servers that were masters at the last look
-        self.promised: dict[str, list[Write]] = defaultdict(list)  # acknowledged since the server became a master
+        self.acknowledged_as_master: dict[str, list[Write]] = defaultdict(
+            list
+        )  # acknowledged since the server became a master
         self.newest: dict[str, Server] = {}  # the process that was started last on each host
 
     def watch(self, name: str, server: Server) -> None:
@@ -97,7 +99,7 @@ class Servers:
     def data_deleted(self, name: str) -> None:
         """Note that a stopped server has lost its files, so that its next start owes no write."""
         self.masters.discard(name)
-        self.promised[name].clear()
+        self.acknowledged_as_master[name].clear()
         self.lists[name] = [() for _ in self.writers]
 
     def _look(self, name: str, engine: Engine) -> None:
@@ -121,11 +123,11 @@ class Servers:
         self.lists[name] = lists
         if not engine.replication.is_master:
             self.masters.discard(name)
-            self.promised[name].clear()
+            self.acknowledged_as_master[name].clear()
         elif name not in self.masters:
             self.masters.add(name)
             if self.durable:
-                for write in self.promised[name]:
+                for write in self.acknowledged_as_master[name]:
                     if b"%d" % write.number not in lists[write.writer]:
                         self.violations.append(f"{name} has restarted without {write}, in spite of appendfsync always")
 
@@ -137,7 +139,7 @@ class Servers:
                 f"{write}, has {count_of(write.copies, 'copies')} by WAIT, but only {sorted(holders)} have held it"
             )
         if write.server in self.masters and b"%d" % write.number in self.lists[write.server][write.writer][-1:]:
-            self.promised[write.server].append(write)
+            self.acknowledged_as_master[write.server].append(write)
         if write.master_logs and not self._may_count(write.server, write):
             self.violations.append(f"{write}, is in the master's log by WAITAOF, but a power failure would lose it")
         if write.replica_logs:

@@ -1,4 +1,4 @@
-"""SSCAN and HSCAN: cursors, options, and the promise that nothing is missed."""
+"""SSCAN and HSCAN: cursors, options, and the guarantee that nothing is missed."""
 
 import pytest
 

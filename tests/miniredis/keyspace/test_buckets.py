@@ -1,4 +1,4 @@
-"""The index of keys: what a scan promises, and that a pick is random."""
+"""The index of keys: what a scan guarantees, and that a pick is random."""
 
 from collections import Counter
 from random import Random

@@ -18,7 +18,7 @@ from chaos.redis.checker import History
 WINDOW_S = {"always": 0.0, "everysec": 2.0}
 
 
-class Promise:
+class Guarantee:
     """Follows the settings of one server, and tells `history` which writes each crash may have lost."""
 
     def __init__(self, history: History, appendfsync: str, appendonly: bool, defaults: bool = False) -> None:

@@ -3,16 +3,16 @@
 import pytest
 
 from chaos.redis.checker import History
-from chaos.redis.promise import WINDOW_S, Promise
+from chaos.redis.guarantee import WINDOW_S, Guarantee
 
 
-def standing(appendfsync, appendonly, power_failed, at_five=lambda promise: None):
+def standing(appendfsync, appendonly, power_failed, at_five=lambda guarantee: None):
     """Crash at second 10, and return those of the writes of the seconds 1, 4, 6 and 9 that must have survived."""
     history = History(WINDOW_S["everysec"], pin=False, now=lambda: 5.0)
-    promise = Promise(history, appendfsync, appendonly)
-    at_five(promise)
+    guarantee = Guarantee(history, appendfsync, appendonly)
+    at_five(guarantee)
     history.now = lambda: 10.1
-    promise.crashed(10.0, power_failed)
+    guarantee.crashed(10.0, power_failed)
     return [second for second in (1, 4, 6, 9) if history.must_stand(second)]
 
 
@@ -25,14 +25,14 @@ def test_a_log_survives_a_kill_and_appendfsync_decides_about_a_power_failure(app
 
 
 def test_what_a_snapshot_has_survives_with_a_log_and_without():
-    assert standing("no", False, False, lambda promise: promise.saved(5.0)) == [1, 4]
-    assert standing("no", True, True, lambda promise: promise.saved(5.0)) == [1, 4]
+    assert standing("no", False, False, lambda guarantee: guarantee.saved(5.0)) == [1, 4]
+    assert standing("no", True, True, lambda guarantee: guarantee.saved(5.0)) == [1, 4]
 
 
 @pytest.mark.parametrize(("before", "kept"), [("always", [1, 4]), ("everysec", [1])])
 def test_a_weaker_policy_does_not_take_back_what_was_durable(before, kept):
-    def weaken(promise):
-        promise.settings_will_change()
-        promise.appendfsync = "no"
+    def weaken(guarantee):
+        guarantee.settings_will_change()
+        guarantee.appendfsync = "no"
 
     assert standing(before, True, True, weaken) == kept
