@@ -219,16 +219,18 @@ class History:
                 self._report_after([seen], text, stories.CHANGED_KEY, session.difference(read, session.seen))
             return
         units = [unit for unit in session.units if not unit.refused]
-        floor = max(
+        minimum = max(
             (count for count, unit in enumerate(units, 1) if self.must_stand(unit.acknowledged_at)),
             default=0,
         )
         acknowledged = sum(unit.acknowledged_at is not None for unit in units)
-        cuts = matching_cuts(units, session.prefix, read, floor, session.field_expiry)
+        cuts = matching_cuts(units, session.prefix, read, minimum, session.field_expiry)
         if not cuts:
             earlier = matching_cuts(units, session.prefix, read, 0, session.field_expiry)
             found = f"only the first {earlier[-1]} are left" if earlier else f"no number of them explains {read}"
-            sent = f"{count_of(len(units), 'writes')} sent, {acknowledged} acknowledged, the first {floor} must survive"
+            sent = (
+                f"{count_of(len(units), 'writes')} sent, {acknowledged} acknowledged, the first {minimum} must survive"
+            )
             text = f"the client of the keys {session.prefix.decode()}*: {sent}; {found}"
             if earlier:
                 missing = units[earlier[-1] :]
@@ -241,7 +243,7 @@ class History:
                 state = f"the keys show {as_typed(survivors)}, but not the rest of that transaction"
                 self.report(text, stories.HALF_TRANSACTION, state, as_typed(unit.commands), unit.acknowledged_at)
             else:
-                expected = session.reading_after(units[:floor])
+                expected = session.reading_after(units[:minimum])
                 wrong_read = first_wrong(reads(session.prefix, session.field_expiry), read, expected)
                 writes = session.writes_behind(wrong_read)
                 self._report_after(writes, text, stories.CHANGED_KEY, session.difference(read, expected))
@@ -299,12 +301,12 @@ class History:
 
     def _check_counter(self, value: int) -> None:
         """Check that the counter has each acknowledged INCR, and none twice."""
-        floor, floor_at = max(((count, at) for count, at in self.counted if self.must_stand(at)), default=(0, None))
+        minimum, minimum_at = max(((count, at) for count, at in self.counted if self.must_stand(at)), default=(0, None))
         self.lost += max(0, len(self.counted) - value)
-        text = f"shared:counter is {value}; {floor} was acknowledged, {len(self.counts)} were sent"
+        text = f"shared:counter is {value}; {minimum} was acknowledged, {len(self.counts)} were sent"
         found = f"GET shared:counter returns {value}"
-        if value < floor:
-            self.report(text, stories.LOST_WRITE, found, f"INCR shared:counter, which returns {floor}", floor_at)
+        if value < minimum:
+            self.report(text, stories.LOST_WRITE, found, f"INCR shared:counter, which returns {minimum}", minimum_at)
         elif value > len(self.counts):
             self.report(text, stories.APPLIED_TWICE, f"{found}, but only {len(self.counts)} INCRs were sent")
         shown_before = max((count for count, at in self.seen_counts if self.must_stand(at)), default=0)
@@ -408,15 +410,15 @@ class History:
             last[writer] = serial_numbers
 
 
-def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], floor: int, field_expiry: bool) -> list[int]:
-    """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
+def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], minimum: int, field_expiry: bool) -> list[int]:
+    """Return each n, from `minimum` up, for which the model answers `read` after the first n units."""
     model = Model()
     cuts = []
     for count, unit in enumerate([None, *units]):
         if unit:
             for command in unit.commands:
                 model.apply(command)
-        if count >= floor and model.reading(prefix, field_expiry) == read:
+        if count >= minimum and model.reading(prefix, field_expiry) == read:
             cuts.append(count)
     return cuts
 

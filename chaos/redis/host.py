@@ -44,14 +44,14 @@ def streaming_plan(plan: Plan, random: Random) -> Plan:
 
 
 class Interruption:
-    """An action that the harness schedules for the middle of the next script.  `deed` holds it until then."""
+    """An action that the harness schedules for the middle of the next script.  `action` holds it until then."""
 
     def __init__(self) -> None:
-        self.deed: Callable[[], None] | None = None
+        self.action: Callable[[], None] | None = None
 
     def happen(self) -> None:
-        action = self.deed
-        self.deed = None
+        action = self.action
+        self.action = None
         if action is not None:
             action()
 
@@ -168,7 +168,7 @@ def make_scripts_busy(server: Server, random: Random, interruption: Interruption
 
     def call_slowly(*words: Any) -> Any:
         reply = call(*words)
-        if scripts.running is not None and (interruption.deed is not None or random.random() < BUSY_CHANCE):
+        if scripts.running is not None and (interruption.action is not None or random.random() < BUSY_CHANCE):
             interruption.happen()
             scripts.become_busy()
             engine.serve_while_busy()

@@ -12,7 +12,7 @@ from typing import cast
 
 from chaos.frame import LOST, Violated
 from chaos.redis.guarantee import WINDOW_S, Guarantee
-from chaos.redis.wire import Connect, PatientReader, Reply, ReplyError
+from chaos.redis.wire import Connect, Reply, ReplyError, RetryingReader
 
 ANSWER_S = 10.0  # longer than two slow fsyncs
 REWRITTEN = {b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0", b"aof_last_bgrewrite_status:ok"}
@@ -32,7 +32,7 @@ class Operator:
     async def call(self, *command: str | bytes | int) -> Reply:
         """Send one command on a new connection, and again while the reply is BUSY.  Raises ReplyError, or one of LOST."""
         async with asyncio.timeout(ANSWER_S):
-            client = await PatientReader.connected(self.connect)
+            client = await RetryingReader.connected(self.connect)
             try:
                 return await client.call(*command)
             finally:

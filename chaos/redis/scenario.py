@@ -52,7 +52,7 @@ from chaos.redis.model import Model, draw
 from chaos.redis.operations import OPERATIONS, REWRITTEN, Operator
 from chaos.redis.shared_operations import SharedOperations
 from chaos.redis.streams import StreamWriter
-from chaos.redis.wire import Client, Command, PatientReader, Reply, ReplyError
+from chaos.redis.wire import Client, Command, Reply, ReplyError, RetryingReader
 from chaos.summary import Summary
 from tooling.plurals import count_of
 
@@ -108,7 +108,7 @@ class Plan:
     appendonly: bool = True
     operations: tuple[str, ...] = ()  # of OPERATIONS; one of them comes before each fault
     protocol: int = 2  # of all writers except those of streams
-    orderly_stops: int = 0  # after the rounds; each is followed by a power failure, and may lose nothing
+    graceful_stops: int = 0  # after the rounds; each is followed by a power failure, and may lose nothing
     field_expiry: bool = False  # private writers give deadlines to the fields of hashes, which needs Redis 7.4
     defaults: bool = False  # the server was given no setting about persistence
     crashed_stops: int = 0  # after the graceful shutdowns; in each, the next start crashes too
@@ -222,7 +222,7 @@ class Run:
             self.note(f"round {number + 1}/{self.plan.rounds}: {fault}, {outcome}")
             if self.history.violations:
                 return
-        for _ in range(self.plan.orderly_stops):
+        for _ in range(self.plan.graceful_stops):
             await asyncio.sleep(random.uniform(*self.plan.load_s))
             await self._stop_in_order()
         for _ in range(self.plan.crashed_stops):
@@ -434,7 +434,7 @@ class Run:
         self.report.checks += 1
         try:
             async with asyncio.timeout(CHECK_DEADLINE_S):
-                client = await PatientReader.connected(self.server.connect)
+                client = await RetryingReader.connected(self.server.connect)
                 try:
                     await self.history.check(client, nothing_in_flight)
                 finally:

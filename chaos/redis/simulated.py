@@ -64,16 +64,16 @@ class SimulatedServer(SingleServer):
                     writer.write(encode((b"SHUTDOWN", b"NOSAVE")))
                     sent.set()
 
-                self._interruption.deed = send
+                self._interruption.action = send
                 with suppress(TimeoutError):
                     async with asyncio.timeout(STRIKE_WITHIN_S):
                         await sent.wait()
-                self._interruption.deed = None
+                self._interruption.action = None
                 if not sent.is_set():
                     send()
                 await reader.read()
                 await self._until_exited()
-        self._interruption.deed = None
+        self._interruption.action = None
         if self.running(HOST):
             self.world.kill(HOST)
 
@@ -180,7 +180,7 @@ async def judge_shape(world: World, shape: Shape) -> object:
     defaults = shape.mode == "default"
     plan = drawn_plan(world.random("plan"), APPENDFSYNC_OF.get(shape.mode, shape.mode))
     plan = replace(
-        plan, appendonly=logged, operations=shape.operations, protocol=shape.protocol, orderly_stops=shape.stops
+        plan, appendonly=logged, operations=shape.operations, protocol=shape.protocol, graceful_stops=shape.stops
     )
     plan = replace(plan, field_expiry=shape.field_expiry, defaults=defaults)
     plan = replace(plan, crashed_stops=shape.crashed_stops, restores=shape.restores)

@@ -96,7 +96,7 @@ class Client:
             await self._writer.wait_closed()
 
 
-class PatientReader(Client):
+class RetryingReader(Client):
     """A client that retries when a running script makes the server answer BUSY.  Its pipelines may only read."""
 
     async def call(self, *command: bytes | str | int) -> Reply:

@@ -22,20 +22,20 @@ TIMEOUT_S = 5  # for one reply
 
 
 @dataclass
-class Line:
+class NodeLine:
     """One node in the reply of CLUSTER NODES."""
 
     master: str  # "" for a master
     epoch: int
     ranges: list[str]
-    trouble: list[str]  # flags such as `fail?`
+    failure_flags: list[str]  # flags such as `fail?`
     open_slots: list[str] = field(compare=False)
 
     def owns(self, slot: int) -> bool:
         return any(int(each.split("-")[0]) <= slot <= int(each.split("-")[-1]) for each in self.ranges)
 
 
-Layout = dict[str, Line]
+Layout = dict[str, NodeLine]
 
 
 class Admin:
@@ -59,9 +59,9 @@ class Admin:
         layout = {}
         for line in (await self.ask(node, "CLUSTER", "NODES")).decode().splitlines():
             id_, _, flags, master, _, _, epoch, _, *slots = line.split()
-            trouble = [flag for flag in flags.split(",") if flag not in ("myself", "master", "slave")]
+            failure_flags = [flag for flag in flags.split(",") if flag not in ("myself", "master", "slave")]
             ranges, open_slots = ([word for word in slots if ("[" in word) == wanted] for wanted in (False, True))
-            layout[names.get(id_, id_)] = Line(names.get(master, ""), int(epoch), ranges, trouble, open_slots)
+            layout[names.get(id_, id_)] = NodeLine(names.get(master, ""), int(epoch), ranges, failure_flags, open_slots)
         return layout
 
     async def check(self) -> Layout:
@@ -73,7 +73,7 @@ class Admin:
             raise ValueError(f"{first} says {layout}")
         for node in self.members:
             own = await self.layout(node)
-            if own != layout or own[node].open_slots or layout[node].trouble:
+            if own != layout or own[node].open_slots or layout[node].failure_flags:
                 raise ValueError(f"{first} says {layout}, and {node} says {own}")
             if b"state:ok\r\ncluster_slots_assigned:16384" not in await self.ask(node, "CLUSTER", "INFO"):
                 raise ValueError(f"{node} does not serve all slots")

@@ -50,7 +50,7 @@ def lost_of(writes: Sequence[Write], lists: Sequence[Sequence[int]]) -> list[Wri
     return [write for write in writes if write.acknowledged_s is not None and write.number not in kept[write.writer]]
 
 
-def told_as_lost(text: str, write: Write, read_s: float, promotion: Moment | None) -> str:
+def describe_loss(text: str, write: Write, read_s: float, promotion: Moment | None) -> str:
     """Return the violation `text` with the story of a write that is missing at the time `read_s`, after a `promotion`."""
     _, key = list_of(write.writer)
     acknowledged = f"{write.server} acknowledges RPUSH {key.decode()} {write.number}"
@@ -83,11 +83,11 @@ def check_outage(outcome: Outcome, max_lag_s: int) -> Iterator[str]:
     for write in outcome.lost:
         if write.server != outcome.master or outcome.kind == "minority":
             text = f"{write}, is lost although its master has not failed"
-            yield told_as_lost(text, write, outcome.read_s, outcome.promotion)
+            yield describe_loss(text, write, outcome.read_s, outcome.promotion)
     if outcome.kind != "split_with_replica":
         for write in outcome.confirmed_and_lost:
             text = f"{write}, is lost although WAIT confirmed it and only the master has failed"
-            yield told_as_lost(text, write, outcome.read_s, outcome.promotion)
+            yield describe_loss(text, write, outcome.read_s, outcome.promotion)
     if outcome.kind == "split" and outcome.min_replicas and outcome.went_on_s > max_lag_s + LAG_SLACK_S:
         text = f"{outcome.master} had no replica, and yet it acknowledged writes for {outcome.went_on_s:.1f} s"
         title = f"A master goes on without a replica, although min-replicas-max-lag is {max_lag_s} s."

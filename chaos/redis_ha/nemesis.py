@@ -74,14 +74,14 @@ class Nemesis:
             self.struck[node] = fault
             self.harness.apply(fault, node)
 
-    def mend(self, nodes: Sequence[str]) -> None:
+    def heal(self, nodes: Sequence[str]) -> None:
         for node in nodes:
             if node in self.struck:
                 self.harness.apply(UNDO[self.struck.pop(node)], node)
 
-    def mend_all(self) -> None:
+    def heal_all(self) -> None:
         self.harness.heal()
-        self.mend(list(self.struck))
+        self.heal(list(self.struck))
 
     async def begin_outage(self, kind: str, master: str, replicas: Sequence[str], lag_s: float) -> list[str]:
         """Begin one of OUTAGES, and return the nodes that have failed or are partitioned off."""
@@ -150,7 +150,7 @@ class Nemesis:
         if fault in ("split", "one_link"):
             self.harness.heal()
         else:
-            self.mend(victims)
+            self.heal(victims)
 
     async def _first_to_publish(self, event: str, timeout_s: float) -> str | None:
         """Return the sentinel that publishes `event` first, or None if none does so in time."""

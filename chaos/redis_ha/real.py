@@ -12,7 +12,7 @@ from chaos import recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, quiet
 from chaos.real import RealNodes, by_name
 from chaos.redis.wire import as_bytes
-from chaos.redis_ha.checker import Outcome, lost_of, told_as_lost
+from chaos.redis_ha.checker import Outcome, describe_loss, lost_of
 from chaos.redis_ha.clients import Cluster, Write
 from chaos.redis_ha.scenario import Plan, Report, Run
 from tooling.plurals import count_of
@@ -118,7 +118,7 @@ class RealRun(Run):
             timeline.fault(f"a network partition isolates {master}, the master{others}")
         return failed
 
-    def _tell(self, outcome: Outcome, master: str) -> None:
+    def _report_outcome(self, outcome: Outcome, master: str) -> None:
         resumed = "" if outcome.resumed_s is None else f"; writes resume after {outcome.resumed_s:.1f} s"
         timeline.reaction(f"the sentinels have promoted {master}{resumed}")
         if outcome.kind.startswith("split"):
@@ -160,7 +160,7 @@ class RealRun(Run):
             if write in report.had_to_survive and write not in report.wrongly_lost:
                 report.wrongly_lost.add(write)
                 text = f"{write}, has survived its outage and is lost"
-                report.violations.append(told_as_lost(text, write, self.now(), promotion))
+                report.violations.append(describe_loss(text, write, self.now(), promotion))
 
 
 class AimedRun(RealRun):

@@ -160,7 +160,7 @@ class Run:
                 await self._outage(kind, min_replicas)
                 if self._is_decided():
                     return
-                self.nemesis.mend_all()
+                self.nemesis.heal_all()
                 if plan.settles:
                     await self._count_late_losses()
                 if self._is_decided():
@@ -231,7 +231,7 @@ class Run:
             recording.lost(outcome.lost)
             self.report.lost += len(outcome.lost)  # until the last read has counted them all
             self.report.violations += check_outage(outcome, plan.max_lag_s)
-            self._tell(outcome, survivor)
+            self._report_outcome(outcome, survivor)
         self.report.outcomes.append(outcome)
 
     async def _begin_outage(self, kind: str, master: str, replicas: list[str]) -> list[str]:
@@ -249,7 +249,7 @@ class Run:
                 f"in the {self.now() - ended:.0f} s until all agree"
             )
 
-    def _tell(self, outcome: Outcome, master: str) -> None:
+    def _report_outcome(self, outcome: Outcome, master: str) -> None:
         resumed = "" if outcome.resumed_s is None else f", and took a write after {outcome.resumed_s:.2f} s"
         self.note(f"  {master} is the master{resumed}")
         if outcome.lost:

@@ -16,7 +16,7 @@ SLOTS_TO_MOVE = 40
 def count_through_resharding_and_failover(command):
     keys = [f"{tag_in(slot)}:{number}" for slot in range(0, SLOTS_TO_MOVE, 4) for number in range(3)]
     with cluster_of([OURS] * 3, [OURS] * 2) as nodes:
-        source, target, seed, _, heir = nodes
+        source, target, seed, _, replica = nodes
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
         with subprocess.Popen([*command, str(seed.port), *keys], **pipes) as client:
             try:
@@ -27,10 +27,10 @@ def count_through_resharding_and_failover(command):
                 assert [int(target(f"GET {key}")) for key in keys] == [rounds] * len(keys)
                 assert (errors, source("DBSIZE")) == (0, 0)
 
-                until(lambda: heir("ROLE")[4] >= target("ROLE")[1])
+                until(lambda: replica("ROLE")[4] >= target("ROLE")[1])
                 target("CLIENT PAUSE 600000 WRITE")  # so the client is in the middle of a request when the master dies
                 client.stdin.write("\n")
-                kill_and_replace(nodes, target, heir)
-                until(lambda: int(heir(f"GET {keys[-1]}")) > rounds + 1, 90)
+                kill_and_replace(nodes, target, replica)
+                until(lambda: int(replica(f"GET {keys[-1]}")) > rounds + 1, 90)
             finally:
                 client.kill()

@@ -69,7 +69,7 @@ def keys_of(node):
 @pytest.mark.parametrize(("first", "second"), [(OURS, REAL), (REAL, OURS)], ids=["ours to real", "real to ours"])
 def test_slots_move_to_the_other_kind_of_node_and_it_replaces_a_master(first, second):
     with cluster_of([first, second, first], [second]) as nodes:
-        source, target, _, heir = nodes
+        source, target, _, replica = nodes
         fill(source, range(4))
         before = keys_of(source)
         reshard(nodes, source, target, 2)
@@ -81,15 +81,15 @@ def test_slots_move_to_the_other_kind_of_node_and_it_replaces_a_master(first, se
             assert listener.reply().endswith(b"hello\r\n")
 
         # A manual failover, and then one because the new master is killed.  Both kinds of node vote.
-        assert heir("CLUSTER FAILOVER") == b"OK"
-        until(lambda: source.follows(heir))
+        assert replica("CLUSTER FAILOVER") == b"OK"
+        until(lambda: source.follows(replica))
         wait_for_agreement(nodes)
-        kill_and_replace(nodes, heir, source)
+        kill_and_replace(nodes, replica, source)
         assert keys_of(source) | keys_of(target) == before
-        heir.peer.child.start()
-        until(lambda: heir.peer.answers(heir.port) and heir.follows(source))
+        replica.peer.child.start()
+        until(lambda: replica.peer.answers(replica.port) and replica.follows(source))
         wait_for_agreement(nodes)
-        assert "All 16384 slots covered" in redis_cli("check", heir.address)
+        assert "All 16384 slots covered" in redis_cli("check", replica.address)
 
 
 def test_redis_cli_adds_rebalances_fixes_and_removes():
