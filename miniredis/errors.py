@@ -92,7 +92,7 @@ class ProtocolError(Exception):
         return b"-ERR Protocol error: %b\r\n" % self.args[0].encode("latin-1")
 
 
-class TooLargeBeforeLogin(ProtocolError):
+class TooLargeBeforeAuth(ProtocolError):
     """A request is too large for an unauthenticated client.  It is read again if an earlier request was a valid AUTH."""
 
 

@@ -32,7 +32,7 @@ BUGS = [
         Change(Gossiping._accept_claim, "lost & ~unmoved", "lost"),
         verdict="without a cause", needs=under("fix a move", "fix a move"), seed=1),
     Bug("fix-claims-too-early", "A node announces the claim that `fix` gives it, before the old owner has let the slot go.",
-        Change(Cluster._announce_news, "not self.holds_back_news", "True"),
+        Change(Cluster._announce_changes, "not self.defers_announcement", "True"),
         verdict="without a cause", needs=under("fix a forgotten move"), seed=2),
     Bug("no-pause", "In a manual failover, the master goes on taking writes.",
         Change(Failover._pause_for, "set_for_failover(True)", "set_for_failover(False)"),

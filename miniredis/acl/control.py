@@ -55,7 +55,7 @@ class AccessControl:
         return self.users[DEFAULT]
 
     @property
-    def login_required(self) -> bool:
+    def auth_required(self) -> bool:
         """Whether a new client must authenticate before it may do anything."""
         return not (self.default.enabled and self.default.no_password)
 

@@ -58,7 +58,7 @@ class AccessLog:
         engine = self.engine
         reason = denial.reason.name.lower()
         if denial.reason is Reason.AUTH:
-            engine.stats.failed_logins += 1
+            engine.stats.failed_authentications += 1
         else:
             engine.stats.denials[reason] += 1
 

@@ -138,7 +138,7 @@ def _check_permission(session: Session, command: Command, request: Request) -> N
             "restart the server."
         )
     flags = command.flags
-    if not session.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
+    if not session.authenticated and engine.acl.auth_required and not flags & Flag.NO_AUTH:
         raise RedisError("NOAUTH Authentication required.")
     if session.in_transaction and flags & Flag.NO_MULTI:
         raise RedisError("ERR Command not allowed inside a transaction")

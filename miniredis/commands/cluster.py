@@ -400,7 +400,7 @@ def bumpepoch(cluster: Cluster) -> Status:
     view = cluster.view
     # `redis-cli --cluster fix` claims a slot for this node, and only then takes it from its old owner.  If that one heard
     # the claim first, it might delete its keys.  So the claim waits for the next PING, as in Redis.
-    cluster.holds_back_news = True
+    cluster.defers_announcement = True
     outcome = "BUMPED" if view.bump_epoch() else "STILL"
     return Status(f"{outcome} {view.myself.config_epoch}")
 

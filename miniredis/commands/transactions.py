@@ -52,7 +52,7 @@ def exec_(session: Session) -> Any:
     session.reply(Encoded(b"*%d\r\n" % len(queued)))
     session.in_exec = True
     session.engine.pause.waits_for_exec = session.engine.pause.what is None
-    session.engine.told_time_us = None  # TIME reads the clock only once in a transaction
+    session.engine.last_time_reply_us = None  # TIME reads the clock only once in a transaction
     try:
         for row, request in queued:
             # The permissions may have changed since the command was queued.  `fast_commands` follows each such change.

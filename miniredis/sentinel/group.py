@@ -70,7 +70,7 @@ class Instance:
         self.down_since: int | None = None  # set while this sentinel suspects it ("subjectively down")
         self.was_down_at = NEVER
         self.rebooted_at: int | None = None
-        self.login_is_refused = False
+        self.auth_is_refused = False
 
         # INFO, from a master or a replica
         self.info_at = NEVER

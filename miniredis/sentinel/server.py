@@ -41,7 +41,7 @@ LIMITS = Limits(output_hard_bytes=8 * MEGABYTE, slow_reader_bytes=MEGABYTE, quer
 FIRST_LOOKUPS_S = 2.0  # how long the start waits for the names in the file
 NOT_REPLACEABLE = (errno.EBUSY, errno.EACCES, errno.EPERM, errno.EROFS)
 """The errors of a file that is mounted by itself into a container, and of a folder that is not writable."""
-OPEN_DOOR = (
+NO_PASSWORD_WARNING = (
     "The servers need a password, but this sentinel does not.  Whoever reaches it can pose as a sentinel, name another "
     "master, and get `auth-pass` there.  Give all sentinels the same `requirepass`"
 )
@@ -115,7 +115,7 @@ class Server:
             sentinel.publish_about("+monitor", group, group.master, f" quorum {group.settings.quorum}")
         servers_need_password = any(group.settings.auth_pass for group in sentinel.groups.values())
         if servers_need_password and self.users["default"] is None:  # None: the user needs no password
-            logger.warning(OPEN_DOOR)
+            logger.warning(NO_PASSWORD_WARNING)
 
         sentinel.begin()
         self.has_started = True

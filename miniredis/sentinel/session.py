@@ -24,7 +24,7 @@ Handler = TypeVar("Handler", bound=Callable[..., Any])
 COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
 """The usage line, function and signature of each command.  A subcommand has a name such as `sentinel|masters`."""
 CONTAINERS = (b"sentinel", b"client")  # the commands that have subcommands
-BEFORE_LOGIN = ("auth", "hello", "quit")
+BEFORE_AUTH = ("auth", "hello", "quit")
 WHILE_SUBSCRIBED = ("subscribe", "unsubscribe", "psubscribe", "punsubscribe", "ping", "quit")
 SUBSCRIPTIONS_MAX = 200
 NAME_MAX = 200
@@ -99,7 +99,7 @@ class Session:
             signature.bind(self, *arguments)
         except TypeError:
             raise wrong_arity(name) from None
-        if not self.authenticated and name not in BEFORE_LOGIN:
+        if not self.authenticated and name not in BEFORE_AUTH:
             raise RedisError("NOAUTH Authentication required.")
         if self.only_listens and name not in WHILE_SUBSCRIBED:
             allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"

@@ -113,8 +113,8 @@ def _ping(sentinel: Sentinel, group: Group, instance: Instance) -> None:
 def _handle_pong(sentinel: Sentinel, group: Group, instance: Instance, reply: Any) -> None:
     """Record the reply to a PING.  Only one of SIGNS_OF_LIFE counts as an answer."""
     instance.replied_at = sentinel.now
-    instance.login_is_refused = str(reply).startswith("NOAUTH")
-    if instance.login_is_refused:
+    instance.auth_is_refused = str(reply).startswith("NOAUTH")
+    if instance.auth_is_refused:
         instance.disconnect()  # to authenticate again, since the instance may get the password that we have
     elif str(reply).startswith(SIGNS_OF_LIFE):
         instance.alive_at = sentinel.now
@@ -148,7 +148,7 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
     now = sentinel.now
     down_after = group.settings.down_after_milliseconds
     if instance.unanswered_since is not None and now - instance.unanswered_since > down_after:
-        if instance.login_is_refused:
+        if instance.auth_is_refused:
             setting = "sentinel-pass" if instance.kind == SENTINEL else "auth-pass"
             return f"it answers NOAUTH, so `sentinel {setting}` or its user is wrong or missing"
         return f"no valid reply to PING for {down_after / 1000:g} s"

@@ -49,7 +49,7 @@ def test_auth_checks_user_and_password():
     assert redis("AUTH", "a", "b", "c") == b"-ERR syntax error\r\n"
     assert redis("AUTH", "default", "secret") == b"+OK\r\n"
     assert redis("PING") == b"+PONG\r\n"
-    assert redis.engine.stats.failed_logins == 2
+    assert redis.engine.stats.failed_authentications == 2
 
 
 def test_auth_without_a_password_to_check_is_a_mistake():
