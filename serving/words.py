@@ -1,4 +1,4 @@
-r"""Words on a line, as redis.conf and CONFIG SET write them: splitting and quoting.
+r"""Words on a line, as in redis.conf, CONFIG SET and inline commands: splitting and quoting.
 
     save 60 1000              three words
     requirepass "a \"b\" \xff"     two: double quotes know \n \r \t \a \b \xHH, any other \c is c
@@ -9,75 +9,92 @@ Text is `str` with bytes that are not UTF-8 kept as surrogates, so that a binary
 Source: Redis 7.2 `sds.c`, sdssplitargs and sdscatrepr.
 """
 
-SPACE = " \t\n\r\v\f\0"
-NAMED = {"n": "\n", "r": "\r", "t": "\t", "b": "\b", "a": "\a"}
-HEXADECIMAL = set("0123456789abcdefABCDEF")
+import re
+
+SPACE = b" \n\r\t\v\f\0"
+# An element of `bytes` is a number, so these characters are numbers too.
+DOUBLE_QUOTE = ord('"')
+SINGLE_QUOTE = ord("'")
+QUOTES = (DOUBLE_QUOTE, SINGLE_QUOTE)
+BACKSLASH = ord("\\")
+
 ESCAPED = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\a": r"\a", "\b": r"\b"}
+UNESCAPED = {ord("n"): b"\n", ord("r"): b"\r", ord("t"): b"\t", ord("b"): b"\b", ord("a"): b"\a"}
+"""What a letter means after a backslash."""
+HEX_ESCAPE = re.compile(rb"x(?P<digits>[0-9a-fA-F]{2})")
+ESCAPE_SIZE = 2  # a backslash and one character
+HEX_ESCAPE_SIZE = 4  # a backslash, x, and two digits
 
 
 def split_words(line: str) -> list[str]:
-    """Return the words of one line.  Raises ValueError if a quote stays open, or if text directly follows a closing quote."""
-    text = line.encode("utf-8", "surrogateescape").decode("latin-1")  # \xHH means a byte, not a character
-    words: list[str] = []
-    position = 0
+    """Return the words of one line of text.  Raises ValueError where `split_bytes` returns None."""
+    words = split_bytes(line.encode("utf-8", "surrogateescape"))  # \xHH means a byte, not a character
+    if words is None:
+        raise ValueError("Unbalanced quotes in configuration line")
+    return [word.decode("utf-8", "surrogateescape") for word in words]
+
+
+def split_bytes(line: bytes) -> list[bytes] | None:
+    """Return the words of one line, or None if a quote stays open, or if text directly follows a closing quote."""
+    words: list[bytes] = []
+    at = 0
+    end = len(line)
     while True:
-        while position < len(text) and text[position] in SPACE:
-            position += 1
-        if position == len(text):
+        while at < end and line[at] in SPACE:
+            at += 1
+        if at == end:
             return words
-        word, position = _next_word(text, position)
-        words.append(word.encode("latin-1").decode("utf-8", "surrogateescape"))
 
-
-def _next_word(text: str, position: int) -> tuple[str, int]:
-    word: list[str] = []
-    while position < len(text) and text[position] not in SPACE:
-        letter = text[position]
-        if letter == '"':
-            position = _double_quoted(text, position + 1, word)
-        elif letter == "'":
-            position = _single_quoted(text, position + 1, word)
-        else:
-            word.append(letter)
-            position += 1
-            continue
-        if position < len(text) and text[position] not in SPACE:
-            raise ValueError("Unbalanced quotes in configuration line")
-    return "".join(word), position
-
-
-def _double_quoted(text: str, position: int, word: list[str]) -> int:
-    """Append the text inside the quotes to `word`, and return the position after the closing quote."""
-    while position < len(text):
-        letter = text[position]
-        if letter == '"':
-            return position + 1
-        if letter == "\\" and position + 1 < len(text):
-            following = text[position + 1]
-            digits = text[position + 2 : position + 4]
-            if following == "x" and len(digits) == 2 and HEXADECIMAL.issuperset(digits):
-                word.append(chr(int(digits, 16)))
-                position += 4
+        word = bytearray()
+        while at < end and line[at] not in SPACE:
+            byte = line[at]
+            if byte in QUOTES:
+                after_quote = _read_quoted(line, at, word)
+                if after_quote is None:
+                    return None
+                at = after_quote
+                if at < end and line[at] not in SPACE:  # the closing quote must end the word
+                    return None
             else:
-                word.append(NAMED.get(following, following))
-                position += 2
-        else:
-            word.append(letter)
-            position += 1
-    raise ValueError("Unbalanced quotes in configuration line")
+                word.append(byte)
+                at += 1
+        words.append(bytes(word))
 
 
-def _single_quoted(text: str, position: int, word: list[str]) -> int:
-    while position < len(text):
-        if text.startswith("\\'", position):
-            word.append("'")
-            position += 2
-        elif text[position] == "'":
-            return position + 1
+def _read_quoted(line: bytes, start: int, word: bytearray) -> int | None:
+    """Append the text in the quotes that open at `start` to `word`.  Return the position after them, or None if unclosed."""
+    quote = line[start]
+    at = start + 1
+    end = len(line)
+    while at < end:
+        byte = line[at]
+        if byte == quote:
+            return at + 1
+        is_escape = byte == BACKSLASH and at + 1 < end
+        if is_escape and quote == DOUBLE_QUOTE:
+            at += _read_escape(line, at, word)
+        elif is_escape and line[at + 1] == SINGLE_QUOTE:  # single quotes have no other escape
+            word.append(SINGLE_QUOTE)
+            at += ESCAPE_SIZE
         else:
-            word.append(text[position])
-            position += 1
-    raise ValueError("Unbalanced quotes in configuration line")
+            word.append(byte)
+            at += 1
+    return None
+
+
+def _read_escape(line: bytes, at: int, word: bytearray) -> int:
+    """Append the byte that the escape at `at` stands for to `word`, and return the length of the escape."""
+    hexadecimal = HEX_ESCAPE.match(line, at + 1)
+    if hexadecimal:
+        word.append(int(hexadecimal["digits"], 16))
+        return HEX_ESCAPE_SIZE
+
+    letter = line[at + 1]
+    if letter in UNESCAPED:
+        word += UNESCAPED[letter]
+    else:
+        word.append(letter)
+    return ESCAPE_SIZE
 
 
 def quote(word: str) -> str:

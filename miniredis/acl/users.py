@@ -21,7 +21,8 @@ from hmac import compare_digest
 
 from miniredis.acl.selectors import READ, SYNTAX_ERROR, Denial, Reason, Selector
 from miniredis.command import Command
-from miniredis.wire.requests import Request, split_words
+from miniredis.wire.requests import Request
+from serving.words import split_bytes
 
 DEFAULT = b"default"
 """The user of a client that has not authenticated."""
@@ -94,7 +95,7 @@ class User:
                 raise ValueError("The password you are trying to remove from the user does not exist")
             self.passwords.remove(digest)
         elif rule.startswith(b"("):
-            inner_rules = split_words(rule[1:-1])
+            inner_rules = split_bytes(rule[1:-1])
             if inner_rules is None:
                 raise ValueError(SYNTAX_ERROR)
             self.selectors.append(Selector(all_channels))

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from miniredis.wire.quoting import quoted
-from miniredis.wire.requests import split_words
+from serving.words import split_bytes
 
 LINE_MAX = 1024  # bytes, newline included
 SIZE_DIGITS_MAX = 20
@@ -217,7 +217,7 @@ def parse_line(line: str) -> LogFile:
 
 def words_of(line: str) -> list[str]:
     """Return the words of a line, which may be quoted.  A line with a wrong quote has none."""
-    words = split_words(line.encode("utf-8", "surrogateescape")) or ()
+    words = split_bytes(line.encode("utf-8", "surrogateescape")) or ()
     return [word.decode("utf-8", "surrogateescape") for word in words]
 
 

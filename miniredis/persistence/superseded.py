@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 
 from durable.replace_file import replace_file
 from miniredis.persistence.aof_manifest import as_word
-from miniredis.wire.requests import split_words
+from serving.words import split_bytes
 
 if TYPE_CHECKING:
     from miniredis.persistence.aof_folder import LogFolder
@@ -63,7 +63,7 @@ def moved_to(folder: LogFolder) -> str | None:
 def names_this_folder(new_dir: str, data_folder: DataFolder) -> bool:
     """Return whether the `dir` of a mark leads to `data_folder`.  The marked log was then put in place of the new one."""
     try:
-        (path,) = split_words(new_dir.encode()) or []  # the mark has it in quotes if it has a space
+        (path,) = split_bytes(new_dir.encode()) or []  # the mark has it in quotes if it has a space
         return data_folder.is_at(os.fsdecode(path))
     except (OSError, ValueError):  # the folder is gone, or the mark was edited
         return False

@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Any
 
 from miniredis.errors import RedisError
 from miniredis.scripting.shebang import FLAGS
-from miniredis.wire.requests import split_words
 from serving.shrinking import shrink
+from serving.words import split_bytes
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -179,7 +179,7 @@ def _library_name(code: bytes) -> bytes:
     if not code.startswith(b"#!"):
         raise RedisError("ERR Missing library metadata")
     line, newline, _ = code.partition(b"\n")
-    words = split_words(line)
+    words = split_bytes(line)
     if not newline or not words:
         raise RedisError("ERR Invalid library metadata")
 

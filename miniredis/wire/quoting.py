@@ -1,4 +1,4 @@
-"""Any bytes as one printable word, for MONITOR and the manifest.  `split_words` in requests.py reads such words."""
+"""Any bytes as one printable word, for MONITOR and the manifest.  `split_bytes` in serving/words.py reads such words."""
 
 _SHORT_ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t", "\a": r"\a", "\b": r"\b"}
 

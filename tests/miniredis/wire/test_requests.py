@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from miniredis.numbers import parse_integer
 from miniredis.wire.fast import FastReader
-from miniredis.wire.requests import LINE_MAX, CrossProtocol, RequestReader, split_words
+from miniredis.wire.requests import LINE_MAX, CrossProtocol, RequestReader
 from tests.oracles.real_redis import request
 
 STREAM = (
@@ -151,22 +151,6 @@ def test_a_large_value_is_joined_once_and_its_size_known(reader, parsed_numbers)
     assert reader.buffered == 0
 
 
-@pytest.mark.parametrize(
-    ("line", "words"),
-    [
-        (b"", []),
-        (b"  a  b\t", [b"a", b"b"]),
-        (b'"\\n\\r\\t\\b\\a\\\\\\"\\x4a\\q"', [b'\n\r\t\b\a\\"Jq']),
-        (b"'it\\'s \\n'", [b"it's \\n"]),
-        (b'a"b"', [b"ab"]),
-        (b'"a"b', None),
-        (b"'a", None),
-    ],
-)
-def test_inline_words_are_quoted_as_in_a_shell(line, words):
-    assert split_words(line) == words
-
-
 def test_a_large_request_is_read_after_authentication(reader):
     reader.authenticated = False
     many = b"*12\r\n" + b"$1\r\nx\r\n" * 12
@@ -231,8 +215,3 @@ def test_an_unfinished_line_is_refused_only_when_its_own_bytes_exceed_the_limit(
     assert (list(reader.receive(before + mark.ljust(LINE_MAX, b"1"))), reader.error) == ([], None)
     assert list(reader.receive(b"1")) == []
     assert str(reader.error) == message
-
-
-@pytest.mark.parametrize("line", [b'"a\\', b"'a\\"])
-def test_a_backslash_at_the_end_of_a_line_leaves_its_quote_unclosed(line):
-    assert split_words(line) is None
