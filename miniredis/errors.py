@@ -6,10 +6,7 @@ rest.  A text that only one command uses is in that command.  `Engine.fault` han
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from miniredis.wire.requests import Request
+from collections.abc import Sequence
 
 SERVER_CODES = {
     "ASK", "BUSY", "BUSYGROUP", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INVALIDOBJ",
@@ -101,7 +98,7 @@ def wrong_arity(name: str) -> RedisError:
     return RedisError(f"ERR wrong number of arguments for '{name}' command")
 
 
-def unknown_command(request: Request) -> RedisError:
+def unknown_command(request: Sequence[bytes]) -> RedisError:
     """Return the error for an unknown command.  It shows at most 128 bytes of the arguments."""
     shown = ""
     for argument in request[1:]:
@@ -111,7 +108,7 @@ def unknown_command(request: Request) -> RedisError:
     return RedisError(f"ERR unknown command '{printed(request[0])}', with args beginning with: {shown}")
 
 
-def unknown_subcommand(request: Request) -> RedisError:
+def unknown_subcommand(request: Sequence[bytes]) -> RedisError:
     """Return the error for an unknown subcommand."""
     container = printed(request[0]).upper()
     subcommand = printed(request[1])
