@@ -33,7 +33,6 @@ from posixpath import dirname, join
 from durable.disk import Disk, DiskError, File
 from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
 from miniredis.persistence.aof_manifest import NO_NOTE, LogFile, Manifest, ManifestError, Note, parse
-from miniredis.persistence.superseded import remove_mark
 from miniredis.persistence.temporary_files import remove_temporary, set_aside
 
 logger = logging.getLogger("miniredis")
@@ -73,6 +72,11 @@ class LogFolder:
 
     def path_of(self, file: LogFile) -> str:
         return join(self.path, file.name)
+
+    @property
+    def superseded_mark(self) -> str:
+        """The path of the file which says that this log has moved to another folder (superseded.py)."""
+        return join(self.path, f"{self.prefix}.superseded")
 
     @property
     def claim(self) -> str:
@@ -295,7 +299,17 @@ class LogFolder:
         self.is_written = True
         self._delete_history()
         if not self._unsure:  # else a power failure could bring back a superseded log without its mark
-            remove_mark(self)
+            self.remove_superseded_mark()
+
+    def remove_superseded_mark(self) -> None:
+        """Remove the mark, if there is one, because this log is in use again.  A failure is only logged."""
+        path = self.superseded_mark
+        try:
+            if self.disk.exists(path):
+                self.disk.unlink(path)
+                self.disk.fsync_dir(self.path)
+        except OSError as error:
+            logger.warning("cannot remove %s: %s", path, error)
 
     def _set_aside(self) -> None:
         """Rename the manifest, so that the log's files become orphans.  Raises OSError."""

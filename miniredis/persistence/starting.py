@@ -36,7 +36,7 @@ def load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
     if new_dir is None:
         return restore.from_log(pairing.folder)
 
-    mark = superseded.mark_path(pairing.folder)
+    mark = pairing.folder.superseded_mark
     if superseded.names_this_folder(new_dir, pairing.engine.data_folder):
         raise LoadFailed(
             "CONFIG SET dir has moved the append-only file to this folder, but the one here is the old file, "

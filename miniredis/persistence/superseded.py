@@ -14,27 +14,14 @@ mark counts only while the size and the manifest are the recorded ones.
 Redis needs no mark, because it appends to the old files until its next rewrite.
 """
 
-from __future__ import annotations
-
-import logging
 import os
 from contextlib import closing
-from posixpath import join
-from typing import TYPE_CHECKING
 
 from durable.replace_file import replace_file
+from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import as_word
+from miniredis.process.data_folder import DataFolder
 from serving.words import split_bytes
-
-if TYPE_CHECKING:
-    from miniredis.persistence.aof_folder import LogFolder
-    from miniredis.process.data_folder import DataFolder
-
-logger = logging.getLogger("miniredis")
-
-
-def mark_path(folder: LogFolder) -> str:
-    return join(folder.path, f"{folder.prefix}.superseded")
 
 
 def make_size_durable(folder: LogFolder) -> None:
@@ -47,12 +34,12 @@ def make_size_durable(folder: LogFolder) -> None:
 def write_mark(folder: LogFolder, new_dir: str) -> None:
     """Record durably that the log in `folder` has moved to `new_dir`.  Raises OSError."""
     text = f"{as_word(new_dir)}\n{_description(folder)}"
-    replace_file(folder.disk, mark_path(folder), text.encode())
+    replace_file(folder.disk, folder.superseded_mark, text.encode())
 
 
 def moved_to(folder: LogFolder) -> str | None:
     """Return the `dir` that the log in `folder` has moved to, or None if no mark counts.  Raises OSError."""
-    path = mark_path(folder)
+    path = folder.superseded_mark
     if not folder.disk.exists(path):
         return None
     text = folder.disk.read(path).decode(errors="replace")
@@ -67,17 +54,6 @@ def names_this_folder(new_dir: str, data_folder: DataFolder) -> bool:
         return data_folder.is_at(os.fsdecode(path))
     except (OSError, ValueError):  # the folder is gone, or the mark was edited
         return False
-
-
-def remove_mark(folder: LogFolder) -> None:
-    """Remove the mark, if there is one, because the log in `folder` is in use again.  A failure is only logged."""
-    path = mark_path(folder)
-    try:
-        if folder.disk.exists(path):
-            folder.disk.unlink(path)
-            folder.disk.fsync_dir(folder.path)
-    except OSError as error:
-        logger.warning("cannot remove %s: %s", path, error)
 
 
 def _description(folder: LogFolder) -> str:
