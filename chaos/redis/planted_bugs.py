@@ -49,7 +49,7 @@ BUGS = [
                "    must_wait = False"),
         verdict="was seen", needs=CRASHES, seed=16),
     Bug("everysec-never-syncs", "With appendfsync everysec, the fsync of every second never comes.",
-        Change(Log.every_second, "appender.sync()", "pass"),
+        Change(Log.sync_if_due, "appender.sync()", "pass"),
         verdict="must survive; only the first", needs=EVERYSEC, seed=4),
     Bug("failed-append-stays", "The bytes of a failed append stay in the middle of the log.",
         Change(Appender._truncate_torn_tail, "self.file.truncate(self.written)", "pass"),

@@ -8,12 +8,12 @@ r"""The append-only file (AOF), or log: every change, stored as a command that r
 
 Each byte is first queued, then flushed, then durable.  Three offsets count the bytes through all files of one process:
 
-    queued_offset    the end of the log: commands have written this far, if only to a queue    when a command has run
-    flushed_offset    handed to write(): survives the death of the process                      once per turn, before replies
-    durable_offset    fsynced: survives a power failure                                         when `appendfsync` says so
+    offset            the bytes before it are                            it advances
+    queued_offset     in this process's memory, at least                 when a command has run
+    flushed_offset    handed to write(): they survive a killed process   once per turn of the event loop, before the replies
+    durable_offset    fsynced: they survive a power failure              when `appendfsync` says so
 
-A *turn* is one round of the event loop.  A *rewrite* replaces the log by a *base* file with the present data, and the
-files that are appended to afterwards are *increments*.
+A *rewrite* (rewriting.py) shortens the log: it writes the present data to a *base* file, and the log goes on in a new file.
 
 What `appendfsync` guarantees for a power failure (a killed process loses nothing acknowledged under any of them):
 
@@ -48,9 +48,6 @@ Unit = list[tuple[int, Request]]
 
 MULTI = b"*1\r\n$5\r\nMULTI\r\n"
 EXEC = b"*1\r\n$4\r\nEXEC\r\n"
-ARGUMENT = b"$%d\r\n%b\r\n"
-FORMATS = [b"*%d\r\n" % count + ARGUMENT * count for count in range(6)]
-"""`FORMATS[count]` encodes a command of so many words.  It takes the length and the bytes of each."""
 NO_DATABASE = -1  # no SELECT has been logged, so the next command gets one
 
 SYNC_EVERY_US = 1_000_000
@@ -58,47 +55,16 @@ RETRY_EVERY_US = 1_000_000
 SLOW_FSYNC_US = 2_000_000
 
 
-def _encode_plain(request: Request) -> bytes:
-    """Encode a request of any size: the number of its words, and then each word with its length."""
-    encoded = BytesIO()  # a list of pieces and their `join` would take much more memory
-    encoded.write(b"*%d\r\n" % len(request))
-    for word in request:
-        encoded.write(ARGUMENT % (len(word), word))
-    return encoded.getvalue()
-
-
-def encode(request: Request) -> bytes:
-    """Encode `request` as an array of bulk strings.  The result is that of `_encode_plain`, but usual requests are faster."""
-    if len(request) == 3:  # as SET has; its value is often too long for the tables below
-        name, key, value = request
-        return FORMATS[3] % (len(name), name, len(key), key, len(value), value)
-
-    # Two tables hold the lines `*count` and `$length` for small numbers, so that these need no formatting.
-    try:
-        lines = [ARRAY_HEADERS[len(request)]]
-        for word in request:
-            lines.append(BULK_HEADERS[len(word)])
-            lines.append(word)
-    except IndexError:  # the tables have no header for so long a word, or for so many words
-        return _encode_plain(request)
-    lines.append(b"")  # for the last CRLF
-    return b"\r\n".join(lines)
-
-
-def select(database: int) -> bytes:
-    """Return an encoded SELECT, which tells a reader of the log the database of the next commands."""
-    return encode((b"SELECT", b"%d" % database))
-
-
 class Log:
-    """Appends units to the newest increment of the log (see aof_manifest.py).
+    """Appends commands to the newest file of the log: `append` queues them, and `flush` writes and syncs them.
 
-    After a failed write, the bytes stay queued and the write is retried every second.  A failed fsync is never retried:
-    only a rewrite, which starts a new log from the data in memory, repairs it.  `on_error` is called with either error,
-    and with None when the log works again.
+    Two things can go wrong.  `on_error` is called with either error, and with None when the log works again.
 
-    After a failed fsync, or after the log was switched on, the log is `incomplete` until a rewrite has ended.  The
-    files then lack some of the data, so `durable_offset` does not advance.
+        a write fails     The bytes stay queued, and the write is retried every second.
+        an fsync fails    The kernel may have dropped the bytes, so a retry would prove nothing.  The log is `incomplete`.
+
+    An `incomplete` log lacks some of the data, so `durable_offset` stands still until a rewrite has ended.  A log that was
+    just switched on is incomplete too.
     """
 
     def __init__(
@@ -111,7 +77,7 @@ class Log:
     ) -> None:
         self.settings = settings
         self.clock = clock
-        self.queued_offset = 0  # the end of the log, with the bytes that are still queued
+        self.queued_offset = 0
         self.durable_offset = 0
         self.incomplete = False
         self.delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
@@ -119,50 +85,14 @@ class Log:
         self._on_durable = on_durable
         self._on_error = on_error
 
-        self._appender: Appender | None = None  # writes and syncs the current file
-        self._file_offset = 0  # the offset of the open file's first byte; without a file, where the log will go on
-        self._buffer: list[bytes] = []  # what is queued
+        self._appender: Appender | None = None  # writes and syncs the open file; it counts bytes from that file's start
+        self._file_start = 0  # the offset of the open file's first byte; without a file, where the log will go on
+        self._queue: list[bytes] = []
         self._database = NO_DATABASE  # that of the last SELECT in the log
-        self._annotated_second = 0
+        self._annotated_second = 0  # that of the last #TS line
         self._fsync_began_us = 0
         self._write_failed_us = 0
-        self._slow_fsync_began_us = 0  # of the last one that was reported as slow
-
-    # -- offsets --------------------------------------------------------------------------------------------------
-
-    @property
-    def is_open(self) -> bool:
-        return self._appender is not None
-
-    @property
-    def is_on(self) -> bool:
-        """Whether changes belong in the log.  Unlike `is_open`, this holds even while no file can be opened."""
-        return self.is_open or self.incomplete
-
-    @property
-    def is_whole(self) -> bool:
-        """Whether the log is on, and has all the data."""
-        return self.is_open and not self.incomplete
-
-    @property
-    def flushed_offset(self) -> int:
-        """How far the log is in its files, so that it survives the death of the process."""
-        if self._appender is None:
-            return self._file_offset
-        file_length = self._appender.written
-        return self._file_offset + file_length
-
-    @property
-    def buffered(self) -> int:
-        """The number of bytes that are queued but not flushed yet."""
-        if not self._buffer:
-            return 0
-        end_of_queue = self.queued_offset
-        return end_of_queue - self.flushed_offset
-
-    @property
-    def syncing(self) -> bool:
-        return self._appender is not None and self._appender.syncing
+        self._reported_fsync_began_us = 0  # of the last fsync that was reported as slow
 
     # -- commands in ----------------------------------------------------------------------------------------------
 
@@ -190,7 +120,7 @@ class Log:
             pieces.append(EXEC)
 
         data = b"".join(pieces)
-        self._buffer.append(data)
+        self._queue.append(data)
         self.queued_offset += len(data)
 
     # -- bytes out ------------------------------------------------------------------------------------------------
@@ -201,51 +131,37 @@ class Log:
         if appender is None:
             return
 
-        has_bytes_to_write = self._buffer and not appender.broken
-        if has_bytes_to_write and (self.error is None or self._retry_due()):
-            data = b"".join(self._buffer)
+        has_bytes_to_write = self._queue and not appender.broken  # a failed fsync breaks the appender for good
+        if has_bytes_to_write and (self.error is None or self._is_retry_due()):
+            data = b"".join(self._queue)
             try:
                 appender.append(data)
             except OSError as error:
-                self._buffer = [data]
-                self._write_failed_us = self.clock.monotonic_us()
-                self._fail(error)
+                self._keep_for_retry(data, error)
                 return
-            self._buffer.clear()
+            self._queue.clear()
             if not self.incomplete:  # a good write ends the error of a failed write, but not that of a failed fsync
-                self._recover()
+                self._clear_error()
 
-        file_length = appender.written
-        if sync and appender.durable < file_length:
+        if sync and appender.durable < appender.written:
             if not appender.syncing:
                 self._fsync_began_us = self.clock.monotonic_us()
-            appender.sync()
+            appender.sync()  # it runs in the background, and `_advance_durable` is called when it has ended
 
-    def _retry_due(self) -> bool:
-        return self.clock.monotonic_us() - self._write_failed_us >= RETRY_EVERY_US
-
-    def every_second(self) -> None:
-        """Start the fsync of `everysec` if it is due.  Call this several times a second."""
+    def sync_if_due(self) -> None:
+        """Start the fsync of `everysec` if the last one began a second ago.  Call this several times a second."""
         appender = self._appender
-        if appender is None or appender.broken:
-            return
-        file_length = appender.written
-        if appender.durable == file_length:
+        if appender is None or appender.broken or appender.durable == appender.written:
             return
         elapsed_us = self.clock.monotonic_us() - self._fsync_began_us
         if elapsed_us < SYNC_EVERY_US:
             return
 
-        if appender.syncing:
-            is_reported = self._slow_fsync_began_us == self._fsync_began_us
-            if elapsed_us > SLOW_FSYNC_US and not is_reported:
-                self._slow_fsync_began_us = self._fsync_began_us
-                self.delayed_fsyncs += 1
-                logger.warning("an fsync of the append-only file takes long: is the disk busy?")
-            return
-
-        self._fsync_began_us = self.clock.monotonic_us()
-        appender.sync()
+        if not appender.syncing:
+            self._fsync_began_us = self.clock.monotonic_us()
+            appender.sync()
+        elif elapsed_us > SLOW_FSYNC_US:
+            self._report_slow_fsync()
 
     def flush_now(self) -> None:
         """Make all queued bytes durable, and block until they are: before a rewrite or a stop.  Raises OSError."""
@@ -256,54 +172,88 @@ class Log:
         if self._appender is not None:
             self._appender.sync_now()
 
+    def _advance_durable(self, appender: Appender, offset: int) -> None:
+        """Record and report that the log is durable up to `offset`.  A late fsync of an earlier file does not count."""
+        if appender is self._appender and not self.incomplete and offset > self.durable_offset:
+            self.durable_offset = offset
+            self._on_durable()
+
+    # -- state ----------------------------------------------------------------------------------------------------
+
+    @property
+    def is_open(self) -> bool:
+        return self._appender is not None
+
+    @property
+    def is_on(self) -> bool:
+        """Whether changes belong in the log.  Unlike `is_open`, this holds even while no file can be opened."""
+        return self.is_open or self.incomplete
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the log is on, and has all the data."""
+        return self.is_open and not self.incomplete
+
+    @property
+    def flushed_offset(self) -> int:
+        """How far the log is in its files, so that it survives the death of the process."""
+        if self._appender is None:
+            return self._file_start
+        return self._file_start + self._appender.written
+
+    @property
+    def queued_bytes(self) -> int:
+        """The number of bytes that are queued but not flushed yet."""
+        if not self._queue:
+            return 0
+        return self.queued_offset - self.flushed_offset
+
+    @property
+    def syncing(self) -> bool:
+        return self._appender is not None and self._appender.syncing
+
     # -- files ----------------------------------------------------------------------------------------------------
 
     def open(self, file: File) -> None:
-        """Continue the log in `file`.  The previous file must have been flushed, unless it is no longer needed."""
+        """Continue the log at the end of `file`.  The previous file must have been flushed, unless it is no longer needed."""
         self.close()
 
-        # The appender counts positions in its file.  The end of that file gets the offset that the log has reached.
-        file_offset = self.flushed_offset - file.size()
+        # The file may have bytes already.  Its end gets the offset that the log has reached.
+        file_start = self.flushed_offset - file.size()
         appender = Appender(
             file,
-            on_durable=lambda position: self._advance_durable(appender, file_offset + position),
+            on_durable=lambda position: self._advance_durable(appender, file_start + position),
             on_broken=lambda error: self._mark_broken(appender, error),
         )
         self._appender = appender
-        self._file_offset = file_offset
+        self._file_start = file_start
         self._database = NO_DATABASE
         if not self.incomplete:
             self._advance_durable(appender, self.flushed_offset)
 
     def open_incomplete(self, file: File) -> None:
-        """Continue in `file`, which will form the whole log together with a base that is not written yet.
+        """Continue in `file` while a rewrite writes the base that comes before it.  `mark_complete` follows.
 
         The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
         """
         self.close()
-        end_of_queue = self.queued_offset
-        self._file_offset = end_of_queue  # the offsets skip the dropped bytes
-        self._buffer.clear()
+        self._file_start = self.queued_offset  # the offsets skip the dropped bytes
+        self._queue.clear()
         self.incomplete = True
         self.open(file)
 
-    def fail_to_open(self, error: OSError) -> None:
-        """Record that the start could not open the log.  As after a failed fsync, only a rewrite repairs that."""
-        self.incomplete = True
-        self._fail(error)
-
-    def completed(self) -> None:
-        """Mark the log as complete, now that the base that `open_incomplete` expected is in place."""
+    def mark_complete(self) -> None:
+        """Mark the log as complete, because the rewrite has put its base in place."""
         appender = self._appender
         if appender is not None and not appender.broken:
             self.incomplete = False
-            self._recover()
-            self._advance_durable(appender, self._file_offset + appender.durable)
+            self._clear_error()
+            self._advance_durable(appender, self._file_start + appender.durable)
 
     def close(self) -> None:
         """Close the current file.  The offsets keep their values."""
         if self._appender is not None:
-            self._file_offset = self.flushed_offset
+            self._file_start = self.flushed_offset
             self._appender.close()
             self._appender = None
 
@@ -315,28 +265,82 @@ class Log:
             self.error = None
             self._on_error(None)
 
-    # -- the disk reports -----------------------------------------------------------------------------------------
+    # -- failures -------------------------------------------------------------------------------------------------
 
-    def _advance_durable(self, appender: Appender, offset: int) -> None:
-        """Record and report that the log is durable up to `offset`.  A late fsync of an earlier file does not count."""
-        if appender is self._appender and not self.incomplete and offset > self.durable_offset:
-            self.durable_offset = offset
-            self._on_durable()
+    def _keep_for_retry(self, data: bytes, error: OSError) -> None:
+        """Keep the bytes of a failed write in the queue."""
+        self._queue = [data]
+        self._write_failed_us = self.clock.monotonic_us()
+        self._set_error(error)
+
+    def _is_retry_due(self) -> bool:
+        return self.clock.monotonic_us() - self._write_failed_us >= RETRY_EVERY_US
+
+    def _report_slow_fsync(self) -> None:
+        """Count and log the running fsync as slow, but only once."""
+        if self._reported_fsync_began_us != self._fsync_began_us:
+            self._reported_fsync_began_us = self._fsync_began_us
+            self.delayed_fsyncs += 1
+            logger.warning("an fsync of the append-only file takes long: is the disk busy?")
+
+    def fail_to_open(self, error: OSError) -> None:
+        """Record that the start could not open the log.  As after a failed fsync, only a rewrite repairs that."""
+        self.incomplete = True
+        self._set_error(error)
 
     def _mark_broken(self, appender: Appender, error: OSError) -> None:
         """Record that the current file can no longer be trusted, as after a failed fsync."""
         if appender is self._appender:
             self.incomplete = True
-            self._fail(error)
+            self._set_error(error)
 
-    def _fail(self, error: OSError) -> None:
+    def _set_error(self, error: OSError) -> None:
         if self.error is None:
             logger.error("cannot write the append-only file: %s", error)
         self.error = error
         self._on_error(error)
 
-    def _recover(self) -> None:
+    def _clear_error(self) -> None:
         if self.error is not None:
             logger.warning("the append-only file can be written again")
             self.error = None
             self._on_error(None)
+
+
+# -- encoding ---------------------------------------------------------------------------------------------------------
+
+ARGUMENT = b"$%d\r\n%b\r\n"
+FORMATS = [b"*%d\r\n" % count + ARGUMENT * count for count in range(6)]
+"""`FORMATS[count]` encodes a command of so many words.  It takes the length and the bytes of each."""
+
+
+def select(database: int) -> bytes:
+    """Return an encoded SELECT, which tells a reader of the log the database of the next commands."""
+    return encode((b"SELECT", b"%d" % database))
+
+
+def _encode_plain(request: Request) -> bytes:
+    """Encode a request of any size: the number of its words, and then each word with its length."""
+    encoded = BytesIO()  # a list of pieces and their `join` would take much more memory
+    encoded.write(b"*%d\r\n" % len(request))
+    for word in request:
+        encoded.write(ARGUMENT % (len(word), word))
+    return encoded.getvalue()
+
+
+def encode(request: Request) -> bytes:
+    """Encode `request` as an array of bulk strings.  The result is that of `_encode_plain`, but usual requests are faster."""
+    if len(request) == 3:  # as SET has; its value is often too long for the tables below
+        name, key, value = request
+        return FORMATS[3] % (len(name), name, len(key), key, len(value), value)
+
+    # Two tables hold the lines `*count` and `$length` for small numbers, so that these need no formatting.
+    try:
+        lines = [ARRAY_HEADERS[len(request)]]
+        for word in request:
+            lines.append(BULK_HEADERS[len(word)])
+            lines.append(word)
+    except IndexError:  # the tables have no header for so long a word, or for so many words
+        return _encode_plain(request)
+    lines.append(b"")  # for the last CRLF
+    return b"\r\n".join(lines)

@@ -96,7 +96,7 @@ class Persistence(Protocol):
         """The offset up to which the append-only file is durable."""
 
     @property
-    def log_is_whole(self) -> bool:
+    def log_is_complete(self) -> bool:
         """False from when the append-only file is switched on, or its fsync fails, until a rewrite has ended."""
 
     def when_durable(self, offset: int, callback: Callable[[], None]) -> None:
@@ -130,7 +130,7 @@ class NoPersistence:
     def __init__(self, now_ms: int) -> None:
         self.state = PersistenceState(last_save_ms=now_ms)
         self.queued_offset = self.durable_offset = 0
-        self.log_is_whole = True
+        self.log_is_complete = True
 
     def save(self) -> bool:
         return False

@@ -91,7 +91,7 @@ class Saver:
             finally:
                 file.close()
             self._sync_log()
-            self._put_in_place(temporary, self.log.is_whole)
+            self._put_in_place(temporary, self.log.is_complete)
         except OSError as error:
             self.is_behind = True
             logger.error("cannot save: %s", error)
@@ -107,7 +107,7 @@ class Saver:
 
     def _sync_log(self) -> None:
         """Make the log durable.  A start prefers it to the snapshot, so it must not have less after a power failure."""
-        if self.log.is_whole:
+        if self.log.is_complete:
             with suppress(OSError):  # the log reports its own errors
                 self.log.flush_now()
 
@@ -151,7 +151,7 @@ class Saver:
         self._dirty_before = self.engine.dirty
         self._tried_ms = self.engine.monotonic_ms()
         path = join(self._folder, temporary_name(self.engine, UNFINISHED))
-        if not self._child.begin("rdb", path, partial(self._ended, self.log.is_whole)):
+        if not self._child.begin("rdb", path, partial(self._ended, self.log.is_complete)):
             self.state.last_save_ok = False
             self._on_result()
             return False

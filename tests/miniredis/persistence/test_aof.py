@@ -92,10 +92,10 @@ async def test_the_commands_of_one_turn_of_the_loop_share_one_write():
     told.file.append = lambda data: (writes.append(data), len(data))[1]
     for _ in range(100):
         told.log.append([(0, (b"SET", b"k", b"v"))])
-    assert (told.log.buffered, told.log.flushed_offset) == (23 + 100 * 27, 0)
+    assert (told.log.queued_bytes, told.log.flushed_offset) == (23 + 100 * 27, 0)
     told.log.flush(sync=False)
     told.log.flush(sync=False)
-    assert (list(map(len, writes)), told.log.buffered) == ([2723], 0)
+    assert (list(map(len, writes)), told.log.queued_bytes) == ([2723], 0)
     assert told.log.flushed_offset == told.log.queued_offset == 2723
 
 
@@ -141,7 +141,7 @@ async def test_every_second_one_fsync_begins_if_there_is_something_new():
         told.clock.us += 100_000
         if tenth < 15 or tenth == 33:
             told.append((0, b"SET k v"))
-        told.log.every_second()
+        told.log.sync_if_due()
         if told.file.running:
             begun.append(tenth)
             await told.file.release()
@@ -153,7 +153,7 @@ async def test_a_sync_with_nothing_new_does_not_put_off_the_next_fsync():
     told = Told()
     told.log.flush(sync=True)
     told.append((0, b"SET k v"))
-    told.log.every_second()
+    told.log.sync_if_due()
     assert len(told.file.running) == 1
 
 
@@ -162,7 +162,7 @@ async def test_no_fsync_begins_while_one_runs_and_a_slow_one_is_counted_once():
     for _ in range(50):
         told.clock.us += 100_000
         told.append((0, b"SET k v"))
-        told.log.every_second()
+        told.log.sync_if_due()
     assert (len(told.file.running), told.log.delayed_fsyncs) == (1, 1)
 
 
@@ -180,7 +180,7 @@ async def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_the
     told.clock.us += 1_000_000
     told.log.flush(sync=False)
     assert told.text() == SELECT_0 + SET + SET + "*2 $3 DEL $1 k "
-    assert (told.errors[-1], told.log.error, told.log.buffered) == (None, None, 0)
+    assert (told.errors[-1], told.log.error, told.log.queued_bytes) == (None, None, 0)
 
 
 async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_new_log():
@@ -193,16 +193,16 @@ async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_n
     told.log.append([(0, [b"SET", b"k", b"2"])])
     told.clock.us += 5_000_000
     told.log.flush(sync=True)
-    assert (told.text(), told.log.buffered, told.durable) == (SELECT_0 + SET, 27, [])
+    assert (told.text(), told.log.queued_bytes, told.durable) == (SELECT_0 + SET, 27, [])
 
     fresh = BrokenFile()
     told.log.open_incomplete(fresh)
-    assert (told.log.buffered, told.log.queued_offset, told.log.flushed_offset) == (0, 77, 77)
+    assert (told.log.queued_bytes, told.log.queued_offset, told.log.flushed_offset) == (0, 77, 77)
     told.log.append([(0, [b"SET", b"k", b"3"])])
     told.log.flush(sync=True)
     await fresh.release()
     assert (told.log.durable_offset, told.errors[-1].errno) == (0, errno.EIO)
-    told.log.completed()
+    told.log.mark_complete()
     assert (told.log.durable_offset, told.errors[-1], told.log.incomplete) == (127, None, False)
     assert bytes(fresh.content).endswith(b"$1\r\n3\r\n")
 
@@ -239,7 +239,7 @@ async def test_a_new_log_whose_own_fsync_has_failed_stays_incomplete():
     told.log.flush(sync=True)
     fresh.fsync_fails = True
     await fresh.release()
-    told.log.completed()
+    told.log.mark_complete()
     assert (told.log.incomplete, told.errors[-1].errno) == (True, errno.EIO)
 
 
@@ -248,7 +248,7 @@ async def test_an_fsync_counts_as_delayed_only_beyond_its_limit():
     told.append((0, b"SET k v"))
     for step_us, delayed in (1_000_000, 0), (SLOW_FSYNC_US, 0), (1, 1):
         told.clock.us += step_us
-        told.log.every_second()
+        told.log.sync_if_due()
         told.log.flush(sync=True)  # the running fsync keeps its age
         assert told.log.delayed_fsyncs == delayed
 
