@@ -53,7 +53,7 @@ BUGS = [
         Change(FullResync.replace_data, "self.files.start_over_from(self._path)", "pass"),
         verdict="follows the wrong one", needs=under("split", "blackout"), seed=1),
     Bug("wait-counts-sent", "WAIT counts the replicas to which a write was sent, instead of those that have acknowledged it.",
-        Change(Master.flush, "replica.sent = offset", "replica.sent = replica.acknowledged = offset"),
+        Change(Master.flush, "replica.sent_offset = offset", "replica.sent_offset = replica.acked_offset = offset"),
         verdict="by WAIT, but only", needs=under("split"), seed=1),
     Bug("waitaof-before-own-fsync", "WAITAOF counts the master's append-only file before its fsync.",
         Change(server.waitaof, "persistence.durable_offset >= offset", "persistence.queued_offset >= offset"),

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import ADMIN, ALLOW_BUSY, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
 from miniredis.errors import RedisError, SyntaxFault, printed
 from miniredis.numbers import integer, integer_between, parse_integer
-from miniredis.replication.master import ConnectedReplica
+from miniredis.replication.master import NO_HISTORY, ConnectedReplica
 from miniredis.replication.replica import CONNECTED
 from miniredis.settings.option_kinds import HOST
 from miniredis.wire.replies import NO_REPLY, OK, Status
@@ -59,16 +59,16 @@ def psync(session: Session, replication_id: bytes, offset: bytes, *more: bytes) 
     if more and more[0].upper() == b"FAILOVER":
         raise RedisError("ERR PSYNC FAILOVER is not supported: FAILOVER is missing in miniredis")
     received = integer(offset) - 1  # a replica asks for the byte after the last one that it has
-    return _attach(session, replication_id.decode("latin-1").lower(), received, old_sync=False)
+    return _attach(session, replication_id.decode("latin-1").lower(), received, is_pre_psync=False)
 
 
 @command("SYNC", SYNC_FLAGS, group="server")
 def sync(session: Session) -> Any:
     """Become a replica that gets a full resync and then the stream, but no offsets.  O(N) in all keys."""
-    return _attach(session, "?", -1, old_sync=True)  # no history has this id, so the resync is a full one
+    return _attach(session, NO_HISTORY, -1, is_pre_psync=True)  # no history has this id, so the resync is a full one
 
 
-def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) -> Any:
+def _attach(session: Session, replication_id: str, offset: int, is_pre_psync: bool) -> Any:
     """Turn this client into a replica, for PSYNC or SYNC.  The stream of changes takes the place of a reply."""
     replication = session.engine.replication
     if session.peer or session.monitoring:  # it is a replica, the master or a monitor already
@@ -76,7 +76,7 @@ def _attach(session: Session, replication_id: str, offset: int, old_sync: bool) 
     if replication.replica is not None and replication.replica.state != CONNECTED:
         raise RedisError("NOMASTERLINK Can't SYNC while not connected with my master")
     replica = _replica_state(session)
-    replica.old_sync = old_sync
+    replica.is_pre_psync = is_pre_psync
     replication.master.attach(replica, replication_id, offset)
     return NO_REPLY
 

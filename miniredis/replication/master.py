@@ -1,4 +1,4 @@
-"""The master's side of replication: each replica gets a copy of the data, and then the stream of changes.
+"""The master's side of replication: each replica gets a snapshot of the data, and then the stream of changes.
 
 An *offset* counts the bytes of that stream, and the *backlog* keeps the newest of them (history.py).
 
@@ -39,8 +39,10 @@ WAITING = "waiting"
 SAVING = "saving"
 SENDING = "sending"
 ONLINE = "online"
-CHUNK = 256 * 1024  # bytes of a snapshot that are sent in one turn
-FULL_SOCKET_S = 0.002  # how long sending rests if the replica has not taken the last chunk
+
+NO_HISTORY = "?"  # the replication id that a replica without data sends
+SNAPSHOT_CHUNK_BYTES = 256 * 1024  # bytes of a snapshot that are sent in one turn
+SEND_RETRY_S = 0.002  # how long sending rests if the replica has not taken the last chunk
 
 
 @dataclass(eq=False)
@@ -52,22 +54,26 @@ class ConnectedReplica:
     """
 
     session: Session
+
     # What it has said with REPLCONF.
     ip: str
     port: int = 0
     capabilities: frozenset[bytes] = frozenset()  # psync2: it accepts a new id; eof: it accepts a diskless snapshot
     snapshot_only: bool = False  # it wants no stream, as `redis-cli --rdb`
     parts: frozenset[bytes] | None = None  # it wants only these parts of a snapshot, as `redis-cli --functions-rdb`
+
     # How far it is.
     state: str = WAITING
-    old_sync: bool = False  # it has sent SYNC, so it knows no offsets and acknowledges nothing
-    snapshot: File | None = None
-    sent: int = 0  # the offset up to which it has been sent the stream, or up to which its snapshot holds it
-    acknowledged: int = -1  # the offset that it has applied; -1 until it has told us
-    fsynced: int = -1  # the offset that is durable in its append-only file
-    heard_s: float = 0  # monotonic clock: its last sign of life
-    below_soft_limit_s: float = 0  # running clock: when it was last below the soft output limit
-    silent_since_s: float = 0  # running clock: the same moment as `heard_s`
+    is_pre_psync: bool = False  # it has sent the old command SYNC, so it knows no offsets and acknowledges nothing
+    snapshot: File | None = None  # while SENDING
+    sent_offset: int = 0  # during a full resync, the offset of its snapshot
+    acked_offset: int = -1  # it has applied the stream this far; -1 until its first acknowledgement
+    fsynced_offset: int = -1  # it has the stream this far durably in its append-only file
+
+    # When it last gave a sign of life, on both clocks, and when its unsent output was last below the soft limit.
+    last_contact_s: float = 0
+    last_contact_running_s: float = 0
+    below_soft_limit_running_s: float = 0
 
     @property
     def name(self) -> str:
@@ -91,12 +97,12 @@ class Master:
         self.replicas: list[ConnectedReplica] = []
         self._flushed_offset = 0  # the offset at the last `flush`
         self._waits: dict[Session, tuple[Wait, Callable[[], bool]]] = {}  # the clients in WAIT or WAITAOF
-        # PING and GETACK are *control messages*, which change no data.  The latest series of them lies between these offsets.
-        self._before_messages = 0
-        self._after_messages = 0
+        # The offsets around the latest run of control messages (PING and GETACK) in the stream.
+        self._control_start = 0
+        self._control_end = 0
 
         now_s = self._now_s()
-        self._backlog_needed_s = now_s
+        self._backlog_needed_s = now_s  # when this server last had a replica, or was one
         self._pinged_s = now_s
         self._kept_alive_s = now_s
 
@@ -104,15 +110,19 @@ class Master:
         """Return the time on the monotonic clock."""
         return self.engine.clock.monotonic_us() / 1e6
 
+    def _running_s(self) -> float:
+        """Return the time on the running clock, which leaves out this server's own pauses."""
+        return self.engine.replication.running_s()
+
     def _log_event(self, kind: str, text: str, *values: object) -> None:
         logger.info(f"The server on port %d {text}", self.settings.port, *values, extra={"event": kind}, stacklevel=2)
 
     # -- the stream -----------------------------------------------------------------------------------------------
 
     def feed(self, unit: Unit) -> None:
-        """Append a `unit`, the changes of one command, script or transaction, to the stream.  Several get MULTI and EXEC."""
+        """Append the changes of one command, script or transaction to the stream.  Several get MULTI and EXEC."""
         history = self.history
-        backlog = history.backlog
+        backlog = history.backlog  # a bytearray, which `+=` extends in place
         several = len(unit) > 1
         if several:
             backlog += MULTI
@@ -125,16 +135,16 @@ class Master:
             backlog += EXEC
 
     def _feed_control_message(self, *words: bytes) -> None:
-        """Append a control message to the stream.  It moves the offset, but not `last_write`."""
-        self._before_messages = self.last_write
+        """Append PING or GETACK to the stream.  It changes no data, so it moves the offset but not `last_write_offset`."""
+        self._control_start = self.last_write_offset
         self.history.backlog += encode(words)
-        self._after_messages = self.history.offset
+        self._control_end = self.history.offset
 
     @property
-    def last_write(self) -> int:
-        """The offset that a replica must reach to have all changes.  Messages at the end of the stream do not count."""
-        ends_with_messages = self.history.offset == self._after_messages
-        return self._before_messages if ends_with_messages else self.history.offset
+    def last_write_offset(self) -> int:
+        """The offset that a replica must reach to have all changes.  Control messages at the end do not count."""
+        ends_with_control = self.history.offset == self._control_end
+        return self._control_start if ends_with_control else self.history.offset
 
     @property
     def must_flush(self) -> bool:
@@ -148,61 +158,85 @@ class Master:
         self._flushed_offset = offset
         keep_from = offset - self.settings.repl_backlog_size
         for replica in self.replicas:
-            if replica.state == ONLINE and replica.sent < offset:
-                replica.send(history.since(replica.sent))
-                replica.sent = offset
+            if replica.state == ONLINE and replica.sent_offset < offset:
+                replica.send(history.since(replica.sent_offset))
+                replica.sent_offset = offset
             elif replica.state in (SAVING, SENDING):  # it will need all that follows its snapshot
-                keep_from = min(keep_from, replica.sent)
+                keep_from = min(keep_from, replica.sent_offset)
         history.trim(keep_from)
 
     # -- a replica arrives ----------------------------------------------------------------------------------------
 
     def attach(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
-        """Serve a replica that has the stream `replication_id` up to `offset`.  The id "?" means that it has nothing."""
-        history = self.history
-        stats = self.engine.stats
+        """Serve a replica that has the stream `replication_id` up to `offset`: the arguments of its PSYNC."""
         self._record_contact(replica)
-        replica.below_soft_limit_s = self.engine.replication.running_s()
+        replica.below_soft_limit_running_s = self._running_s()
         replica.session.become_replica()
         self.replicas.append(replica)
 
-        # A partial resync sends only the missing bytes, from the backlog.
-        if history.can_continue(replication_id, offset):
-            # This replica has our data, but perhaps not our origin.  It must not refuse a later full resync for that.
-            replication = self.engine.replication
-            replication.origin = Origin(replication.origin.id, began_empty=False)
-            stats.partial_resyncs += 1
-            lacking = history.offset - offset
-            self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
-            reply = f"+CONTINUE {history.id}" if b"psync2" in replica.capabilities else "+CONTINUE"
-            replica.send(f"{reply}\r\n".encode())
-            replica.sent = offset
-            self._go_online(replica)
-            return
-
-        # Any other replica needs a full resync.
-        stats.full_resyncs += 1
-        if replication_id != "?":
-            stats.partial_resyncs_refused += 1
-        if replication_id == "?":
-            reason = "it is new or has restarted"
-        elif replication_id == history.id and offset < history.start:
-            reason = "it has missed more than the backlog holds"
+        if self.history.can_continue(replication_id, offset):
+            self._resync_partially(replica, offset)
         else:
-            reason = "its data has another history"
+            self._resync_fully(replica, replication_id, offset)
+
+    def _resync_partially(self, replica: ConnectedReplica, offset: int) -> None:
+        """Send a replica only the bytes after `offset`, from the backlog."""
+        history = self.history
+        self._forget_empty_start()
+        self.engine.stats.partial_resyncs += 1
+        lacking = history.offset - offset
+        self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
+
+        reply = f"+CONTINUE {history.id}" if b"psync2" in replica.capabilities else "+CONTINUE"
+        replica.send(f"{reply}\r\n".encode())
+        replica.sent_offset = offset
+        self._go_online(replica)
+
+    def _forget_empty_start(self) -> None:
+        """Stop telling replicas that this server began without data, because one has shown that it has the same data.
+
+        Otherwise that replica could refuse a later full resync, to protect data that it believes lost here (origin.py).
+        """
+        replication = self.engine.replication
+        replication.origin = Origin(replication.origin.id, began_empty=False)
+
+    def _resync_fully(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
+        """Let a replica wait for the next snapshot, and start that at once if possible."""
+        history = self.history
+        stats = self.engine.stats
+        stats.full_resyncs += 1
+        if replication_id != NO_HISTORY:
+            stats.partial_resyncs_refused += 1
+        reason = self._reason_for_full_resync(replication_id, offset)
         self._log_event("full-copy", "starts a full resync of replica %s, because %s", replica.name, reason)
 
         if not history.active:  # the stream is recorded only from the first replica on
             history.begin(history.new_id(), history.offset)
             self.engine.replicate_to = self.feed
-        self._begin_full_resync()
+        self._begin_snapshot()
 
-    def _begin_full_resync(self) -> None:
-        """Start a child that writes one snapshot for all waiting replicas, unless it is too early or a child runs."""
+    def _reason_for_full_resync(self, replication_id: str, offset: int) -> str:
+        if replication_id == NO_HISTORY:
+            return "it is new or has restarted"
+        if replication_id == self.history.id and offset < self.history.start:
+            return "it has missed more than the backlog holds"
+        return "its data has another history"
+
+    def _go_online(self, replica: ConnectedReplica) -> None:
+        """Begin to stream changes to a replica, from the first byte that it lacks."""
+        replica.state = ONLINE
+        self._log_event("replica-connected", "sends its changes to replica %s from now on", replica.name)
+        self.flush()
+        self.engine.replication.update_refusals()  # there may be enough replicas for `min-replicas-to-write` now
+
+    # -- the snapshot of a full resync ----------------------------------------------------------------------------
+
+    def _begin_snapshot(self) -> None:
+        """Fork a child that writes one snapshot for all waiting replicas.  If that must wait, `tick` tries again."""
         engine = self.engine
         history = self.history
         waiting = [replica for replica in self.replicas if replica.state == WAITING]
-        if not waiting or engine.persistence.state.child is not None or self._waits_for_more(waiting):
+        if not waiting or engine.persistence.state.child is not None or self._is_sync_delayed(waiting):
             return
         parts = waiting[0].parts  # replicas that want other parts of a snapshot wait for the next one
         served = [replica for replica in waiting if replica.parts == parts]
@@ -213,13 +247,13 @@ class Master:
             history.database = NO_DATABASE  # so the stream after the snapshot begins with a SELECT
         for replica in served:
             replica.state = SAVING
-            replica.sent = history.offset
-            if not replica.old_sync:
+            replica.sent_offset = history.offset
+            if not replica.is_pre_psync:
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
-        if not engine.persistence.begin_snapshot(self._snapshot_written, parts):
-            self._snapshot_written(None)
+        if not engine.persistence.begin_snapshot(self._on_snapshot_written, parts):
+            self._on_snapshot_written(None)
 
-    def _waits_for_more(self, waiting: list[ConnectedReplica]) -> bool:
+    def _is_sync_delayed(self, waiting: list[ConnectedReplica]) -> bool:
         """Return whether `repl-diskless-sync-delay` still lasts, in which more replicas may come to share the snapshot."""
         settings = self.settings
         if not settings.repl_diskless_sync or any(b"eof" not in replica.capabilities for replica in waiting):
@@ -227,10 +261,10 @@ class Master:
         are_enough = 0 < settings.repl_diskless_sync_max_replicas <= len(waiting)
         if are_enough or self.engine.shutdown.is_waiting:
             return False
-        longest_wait_s = self._now_s() - waiting[0].heard_s
+        longest_wait_s = self._now_s() - waiting[0].last_contact_s
         return longest_wait_s < int(settings.repl_diskless_sync_delay)
 
-    def _snapshot_written(self, open_snapshot: Callable[[], File] | None) -> None:
+    def _on_snapshot_written(self, open_snapshot: Callable[[], File] | None) -> None:
         """Begin to send the snapshot to the replicas for which it was written.  None means that writing has failed."""
         for replica in [replica for replica in self.replicas if replica.state == SAVING]:
             try:
@@ -250,10 +284,10 @@ class Master:
         if replica.snapshot is None:
             return
         if replica.session.unsent_bytes:
-            self.engine.call_later(FULL_SOCKET_S, partial(self._send_snapshot, replica, position))
+            self.engine.call_later(SEND_RETRY_S, partial(self._send_snapshot, replica, position))
             return
         try:
-            chunk = replica.snapshot.pread(CHUNK, position)
+            chunk = replica.snapshot.pread(SNAPSHOT_CHUNK_BYTES, position)
         except OSError as error:
             self.drop(replica, f"its snapshot cannot be read: {error}")
             return
@@ -268,23 +302,14 @@ class Master:
             replica.snapshot = None
             self._go_online(replica)
 
-    def _go_online(self, replica: ConnectedReplica) -> None:
-        """Begin to stream changes to a replica, from the first byte that it lacks."""
-        replica.state = ONLINE
-        self._log_event("replica-connected", "sends its changes to replica %s from now on", replica.name)
-        self.flush()
-        self.engine.replication.update_guard()  # the *guard* refuses writes below `min-replicas-to-write`
-
     # -- a replica leaves -----------------------------------------------------------------------------------------
 
     def drop(self, replica: ConnectedReplica, reason: str) -> None:
         """Close the connection of `replica`, and forget it.  It will try to connect again by itself."""
         if replica not in self.replicas:
             return
-        if self.engine.shutdown.is_waiting and replica in self.behind():
-            self.engine.shutdown.give_up_on(f"replica {replica.name}")
-            if not replica.session.connection.closing:
-                replica.session.connection.abort(reason)  # a graceful close would wait for this replica again
+        if self.engine.shutdown.is_waiting and replica in self.lagging():
+            self._give_up_during_shutdown(replica, reason)
 
         self.replicas.remove(replica)
         self._log_event("replica-lost", "has lost replica %s: %s", replica.name, reason)
@@ -292,52 +317,62 @@ class Master:
             replica.snapshot.close()
             replica.snapshot = None
         if replica.state == SAVING and not any(other.state == SAVING for other in self.replicas):
-            self.engine.persistence.cancel_snapshot()
+            self.engine.persistence.cancel_snapshot()  # no other replica needs it
         if not replica.session.closing:
             replica.session.close(reason)
-        self.engine.replication.update_guard()
+        self.engine.replication.update_refusals()
 
     def drop_all(self, reason: str) -> None:
         for replica in list(self.replicas):
             self.drop(replica, reason)
 
+    def _give_up_during_shutdown(self, replica: ConnectedReplica, reason: str) -> None:
+        """Let a shutdown that waits for `replica` to catch up go on without it."""
+        self.engine.shutdown.give_up_on(f"replica {replica.name}")
+        if not replica.session.connection.closing:
+            replica.session.connection.abort(reason)  # a graceful close would wait for this replica again
+
     # -- acknowledgements -----------------------------------------------------------------------------------------
 
-    def hear(self, replica: ConnectedReplica) -> None:
+    def record_keepalive(self, replica: ConnectedReplica) -> None:
         """Note a sign of life.  A replica that loads its snapshot sends empty lines for this purpose."""
         if replica.state == ONLINE:
             self._record_contact(replica)
 
     def _record_contact(self, replica: ConnectedReplica) -> None:
         """Note a sign of life on both clocks."""
-        replica.heard_s = self._now_s()  # for `lag_s`
-        replica.silent_since_s = self.engine.replication.running_s()  # for `repl-timeout`
+        replica.last_contact_s = self._now_s()  # for `lag_s`
+        replica.last_contact_running_s = self._running_s()  # for `repl-timeout`
 
-    def acknowledge(self, replica: ConnectedReplica, offset: int, fsynced: int) -> None:
-        """Note that `replica` has applied the stream up to `offset`, and has it on its disk up to `fsynced`."""
-        replica.acknowledged = max(replica.acknowledged, offset)
-        replica.fsynced = max(replica.fsynced, fsynced)
-        self.hear(replica)
-        self.engine.replication.update_guard()
+    def acknowledge(self, replica: ConnectedReplica, offset: int, fsynced_offset: int) -> None:
+        """Note that `replica` has applied the stream up to `offset`, and has it on its disk up to `fsynced_offset`."""
+        replica.acked_offset = max(replica.acked_offset, offset)
+        replica.fsynced_offset = max(replica.fsynced_offset, fsynced_offset)
+        self.record_keepalive(replica)
+        self.engine.replication.update_refusals()
         self.end_waits()
 
     def online(self) -> list[ConnectedReplica]:
         return [replica for replica in self.replicas if replica.state == ONLINE]
 
-    def behind(self) -> list[ConnectedReplica]:
+    def lagging(self) -> list[ConnectedReplica]:
         """Return the replicas that have not acknowledged the last write, except those that never acknowledge."""
-        return [replica for replica in self.replicas if replica.acknowledged < self.last_write and not replica.old_sync]
+        return [
+            replica
+            for replica in self.replicas
+            if replica.acked_offset < self.last_write_offset and not replica.is_pre_psync
+        ]
 
     def lag_s(self, replica: ConnectedReplica) -> int:
         """Return the whole seconds since `replica` was last heard."""
-        return int(self._now_s() - replica.heard_s)
+        return int(self._now_s() - replica.last_contact_s)
 
     def good_replicas(self) -> int:
         """Count the replicas that were heard within `min-replicas-max-lag`."""
         good = [replica for replica in self.online() if self.lag_s(replica) <= self.settings.min_replicas_max_lag]
         return len(good)
 
-    def has_too_few(self) -> bool:
+    def has_too_few_replicas(self) -> bool:
         """Return whether there are fewer good replicas than `min-replicas-to-write`."""
         required = self.settings.min_replicas_to_write
         if not required or not self.settings.min_replicas_max_lag:  # 0 in either setting switches the check off
@@ -345,7 +380,7 @@ class Master:
         return self.good_replicas() < required
 
     def wait(self, session: Session, wait: Wait, is_over: Callable[[], bool]) -> Wait:
-        """Return `wait`, which will end as soon as `is_over()`.  All replicas are asked to acknowledge at once."""
+        """Register a client of WAIT or WAITAOF, and return the `wait` that blocks it.  It ends as soon as `is_over()`."""
         self._waits[session] = wait, is_over
         self.ask_for_acknowledgements()
         return wait
@@ -358,72 +393,79 @@ class Master:
 
     def end_waits(self) -> None:
         """Reply to the waiting clients that have their acknowledgements, and forget those that wait no longer."""
-        waiting = self.engine.blocked_clients
+        blocked_clients = self.engine.blocked_clients
         for session, (wait, is_over) in list(self._waits.items()):
-            if session not in waiting.sessions or is_over():
+            if session not in blocked_clients.sessions or is_over():
                 del self._waits[session]
-                waiting.fulfil(session, wait)
+                blocked_clients.fulfil(session, wait)
 
     # -- the regular work -----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
         """Drop silent and slow replicas, show the others that this server is alive, and start a full resync that is due."""
-        settings = self.settings
         now_s = self._now_s()
-        is_master = self.engine.replication.is_master
         for replica in list(self.replicas):
             if reason := self._reason_to_drop(replica):
                 self.drop(replica, reason)
+        if self.replicas:
+            self._ping_if_due(now_s)
+        self._keep_waiting_replicas_alive(now_s)
+        self._free_unused_backlog(now_s)
 
-        # Online replicas get a PING in the stream.  But in a manual failover the offset must stand still, because a
-        # replica is catching up with it.
+        self._begin_snapshot()
+        self.flush()
+        self.engine.replication.update_refusals()
+        self.end_waits()
+
+    def _ping_if_due(self, now_s: float) -> None:
+        """Put a PING into the stream every `repl-ping-replica-period`."""
+        # In a manual failover the offset must stand still, because a replica is catching up with it.
         in_manual_failover = self.engine.cluster and self.engine.cluster.is_in_manual_failover
-        ping_is_due = now_s - self._pinged_s >= settings.repl_ping_replica_period
-        if is_master and self.replicas and ping_is_due and not in_manual_failover:
+        is_due = now_s - self._pinged_s >= self.settings.repl_ping_replica_period
+        if self.engine.replication.is_master and is_due and not in_manual_failover:
             self._pinged_s = now_s
             self._feed_control_message(b"PING")
 
-        # Replicas that wait for a snapshot get an empty line each second.
+    def _keep_waiting_replicas_alive(self, now_s: float) -> None:
+        """Send an empty line each second to the replicas that wait for a snapshot, so that they do not time out."""
         if now_s - self._kept_alive_s >= 1:
             self._kept_alive_s = now_s
             for replica in self.replicas:
                 if replica.state in (WAITING, SAVING):
                     replica.send(b"\n")
 
-        # A master that has had no replica for `repl-backlog-ttl` stops recording the stream.
-        if self.replicas or not is_master:
+    def _free_unused_backlog(self, now_s: float) -> None:
+        """Stop recording the stream if this master has had no replica for `repl-backlog-ttl`.  0 means never."""
+        if self.replicas or not self.engine.replication.is_master:
             self._backlog_needed_s = now_s
-        elif self.history.active and 0 < settings.repl_backlog_ttl < now_s - self._backlog_needed_s:
+        elif self.history.active and 0 < self.settings.repl_backlog_ttl < now_s - self._backlog_needed_s:
             self.history.end()
             self.engine.replicate_to = None
 
-        self._begin_full_resync()
-        self.flush()
-        self.engine.replication.update_guard()
-        self.end_waits()
-
     def _reason_to_drop(self, replica: ConnectedReplica) -> str | None:
         """Return why `replica` must be dropped, or None.  The master never slows down for a replica."""
-        settings = self.settings
-        running_s = self.engine.replication.running_s()  # so the master's own pauses do not count
-        must_answer = replica.state == SENDING or (replica.state == ONLINE and not replica.old_sync)
-        if must_answer and running_s - replica.silent_since_s > settings.repl_timeout:
-            return f"it was silent for {settings.repl_timeout} s"
-
-        # The unsent output may exceed the soft limit for some seconds, and the hard limit never.  0 means no limit.
-        hard_bytes, soft_bytes, soft_seconds = settings.client_output_buffer_limit["slave"]
-        unsent = self.unsent_bytes(replica)
-        if not soft_bytes or unsent < soft_bytes:
-            replica.below_soft_limit_s = running_s
-        if running_s - replica.below_soft_limit_s > soft_seconds:
-            return OUTPUT_LIMIT
-        # A hard limit below the size of the backlog would end every large partial resync.
-        if hard_bytes and unsent > max(hard_bytes, settings.repl_backlog_size):
+        timeout_s = self.settings.repl_timeout
+        running_s = self._running_s()
+        must_answer = replica.state == SENDING or (replica.state == ONLINE and not replica.is_pre_psync)
+        if must_answer and running_s - replica.last_contact_running_s > timeout_s:
+            return f"it was silent for {timeout_s} s"
+        if self._exceeds_output_limit(replica, running_s):
             return OUTPUT_LIMIT
         return None
+
+    def _exceeds_output_limit(self, replica: ConnectedReplica, running_s: float) -> bool:
+        """Return whether the unsent output is above the hard limit, or was above the soft one for too long.  0 is no limit."""
+        hard_bytes, soft_bytes, soft_seconds = self.settings.client_output_buffer_limit["slave"]
+        unsent = self.unsent_bytes(replica)
+        if not soft_bytes or unsent < soft_bytes:
+            replica.below_soft_limit_running_s = running_s
+        if running_s - replica.below_soft_limit_running_s > soft_seconds:
+            return True
+        # A hard limit below the size of the backlog would end every large partial resync.
+        return hard_bytes != 0 and unsent > max(hard_bytes, self.settings.repl_backlog_size)
 
     def unsent_bytes(self, replica: ConnectedReplica) -> int:
         """Return how many bytes of the stream this server holds for `replica`."""
         if replica.state == ONLINE:
             return replica.session.unsent_bytes
-        return 0 if replica.state == WAITING else self.history.offset - replica.sent
+        return 0 if replica.state == WAITING else self.history.offset - replica.sent_offset

@@ -111,14 +111,14 @@ class Replication:
         if not self.settings.cluster_enabled:  # a node of a cluster keeps its master in nodes.conf
             self.settings.replicaof = (replica.host, str(replica.port)) if replica else ()  # for CONFIG REWRITE
         self.engine.acl.choose_paths()  # on a replica, no write may skip the checks
-        self.update_guard()
+        self.update_refusals()
 
     def start_as_configured(self) -> None:
         """Take the role that the setting `replicaof` names.  This happens before the data is loaded."""
         if self.settings.replicaof:
             host, port = self.settings.replicaof
             self.start_as_replica(host, int(port))
-        self.update_guard()
+        self.update_refusals()
 
     def start_as_replica(self, host: str, port: int) -> None:
         self._take_role(Replica(self.engine, host, port))
@@ -162,13 +162,13 @@ class Replication:
 
     # -- what is refused ------------------------------------------------------------------------------------------
 
-    def update_guard(self) -> None:
+    def update_refusals(self) -> None:
         """Decide again which commands `check` must see, after a change of the role, the settings or the replicas.
 
         Only the plain path (clients/plain_path.py) calls `check`.  A *guard*, which is an entry in `engine.guards`, sends all
         commands down that path.  The writes on a replica take it even without a guard.
         """
-        guarded = self.master.has_too_few() if self.is_master else not self.settings.replica_serve_stale_data
+        guarded = self.master.has_too_few_replicas() if self.is_master else not self.settings.replica_serve_stale_data
         if guarded:
             self.engine.guards.add("replication")
         else:
@@ -188,7 +188,7 @@ class Replication:
         """Raise RedisError if this is a read-only replica, or a master with too few replicas."""
         if self.replica is not None and self.settings.replica_read_only:
             raise RedisError(READONLY)
-        if self.replica is None and self.may_refuse:  # on a master, `update_guard` sets it only for this reason
+        if self.replica is None and self.may_refuse:  # on a master, `update_refusals` sets it only for this reason
             raise RedisError(NOREPLICAS)
 
     @property

@@ -69,7 +69,7 @@ class Shutdown:
     def _awaited(self) -> list[str]:
         """Return the name of each thing that the shutdown should wait for."""
         replication = self.engine.replication
-        names = [f"replica {replica.name}" for replica in replication.master.behind()]
+        names = [f"replica {replica.name}" for replica in replication.master.lagging()]
         if replication.is_loading:
             names.append("the loading of the master's snapshot")
         return names
@@ -78,7 +78,7 @@ class Shutdown:
         """Stop waiting because the server ends, and log what it gives up on.  Writes stay paused."""
         master = self.engine.replication.master
         if self.is_waiting:
-            for replica in master.behind():
+            for replica in master.lagging():
                 master.drop(replica, "the shutdown waits no longer")
         self._stop_waiting()
         for name in self._awaited():

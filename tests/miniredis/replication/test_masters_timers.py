@@ -40,7 +40,7 @@ def hold(harness, replica, size):
 def test_a_replica_that_must_answer_is_dropped_after_the_timeout(state, must_answer):
     harness = Harness(repl_timeout=5)
     replica = in_state(harness, state)
-    harness.clock.us = round(replica.heard_s * 1e6)
+    harness.clock.us = round(replica.last_contact_s * 1e6)
     harness.tick(5000)
     assert harness.master.replicas == [replica]
     harness.tick(1)
@@ -74,7 +74,7 @@ def test_an_empty_line_is_a_sign_of_life_only_from_a_replica_that_has_its_snapsh
     harness = Harness()
     replica = in_state(harness, state)
     harness.advance(3500)
-    harness.master.hear(replica)
+    harness.master.record_keepalive(replica)
     assert harness.master.lag_s(replica) == lag_s
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from miniredis.replication.master import CHUNK
+from miniredis.replication.master import SNAPSHOT_CHUNK_BYTES
 from tests.miniredis.replication.harness import A, Harness, events
 from tests.miniredis.replication.test_replica import commands
 
@@ -69,7 +69,9 @@ def test_a_replica_without_psync2_is_not_told_the_id():
     assert harness.read(harness.arrive(request=f"PSYNC {harness.history.id} {len(stream) + 1}")) == b"+CONTINUE\r\n"
 
 
-@pytest.mark.parametrize("size", [1, CHUNK - 1, CHUNK, CHUNK + 1, 2 * CHUNK + 7])
+@pytest.mark.parametrize(
+    "size", [1, SNAPSHOT_CHUNK_BYTES - 1, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES + 1, 2 * SNAPSHOT_CHUNK_BYTES + 7]
+)
 def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_meanwhile(size):
     harness, snapshot = Harness(repl_backlog_size=1), (bytes(range(251)) * (size // 251 + 1))[:size]
     replica = harness.arrive()
@@ -87,13 +89,13 @@ def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_me
 def test_the_next_chunk_waits_until_the_replica_has_taken_the_one_before():
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_snapshot(bytes(2 * CHUNK + 7))
+    harness.files.end_snapshot(bytes(2 * SNAPSHOT_CHUNK_BYTES + 7))
     harness.said(replica.session)
     sizes = []
     for _ in range(4):
         harness.advance(20)
         sizes.append(len(harness.said(replica.session)))
-    assert sizes == [CHUNK, CHUNK, 7, 0]
+    assert sizes == [SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES, 7, 0]
 
 
 def test_a_replica_that_comes_during_a_snapshot_gets_the_next_one_with_its_own_offset():
