@@ -80,7 +80,7 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
 
     flags = {
         "s_down": instance.is_down,
-        "o_down": kind == MASTER and group.agreed_down_since is not None,
+        "o_down": kind == MASTER and group.objectively_down_since is not None,
         kind: True,
         "disconnected": not instance.commands.is_open or instance.auth_is_refused,
         "master_down": instance.says_down and group.master.is_down,
@@ -102,7 +102,7 @@ def _describe(sentinel: Sentinel, group: Group, instance: Instance) -> dict[str,
         "last-ok-ping-reply": ago(instance.alive_at),
         "last-ping-reply": ago(instance.replied_at),
         "s-down-time": ago(instance.down_since),
-        "o-down-time": ago(group.agreed_down_since) if kind == MASTER else None,
+        "o-down-time": ago(group.objectively_down_since) if kind == MASTER else None,
         "down-after-milliseconds": settings.down_after_milliseconds,
     }
 
@@ -216,14 +216,14 @@ def monitor(session: Session, name: str, host: str, port: str, quorum: str) -> S
         group = saved_state.monitor(session.sentinel, name, host, port, quorum)
     except ValueError as error:
         raise RedisError(f"ERR {error}") from None
-    session.sentinel.publish_about("+monitor", group, group.master, f" quorum {quorum}")
+    session.sentinel.publish_event("+monitor", group, group.master, f" quorum {quorum}")
     return session.save()
 
 
 @command("SENTINEL REMOVE master")
 def remove(session: Session, name: str) -> Status:
     group = session.group(name)
-    session.sentinel.publish_about("-monitor", group, group.master)
+    session.sentinel.publish_event("-monitor", group, group.master)
     for instance in session.sentinel.groups.pop(name).instances:
         instance.disconnect()
     return session.save()
@@ -240,8 +240,8 @@ def reset(session: Session, pattern: str) -> int:
         group.replicas = {}
         group.sentinels = {}
         group.failover = None
-        group.attempt_at = NEVER
-        session.sentinel.publish_about("+reset-master", group, group.master)
+        group.last_attempt_at = NEVER
+        session.sentinel.publish_event("+reset-master", group, group.master)
     session.save()
     return len(groups)
 
@@ -265,13 +265,13 @@ def set_options(session: Session, name: str, option: str, value: str, *more: str
             shown = "******"
             for instance in group.instances:
                 instance.disconnect()  # to authenticate again
-        session.sentinel.publish_about("+set", group, group.master, f" {option} {shown}")
+        session.sentinel.publish_event("+set", group, group.master, f" {option} {shown}")
 
     for old, new in renames:
         group.renamed[old.upper()] = new
         if old.upper() == new.upper():
             del group.renamed[old.upper()]
-        session.sentinel.publish_about("+set", group, group.master, f" rename-command {old} {new}")
+        session.sentinel.publish_event("+set", group, group.master, f" rename-command {old} {new}")
     return session.save()
 
 
@@ -381,7 +381,7 @@ def _sentinel_section(sentinel: Sentinel) -> list[str]:
         "sentinel_simulate_failure_flags:0",
     ]
     for number, group in enumerate(sentinel.groups.values()):
-        if group.agreed_down_since is not None:
+        if group.objectively_down_since is not None:
             status = "odown"  # objectively down: the quorum agrees
         elif group.master.is_down:
             status = "sdown"  # subjectively down: this sentinel suspects it

@@ -9,7 +9,7 @@ The leader may die at any step.  Before the news is out, another sentinel tries 
 sentinel corrects the servers that have the wrong role (`correct_role`).  That also demotes the old master when it returns.
 
 A *group* is one master with its replicas and its sentinels.  The master is *objectively down* if a quorum of sentinels
-suspects it.  `publish_about` sends an event to the subscribed clients, and `tell` writes a line to the sentinel's log.
+suspects it.  `publish_event` sends an event to the subscribed clients, and `tell` writes a line to the sentinel's log.
 
 An *epoch* numbers the attempts (election.py).  A *hello* is the message in which a sentinel tells the others who the
 master is (watching.py).  Setting `info_at` or `hello_sent_at` to NEVER makes the next INFO or hello due at once.
@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from miniredis.sentinel import election, holdings, rules
+from miniredis.sentinel import data_safety, election, rules
 from miniredis.sentinel.group import MASTER, REPLICA, Address, Failover, Group, Instance
 from miniredis.sentinel.link import NEVER
 
@@ -34,8 +34,8 @@ def advance(sentinel: Sentinel, group: Group) -> None:
     if group.failover is not None:
         step = STEPS[group.failover.step]
         step(sentinel, group, group.failover)
-    elif group.agreed_down_since is not None:
-        since_last_attempt = sentinel.now - group.attempt_at
+    elif group.objectively_down_since is not None:
+        since_last_attempt = sentinel.now - group.last_attempt_at
         if since_last_attempt >= 2 * group.settings.failover_timeout:
             begin(sentinel, group)
 
@@ -45,8 +45,8 @@ def begin(sentinel: Sentinel, group: Group, forced: bool = False) -> None:
     election.enter_epoch(sentinel, sentinel.current_epoch + 1)
     group.failover = Failover(sentinel.current_epoch, "wait_start", sentinel.now, forced)
     # The next attempt waits for a random extra time, so that a split vote does not repeat itself.
-    group.attempt_at = sentinel.now + sentinel.random.randrange(election.DESYNC_MS)
-    sentinel.publish_about("+try-failover", group, group.master)
+    group.last_attempt_at = sentinel.now + sentinel.random.randrange(election.DESYNC_MS)
+    sentinel.publish_event("+try-failover", group, group.master)
     election.ask_others(sentinel, group, at_once=True)
 
 
@@ -63,7 +63,7 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
     voters = len(group.sentinels) + 1
     timeout = min(sentinel.periods.election_timeout, group.settings.failover_timeout)
     if rules.is_elected(votes, voters, group.settings.quorum) or failover.forced:
-        sentinel.publish_about("+elected-leader", group, group.master)
+        sentinel.publish_event("+elected-leader", group, group.master)
         how = "by SENTINEL FAILOVER" if failover.forced else f"with {votes} of {voters} votes"
         sentinel.log_event("elected", f"leads the failover of epoch {failover.epoch}, {how}")
         _enter_step(sentinel, group, failover, "select_slave", group.master)
@@ -90,8 +90,8 @@ def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
             _give_up(sentinel, group, "no-good-slave", "no replica is fit to be the master")
         return
 
-    sentinel.publish_about("+selected-slave", group, failover.chosen)
-    sentinel.publish_about("+failover-state-send-slaveof-noone", group, failover.chosen)
+    sentinel.publish_event("+selected-slave", group, failover.chosen)
+    sentinel.publish_event("+failover-state-send-slaveof-noone", group, failover.chosen)
     _set_master(sentinel, group, failover.chosen, "NO", "ONE")
     _enter_step(sentinel, group, failover, "wait_promotion", failover.chosen)
 
@@ -110,7 +110,7 @@ def best_replica(sentinel: Sentinel, group: Group) -> Instance | None:
     info_age_max = 5 * periods.ping_period if group.master.is_down else 3 * periods.info_period
 
     # If the master has restarted empty, a replica that has copied it must not win.
-    candidates = refusing_candidates(sentinel, group) or _candidates(sentinel, group)
+    candidates = candidates_with_lost_data(sentinel, group) or _candidates(sentinel, group)
     fit = [
         replica
         for replica in candidates
@@ -134,14 +134,16 @@ def _candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
         for replica in group.replicas.values()
         if replica.priority != 0  # 0 means that it must never be promoted
         and replica.is_reachable
-        and holdings.data_age_ms(group, replica, now) <= data_age_max
-        and not holdings.is_blank(group, replica)
+        and data_safety.data_age_ms(group, replica, now) <= data_age_max
+        and not data_safety.has_restarted_empty(group, replica)
     ]
 
 
-def refusing_candidates(sentinel: Sentinel, group: Group) -> list[Instance]:
+def candidates_with_lost_data(sentinel: Sentinel, group: Group) -> list[Instance]:
     """Return the replicas that may be promoted, and that keep data which the master has lost."""
-    return [replica for replica in _candidates(sentinel, group) if holdings.refuses_master(group, replica)]
+    return [
+        replica for replica in _candidates(sentinel, group) if data_safety.has_data_that_master_lost(group, replica)
+    ]
 
 
 def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) -> None:
@@ -149,7 +151,7 @@ def _wait_for_promotion(sentinel: Sentinel, group: Group, failover: Failover) ->
     chosen = failover.chosen
     assert chosen is not None
     if chosen.role == MASTER and chosen.info_at >= failover.step_since:
-        sentinel.publish_about("+promoted-slave", group, chosen)
+        sentinel.publish_event("+promoted-slave", group, chosen)
         sentinel.log_event(
             "promoted", f"has promoted {chosen.address} to master of {group.name}, at offset {chosen.offset}"
         )
@@ -175,7 +177,7 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
         for replica in group.replicas.values()
         if not _is_the_master(group, replica)
         and not replica.is_down
-        and not holdings.refuses_master(group, replica)
+        and not data_safety.has_data_that_master_lost(group, replica)
         and replica not in failover.reconf_sent_at
     ]
 
@@ -187,8 +189,8 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
     all_are_done = not syncing_count and not untold
     if all_are_done or late or group.master.is_down:
         if late:
-            sentinel.publish_about("+failover-end-for-timeout", group, group.master)
-        sentinel.publish_about("+failover-end", group, group.master)
+            sentinel.publish_event("+failover-end-for-timeout", group, group.master)
+        sentinel.publish_event("+failover-end", group, group.master)
         group.failover = None
 
 
@@ -209,10 +211,10 @@ def _note_progress(sentinel: Sentinel, group: Group, failover: Failover) -> int:
         follows = group.has_master_at(replica.follows)
         if follows and replica.link_is_up:
             failover.done.add(replica)
-            sentinel.publish_about("+slave-reconf-done", group, replica)
+            sentinel.publish_event("+slave-reconf-done", group, replica)
         elif not follows and sentinel.now - sent_at > sentinel.periods.slave_reconf_timeout:
             failover.done.add(replica)  # one that does not react must not hold up the others
-            sentinel.publish_about("-slave-reconf-sent-timeout", group, replica)
+            sentinel.publish_event("-slave-reconf-sent-timeout", group, replica)
         else:
             syncing_count += 1
     return syncing_count
@@ -241,12 +243,12 @@ def _enter_step(sentinel: Sentinel, group: Group, failover: Failover, step: str,
     """Move the failover to its next step, and announce that."""
     failover.step = step
     failover.step_since = sentinel.now
-    sentinel.publish_about(f"+failover-state-{step.replace('_', '-')}", group, about)
+    sentinel.publish_event(f"+failover-state-{step.replace('_', '-')}", group, about)
 
 
 def _give_up(sentinel: Sentinel, group: Group, event: str, reason: str) -> None:
     group.failover = None
-    sentinel.publish_about(f"-failover-abort-{event}", group, group.master)
+    sentinel.publish_event(f"-failover-abort-{event}", group, group.master)
     sentinel.log_event("gave-up", f"gives up its failover: {reason}")
 
 
@@ -267,8 +269,8 @@ def switch_master(sentinel: Sentinel, group: Group, address: Address, epoch: int
         old.kind = REPLICA
         old.replaced_at = now
 
-        group.agreed_down_since = None
-        group.attempt_at = NEVER
+        group.objectively_down_since = None
+        group.last_attempt_at = NEVER
         for instance in group.instances:  # what was said about the old master is outdated
             instance.role_since = now
             instance.follows_since = now
@@ -290,7 +292,7 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
     """
     now = sentinel.now
     master = group.master
-    if holdings.is_stranger(group, replica) or holdings.refuses_master(group, replica):
+    if data_safety.is_of_other_deployment(group, replica) or data_safety.has_data_that_master_lost(group, replica):
         return  # a full resync would destroy data that the master has never had, or has lost
 
     if replica.role == MASTER:
@@ -323,7 +325,7 @@ def _make_replica(sentinel: Sentinel, group: Group, replica: Instance, event: st
     """Tell a server to follow the group's master, and announce that as `event`."""
     master = group.master.address
     _set_master(sentinel, group, replica, master.host, str(master.port))
-    sentinel.publish_about(event, group, replica)
+    sentinel.publish_event(event, group, replica)
     if replica.role == MASTER:
         sentinel.log_event(
             "demoted", f"demotes {replica.address} to a replica of {master}; writes that only it has are lost"

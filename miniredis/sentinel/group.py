@@ -85,7 +85,7 @@ class Instance:
         self.offset = 0
         self.announced = True  # `replica-announced`: whether clients are told of it
 
-        # Its data, also from INFO (holdings.py)
+        # Its data, also from INFO (data_safety.py)
         self.has_keys = False
         self.is_loading = False
         self.has_followed = False  # whether it has been linked to a master since its start
@@ -144,9 +144,9 @@ class Failover:
 class Group:
     """One master under a name, with its replicas and the other sentinels that watch it.
 
-    config_epoch   the epoch of the failover that chose this master; of two opinions, the higher epoch wins
-    vote_epoch     the last epoch in which this sentinel has voted
-    attempt_at     when this sentinel has last begun a failover, or has voted for another to do so
+    config_epoch      the epoch of the failover that chose this master; of two opinions, the higher epoch wins
+    vote_epoch        the last epoch in which this sentinel has voted
+    last_attempt_at   when this sentinel has last begun a failover, or has voted for another to do so
     """
 
     name: str
@@ -156,10 +156,10 @@ class Group:
     sentinels: dict[str, Instance] = field(default_factory=dict)  # by their ids
     renamed: dict[str, str] = field(default_factory=dict)  # the servers' own names for commands
     config_epoch: int = 0
-    agreed_down_since: int | None = None  # set while a quorum suspects the master ("objectively down")
+    objectively_down_since: int | None = None  # set while a quorum suspects the master ("objectively down")
     voted_for: str = ""
     vote_epoch: int = 0
-    attempt_at: int = NEVER
+    last_attempt_at: int = NEVER
     failover: Failover | None = None
 
     @property

@@ -1,9 +1,9 @@
 """One sentinel: a state machine without sockets.  `tick` and the replies on its links go in; requests and events come out.
 
-    watching.py   PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
-    election.py   a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
-    failover.py   that sentinel promotes a replica, and tells the other replicas to follow it
-    holdings.py   an empty server must not replace one with data, and a stranger must be left alone
+    watching.py      PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
+    election.py      a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
+    failover.py      that sentinel promotes a replica (selection.py), and tells the other replicas to follow it (replicaof.py)
+    data_safety.py   an empty server must not replace one with data, and a server of another deployment is left alone
 
 The sentinels agree only on who the master is.  They do not wait for any data to be copied, so a failover can lose writes.
 
@@ -228,7 +228,7 @@ class Sentinel:
         logger.info("%s %s", channel, message)
         self.outside.publish(channel, message)
 
-    def publish_about(self, channel: str, group: Group, instance: Instance, more: str = "") -> None:
+    def publish_event(self, channel: str, group: Group, instance: Instance, more: str = "") -> None:
         """Publish an event about an instance: `slave 10.0.0.2:6379 10.0.0.2 6379 @ shop 10.0.0.1 6379`."""
         message = f"{group.name} {group.master.address.host} {group.master.address.port}"
         if instance.kind != MASTER:

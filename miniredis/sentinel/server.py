@@ -112,7 +112,7 @@ class Server:
             raise StartError(f"a sentinel keeps its state in {self.path}, but cannot write it: {error}") from None
 
         for group in sentinel.groups.values():
-            sentinel.publish_about("+monitor", group, group.master, f" quorum {group.settings.quorum}")
+            sentinel.publish_event("+monitor", group, group.master, f" quorum {group.settings.quorum}")
         servers_need_password = any(group.settings.auth_pass for group in sentinel.groups.values())
         if servers_need_password and self.users["default"] is None:  # None: the user needs no password
             logger.warning(NO_PASSWORD_WARNING)

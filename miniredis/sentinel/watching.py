@@ -15,7 +15,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from miniredis.sentinel import election, failover, holdings
+from miniredis.sentinel import data_safety, election, failover
 from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Address, Group, Instance
 from miniredis.sentinel.link import NEVER, Link
 
@@ -133,13 +133,13 @@ def check_subjectively_down(sentinel: Sentinel, group: Group, instance: Instance
         instance.was_down_at = now
     if reason and not instance.is_down:
         instance.down_since = now
-        sentinel.publish_about("+sdown", group, instance)
+        sentinel.publish_event("+sdown", group, instance)
         sentinel.log_event(
             "suspected", f"suspects that the {NOUNS[instance.kind]} {instance.address} is down: {reason}"
         )
     elif not reason and instance.is_down:
         instance.down_since = None
-        sentinel.publish_about("-sdown", group, instance)
+        sentinel.publish_event("-sdown", group, instance)
         sentinel.log_event("returned", f"hears from the {NOUNS[instance.kind]} {instance.address} again")
 
 
@@ -152,7 +152,7 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
             setting = "sentinel-pass" if instance.kind == SENTINEL else "auth-pass"
             return f"it answers NOAUTH, so `sentinel {setting}` or its user is wrong or missing"
         return f"no valid reply to PING for {down_after / 1000:g} s"
-    if instance.kind == REPLICA and holdings.is_stranger(group, instance):
+    if instance.kind == REPLICA and data_safety.is_of_other_deployment(group, instance):
         return "the server there has other data than the group, so it is left alone.  REPLICAOF makes it a replica"
     if instance.kind != MASTER:
         return ""
@@ -165,7 +165,7 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
     if loading_ms_max and instance.rebooted_at is not None and now - instance.rebooted_at > loading_ms_max:
         return "it is still loading after a restart"
     # Without a replica that could take over, the suspicion would only leave the clients without any master.
-    refusing = failover.refusing_candidates(sentinel, group)
+    refusing = failover.candidates_with_lost_data(sentinel, group)
     if refusing:
         return f"it has restarted without the data that {refusing[0].address} has"
     return ""
@@ -189,7 +189,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     has_restarted = instance.run_id not in ("", run_id)  # each start gives a server a new run id
     if has_restarted:
         instance.rebooted_at = now
-        sentinel.publish_about("+reboot", group, instance)
+        sentinel.publish_event("+reboot", group, instance)
     instance.run_id = run_id
     instance.started_at = now - 1000 * (number("uptime_in_seconds", 0) + 1)  # INFO rounds down
     role = REPLICA if fields.get("role") == REPLICA else MASTER
@@ -198,7 +198,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
         instance.role_since = now
         instance.follows_since = now
         sign = "+" if role == instance.kind else "-"
-        sentinel.publish_about(f"{sign}role-change", group, instance, f" new reported role is {role}")
+        sentinel.publish_event(f"{sign}role-change", group, instance, f" new reported role is {role}")
 
     # Whom does it follow, and how far has it come?
     host = fields.get("master_host", "")
@@ -226,7 +226,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     is_just_promoted = role == MASTER and instance.kind == REPLICA and not has_restarted
     if not is_just_promoted:  # a promotion ends the refusal, but another leader may have to finish that failover
         instance.refused_origin = fields.get("master_link_refused_origin", "")
-    holdings.note_member(group, instance)
+    data_safety.note_member(group, instance)
 
     if instance.kind == MASTER:
         _add_replicas(sentinel, group, reply)
@@ -245,7 +245,7 @@ def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
             group.master.info_at = sentinel.now - sentinel.periods.info_period + LOOK_AGAIN_MS
         elif not _is_known(sentinel, group, address):
             group.replicas[address] = Instance(REPLICA, address, sentinel.now)
-            sentinel.publish_about("+slave", group, group.replicas[address])
+            sentinel.publish_event("+slave", group, group.replicas[address])
             sentinel.save()
 
 
@@ -316,7 +316,7 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
             group.sentinels.pop(old.run_id).disconnect()
         sender = Instance(SENTINEL, address, sentinel.now, sender_id)
         group.sentinels[sender_id] = sender
-        sentinel.publish_about("+sentinel", group, sender)
+        sentinel.publish_event("+sentinel", group, sender)
         sentinel.save()
     sender.hello_heard_at = sentinel.now
 
@@ -328,7 +328,7 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
         if _is_known(sentinel, group, master):
             master = group.known_as(master)
         if master != group.master.address:
-            sentinel.publish_about("+config-update-from", group, sender)
+            sentinel.publish_event("+config-update-from", group, sender)
             sentinel.log_event(
                 "switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}"
             )

@@ -241,7 +241,12 @@ def test_reset_makes_the_matching_groups_new_but_keeps_their_epochs():
     harness.run_to("+elected-leader")
     assert harness.ask("SENTINEL RESET s*") == 1
     group = harness.group
-    assert (group.instances, group.failover, group.attempt_at, group.vote_epoch) == ([group.master], None, NEVER, 1)
+    assert (group.instances, group.failover, group.last_attempt_at, group.vote_epoch) == (
+        [group.master],
+        None,
+        NEVER,
+        1,
+    )
     assert (group.master.is_down, connections(harness), harness.saved) == (False, [0, 0, 0], True)
     assert (harness.events[-1][1:], list(harness.sentinel.groups["more"].sentinels)) == (
         ("+reset-master", about(ONE)),

@@ -146,12 +146,12 @@ def test_a_group_without_keys_fails_over_to_a_replica_that_has_restarted(origin,
     assert master_of(harness) == master
 
 
-# A stranger
+# A server of another deployment
 
 
 @pytest.mark.parametrize("origin", [OURS, ""], ids=["a group with an origin", "a group without one"])
 @pytest.mark.parametrize("follows", [None, "10.9.9.9"], ids=["a master", "a replica"])
-def test_a_stranger_is_neither_demoted_nor_promoted_nor_offered_to_clients(origin, follows, caplog):
+def test_a_foreign_server_is_neither_demoted_nor_promoted_nor_offered_to_clients(origin, follows, caplog):
     caplog.set_level("INFO")
     harness = group_with_keys(origin)
     restart(harness.peers[TWO], follows, data_origin=OTHER, slave_priority=1, **KEYS)
@@ -163,7 +163,7 @@ def test_a_stranger_is_neither_demoted_nor_promoted_nor_offered_to_clients(origi
     assert (master_of(harness), harness.peers[TWO].times("SLAVEOF")) == (THREE, [])
 
 
-def test_a_stranger_belongs_to_the_group_once_an_operator_lets_it_follow():
+def test_a_foreign_server_belongs_to_the_group_once_an_operator_lets_it_follow():
     harness = group_with_keys()
     restart(harness.peers[TWO], data_origin=OTHER, **KEYS)
     harness.run_to("+sdown")
@@ -198,7 +198,7 @@ def test_a_replaced_master_is_demoted(info):
     assert harness.peers[ONE].info["master_host"] == master_of(harness)
 
 
-def test_a_stranger_with_older_files_is_left_alone_at_the_address_of_a_replaced_master():
+def test_a_foreign_server_with_older_files_is_left_alone_at_the_address_of_a_replaced_master():
     harness = group_with_keys()
     harness.peers[ONE].kill()
     harness.run_to("+failover-end")

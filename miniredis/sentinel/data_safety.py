@@ -2,10 +2,10 @@
 
     a master has restarted empty           its replicas refuse it.  It counts as down, and one of them is promoted
     a replica has restarted empty          it is not promoted until it has copied a master
-    a stranger has a replica's address     it counts as down, so it is neither promoted nor told to follow
+    another deployment reuses an address   that server counts as down: it is neither promoted nor told to follow
 
-A *stranger* is a server of another deployment.  The *origin* tells one deployment's data from another's
-(replication/origin.py).  A server without an origin, such as a redis-server, is never taken for a stranger.
+The *origin* tells one deployment's data from another's (replication/origin.py).  A server without an origin, such as a
+redis-server, is never taken for one of another deployment.
 
 Redis's sentinel looks only at roles and offsets, and loses the data in all three cases.
 """
@@ -14,19 +14,19 @@ from miniredis.sentinel.group import MASTER, Group, Instance
 from miniredis.sentinel.link import NEVER
 
 
-def refuses_master(group: Group, replica: Instance) -> bool:
+def has_data_that_master_lost(group: Group, replica: Instance) -> bool:
     """Return whether `replica` keeps data that the present master has lost."""
     return replica.refused_origin != "" and replica.refused_origin == group.master.origin
 
 
 def data_age_ms(group: Group, replica: Instance, now: int) -> int:
     """Return for how long the master may have taken writes that `replica` lacks.  Its promotion would lose them."""
-    if refuses_master(group, replica):  # what the master took before its restart is lost anyway
+    if has_data_that_master_lost(group, replica):  # what the master took before its restart is lost anyway
         return min(replica.link_down_ms, now - group.master.started_at)
     return replica.link_down_ms
 
 
-def is_blank(group: Group, replica: Instance) -> bool:
+def has_restarted_empty(group: Group, replica: Instance) -> bool:
     """Return whether `replica` has no keys, and nothing says that the group has none."""
     if replica.has_keys or replica.has_followed or replica.is_loading:
         return False
@@ -48,7 +48,7 @@ def note_member(group: Group, server: Instance) -> None:
         server.replaced_at = NEVER
 
 
-def is_stranger(group: Group, replica: Instance) -> bool:
+def is_of_other_deployment(group: Group, replica: Instance) -> bool:
     """Return whether the server at a replica's address has keys that cannot be the group's."""
     if not replica.has_keys or replica.origin in ("", group.master.origin, replica.member_origin):
         return False
