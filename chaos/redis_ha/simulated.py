@@ -23,7 +23,7 @@ from durable.replace_file import replace_file
 from miniredis.sentinel.group import Group
 from miniredis.sentinel.main import UptimeClock
 from miniredis.sentinel.options import OPTIONS
-from miniredis.sentinel.sentinel import Periods
+from miniredis.sentinel.periods import Periods
 from miniredis.sentinel.server import Server
 from miniredis.server import Server as RedisServer
 from serving.background import Background

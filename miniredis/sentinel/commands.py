@@ -9,7 +9,7 @@ from dataclasses import asdict
 
 from miniredis import REDIS_VERSION
 from miniredis.errors import NotAnInteger, RedisError, SyntaxFault
-from miniredis.sentinel import election, failover, saved_state, watching
+from miniredis.sentinel import election, failover, saved_state, selection, watching
 from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Group, Instance
 from miniredis.sentinel.link import NEVER
 from miniredis.sentinel.sentinel import Sentinel
@@ -200,7 +200,7 @@ def force_failover(session: Session, name: str) -> Status:
     group = session.group(name)
     if group.failover is not None:
         raise RedisError("INPROG Failover already in progress")
-    if failover.best_replica(session.sentinel, group) is None:
+    if selection.best_replica(group, session.sentinel.now, session.sentinel.periods) is None:
         raise RedisError("NOGOODSLAVE No suitable replica to promote")
     failover.begin(session.sentinel, group, forced=True)
     return OK

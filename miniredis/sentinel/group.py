@@ -137,7 +137,7 @@ class Failover:
     reconf_sent_at: dict[Instance, int] = field(
         default_factory=dict
     )  # the replicas that were told to follow the new master
-    done: set[Instance] = field(default_factory=set)
+    reconf_done: set[Instance] = field(default_factory=set)  # those of them that are no longer waited for
 
 
 @dataclass
@@ -188,6 +188,12 @@ class Group:
     def has_master_at(self, address: Address | None) -> bool:
         """Return whether `address` means this group's master, by its name or its IP address."""
         return address is not None and self.known_as(address) == self.master.address
+
+    def is_alias_of_master(self, replica: Instance) -> bool:
+        """Return whether `replica` is only a second address of the master, which must not be told to follow itself."""
+        has_same_run_id = replica.run_id != "" and replica.run_id == self.master.run_id
+        has_same_ip_and_port = replica.address.has_ip_of(self.master.address)
+        return has_same_run_id or has_same_ip_and_port
 
     def command(self, name: str) -> str:
         """Return the name under which the servers know a command."""

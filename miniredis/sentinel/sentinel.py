@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import logging
 import re
-from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import ip_address
 from random import Random
@@ -27,6 +26,7 @@ from miniredis.sentinel import election, failover, saved_state, watching
 from miniredis.sentinel.group import MASTER, Address, Group, Instance
 from miniredis.sentinel.link import Link, Wire
 from miniredis.sentinel.options import OWN_OPTIONS
+from miniredis.sentinel.periods import Periods
 from miniredis.sentinel.typed_settings import OwnSettings, SentinelSettings
 from serving.background import isolated
 from serving.clock import Clock
@@ -61,21 +61,6 @@ class Outside(Protocol):
 
     def publish(self, channel: str, message: str) -> None:
         """Send a message to the clients that have subscribed."""
-
-
-@dataclass
-class Periods:
-    """Milliseconds, with the values of the real sentinel.  SENTINEL DEBUG changes them."""
-
-    info_period: int = 10_000
-    ping_period: int = 1000
-    ask_period: int = 1000  # between two questions to another sentinel, whether the master is down
-    publish_period: int = 2000  # between two hellos
-    tilt_trigger: int = 2000  # a longer gap between two ticks begins TILT
-    tilt_period: int = 30_000
-    slave_reconf_timeout: int = 10_000
-    min_link_reconnect_period: int = 15_000
-    election_timeout: int = 10_000
 
 
 class Sentinel:

@@ -15,7 +15,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from miniredis.sentinel import data_safety, election, failover
+from miniredis.sentinel import data_safety, election, failover, selection
 from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Address, Group, Instance
 from miniredis.sentinel.link import NEVER, Link
 
@@ -165,7 +165,7 @@ def _reason_to_suspect(sentinel: Sentinel, group: Group, instance: Instance) -> 
     if loading_ms_max and instance.rebooted_at is not None and now - instance.rebooted_at > loading_ms_max:
         return "it is still loading after a restart"
     # Without a replica that could take over, the suspicion would only leave the clients without any master.
-    refusing = failover.candidates_with_lost_data(sentinel, group)
+    refusing = selection.candidates_with_lost_data(group, now)
     if refusing:
         return f"it has restarted without the data that {refusing[0].address} has"
     return ""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from miniredis.sentinel.failover import best_replica
+from miniredis.sentinel.selection import best_replica
 from tests.miniredis.sentinel.harness import ANN, ONE, THREE, TWO, Harness, about, told
 
 OURS, EMPTY, OTHER = "1" * 40, "2" * 40, "3" * 40  # origins
@@ -60,7 +60,7 @@ def test_a_refusing_replica_with_a_late_info_stays_the_only_candidate():
     restart_master_empty(harness, refusing=[THREE])
     harness.run_to("+sdown")
     harness.instance(THREE).info_at -= 6000
-    assert best_replica(harness.sentinel, harness.group) is None
+    assert best_replica(harness.group, harness.sentinel.now, harness.sentinel.periods) is None
     harness.run(5000)
     assert harness.times("-sdown") == []
 

@@ -1,0 +1,66 @@
+"""Which replica a failover promotes.
+
+A replica is a *candidate* if it is reachable, its priority is not 0, and its data is not too old.  Of the candidates that
+have answered lately, the lowest priority number wins, and then the highest offset (`rules.promotion_rank`).
+
+Source: Redis 7.2 `sentinel.c`, sentinelSelectSlave.
+"""
+
+from miniredis.sentinel import data_safety, rules
+from miniredis.sentinel.group import Group, Instance
+from miniredis.sentinel.link import NEVER
+from miniredis.sentinel.periods import Periods
+
+
+def best_replica(group: Group, now: int, periods: Periods) -> Instance | None:
+    """Return the replica with the lowest priority number, and among equals the one that has received the most."""
+    # While the master is down, replicas are asked for INFO each second, so their answers must be fresher.
+    info_age_max = 5 * periods.ping_period if group.master.is_down else 3 * periods.info_period
+
+    # If the master has restarted empty, a replica that has copied it must not win.
+    candidates = candidates_with_lost_data(group, now) or _candidates(group, now)
+    fit = [
+        replica
+        for replica in candidates
+        if now - replica.alive_at <= 5 * periods.ping_period and now - replica.info_at <= info_age_max
+    ]
+    return min(fit, key=lambda each: rules.promotion_rank(each.priority, each.offset, each.run_id), default=None)
+
+
+def _candidates(group: Group, now: int) -> list[Instance]:
+    """Return the replicas that may be promoted, by their last INFO."""
+    down_since = group.master.down_since
+
+    # A replica that has lost its master long before we did has old data.
+    data_age_max = 10 * group.settings.down_after_milliseconds
+    if down_since is not None:
+        data_age_max += now - down_since
+
+    return [
+        replica
+        for replica in group.replicas.values()
+        if replica.priority != 0  # 0 means that it must never be promoted
+        and replica.is_reachable
+        and data_safety.data_age_ms(group, replica, now) <= data_age_max
+        and not data_safety.has_restarted_empty(group, replica)
+    ]
+
+
+def candidates_with_lost_data(group: Group, now: int) -> list[Instance]:
+    """Return the replicas that may be promoted, and that keep data which the master has lost."""
+    return [replica for replica in _candidates(group, now) if data_safety.has_data_that_master_lost(group, replica)]
+
+
+def awaits_info(group: Group) -> bool:
+    """Return whether a reachable replica has not answered its last INFO yet."""
+    info = group.command("INFO")  # its name on these servers, which may have renamed it
+    return any(replica.is_reachable and not replica.commands.is_free_for(info) for replica in group.replicas.values())
+
+
+def has_reconnecting_replica(group: Group) -> bool:
+    """Return whether a replica that is not down has no connection, or has not answered INFO on its new one."""
+    return any(not replica.is_down and not _has_reported(replica) for replica in group.replicas.values())
+
+
+def _has_reported(server: Instance) -> bool:
+    return server.commands.is_open and server.info_at != NEVER
