@@ -86,7 +86,7 @@ class History:
         return any(write.server == each.master and each.since <= at <= each.until for each in self.failovers)
 
     def check(self, contents: Contents, requested_at: float) -> None:
-        """Compare a slot with its writes.  The clients go on during a read, so only those before `requested_at` must be there."""
+        """Compare a slot with its writes.  Clients go on meanwhile, so only those before `requested_at` must be there."""
         writes = [write for write in self.writes if write.slot == contents.slot]
         for write in writes:
             if write.marks:

@@ -44,7 +44,7 @@ SHORT_PERIODS = Periods(info_period=2000, publish_period=1000, tilt_period=4000,
 
 @dataclass(frozen=True)
 class Shape:
-    """The nodes of one run.  Unless it is `tuned`, the settings from `down_after_s` to `diskless_delay_s` are the defaults."""
+    """The nodes of one run.  Unless it is `tuned`, the settings from `down_after_s` to `diskless_delay_s` are defaults."""
 
     plan: Plan
     servers: int = 3

@@ -45,17 +45,17 @@ class PubSub:
         self._compiled = CompiledPatterns()  # the regular expression of each pattern
 
     def publish(self, channel: bytes, message: bytes) -> int:
-        """Send `message` to the listeners of `channel` and of the patterns that match it, and return their number."""
+        """Send `message` to the subscribers of `channel` and of the patterns that match it, and return their number."""
         receivers = 0
-        if listeners := self.channels.get(channel):
-            receivers += _send(listeners, Push([b"message", channel, message]))
-        for pattern, listeners in self.patterns.items():
+        if subscribers := self.channels.get(channel):
+            receivers += _send(subscribers, Push([b"message", channel, message]))
+        for pattern, subscribers in self.patterns.items():
             if self._compiled[pattern].fullmatch(channel):
-                receivers += _send(listeners, Push([b"pmessage", pattern, channel, message]))
+                receivers += _send(subscribers, Push([b"pmessage", pattern, channel, message]))
         return receivers
 
     def publish_shard(self, channel: bytes, message: bytes) -> int:
-        """Send `message` to the listeners of a shard channel, and return their number.  Patterns do not apply."""
+        """Send `message` to the subscribers of a shard channel, and return their number.  Patterns do not apply."""
         return _send(self.shard_channels.get(channel, {}), Push([b"smessage", channel, message]))
 
     def subscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
@@ -81,23 +81,23 @@ class PubSub:
 
     @staticmethod
     def remove(table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
-        """Take `session` off the listeners of `name`, and forget a name that has none left."""
-        listeners = table[name]
-        del listeners[session]
-        if listeners:
-            shrink(listeners)
+        """Take `session` off the subscribers of `name`, and forget a name that has none left."""
+        subscribers = table[name]
+        del subscribers[session]
+        if subscribers:
+            shrink(subscribers)
         else:
             del table[name]
             shrink(table)
 
 
-def _send(listeners: dict[Subscriber, None], push: Push) -> int:
-    """Send `push` to all `listeners`, and return their number.  It is encoded again only if the protocol changes."""
+def _send(subscribers: dict[Subscriber, None], push: Push) -> int:
+    """Send `push` to all `subscribers`, and return their number.  It is encoded again only if the protocol changes."""
     protocol = 0
     data = b""
-    for session in listeners:
+    for session in subscribers:
         if session.protocol != protocol:
             protocol = session.protocol
             data = session.encode(push)
         session.push_encoded(data)
-    return len(listeners)
+    return len(subscribers)

@@ -68,7 +68,7 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
     target = view.migrating.get(slot) if owner is view.myself else None
     if target is not None or slot in view.importing:
         missing = [] if is_channel else [key for key in keys if not _is_here(client, key)]
-        if command.name == "migrate":
+        if command.name == "migrate":  # it moves the keys, so it runs wherever it is sent
             return None
         if target is not None and missing:  # this is the old owner
             if len(missing) < len(keys):
@@ -78,7 +78,7 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
             has_several_keys = len(set(keys)) > 1
             return TRYAGAIN if missing and has_several_keys else None
 
-    # The usual case.
+    # The usual case: the owner runs the request.  Its replica may serve reads to a client that has said READONLY.
     if owner is view.myself:
         return None
     may_use_replica = owner is view.myself.master and (client.reads_replica or is_channel)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 KEYS_PER_LOOP = 20
 BUCKETS_PER_KEY = 20  # how many buckets a sample may visit for each of its keys, since most may be empty
 DATABASES_PER_CYCLE = 16
-ACCEPTABLE_STALE = 10  # per cent: below this the memory that could be won is not worth the time
+ACCEPTABLE_STALE_PERCENT = 10  # below this the memory that could be won is not worth the time
 CPU_PERCENT = 25
 KEYS_MAX = 20_000  # looked at in one cycle
 FIELDS_MAX = 20_000  # removed in one cycle
@@ -39,8 +39,8 @@ class ExpiryCycle:
         self.engine = engine
         self.enabled = True  # DEBUG SET-ACTIVE-EXPIRE
         self.next_database = 0
-        self.next_for_fields = 0  # the next database in which expired fields are removed
-        self.follow_jump: Callable[[], None] = lambda: None  # for a test that moves the clock (process/jumps.py)
+        self.next_database_for_fields = 0  # the next database in which expired fields are removed
+        self.on_cycle_start: Callable[[], None] = lambda: None  # for tests that move the clock (process/jumps.py)
 
     def run(self, period_ms: int) -> None:
         """Look for expired keys that no client has touched, and remove them.  `period_ms` is the time between two cycles."""
@@ -50,7 +50,7 @@ class ExpiryCycle:
             return
 
         engine.refresh_time()
-        self.follow_jump()
+        self.on_cycle_start()
         started_us = engine.clock.monotonic_us()
         seen, expired = self._walk(period_ms)
         self._remove_fields(period_ms)
@@ -69,7 +69,7 @@ class ExpiryCycle:
         # A higher `active-expire-effort` takes larger samples, leaves fewer expired keys, and may use more time.
         effort = engine.settings.active_expire_effort - 1
         sample_size = KEYS_PER_LOOP + (KEYS_PER_LOOP // 4) * effort
-        acceptable_percent = ACCEPTABLE_STALE - effort
+        acceptable_percent = ACCEPTABLE_STALE_PERCENT - effort
         deadline = self._deadline_us(period_ms, CPU_PERCENT + 2 * effort)
 
         all_seen = 0
@@ -102,8 +102,8 @@ class ExpiryCycle:
         removed = 0
         deadline = self._deadline_us(period_ms, CPU_PERCENT)
         for _ in engine.databases:
-            database = engine.databases[self.next_for_fields % len(engine.databases)]
-            self.next_for_fields += 1
+            database = engine.databases[self.next_database_for_fields % len(engine.databases)]
+            self.next_database_for_fields += 1
             while (key := database.due_hash(engine.now_ms)) is not None:
                 try:
                     removed += self._expire_hash(database, key)

@@ -1,4 +1,4 @@
-"""Snapshots by fork: the child's memory is the copy.
+"""Snapshots by fork: the child's memory is a frozen copy of the data.
 
 fork() gives the child the parent's memory as it is at that moment.  A page is copied only when one of the two writes to it
 (copy-on-write).  So the child can take its time.  The parent pays for the fork itself, which copies page tables (about
@@ -8,7 +8,7 @@ copies nearly every page that it reads.  Expect up to twice the memory during a 
 The child must not act like a server.  In this order it
 
     1  dies with its parent      by a signal on Linux; and it looks for its parent before each chunk
-    2  forgets all signals       the parent's handlers wake the parent's loop
+    2  resets all signals        the parent's handlers wake the parent's loop
     3  closes every descriptor   listening sockets above all: after a kill -9 the port must be free at once
     4  writes, and reports       lines in a pipe: progress, then the end
     5  leaves by os._exit        no finally, no atexit, no buffers: they are all the parent's
@@ -69,25 +69,25 @@ class ForkSnapshotter:
         os.set_blocking(read_end, False)
         return ForkedSnapshot(loop, child, read_end, path, done)
 
-    def _run_child(self, parent: int, report: int, path: str, chunks: Chunks) -> NoReturn:
-        """Take the five steps at the top of this file.  `report` is the pipe to the parent."""
+    def _run_child(self, parent: int, pipe: int, path: str, chunks: Chunks) -> NoReturn:
+        """Take the five steps at the top of this file.  `pipe` leads to the parent."""
         try:
             die_with_parent(signal.SIGKILL)
             if os.getppid() != parent:  # it has died before the line above
                 os._exit(1)
-            forget_signals()
-            close_all_but(report)
+            reset_signals()
+            close_all_but(pipe)
             gc.disable()  # a collection would touch, and so copy, every page
-            write_snapshot(self.disk or RealDisk(), path, chunks, report)
+            write_snapshot(self.disk or RealDisk(), path, chunks, pipe)
             os._exit(0)
         except BaseException as error:
             with suppress(BaseException):
-                os.write(report, b"failed %b\n" % str(error).replace("\n", " ").encode())
+                os.write(pipe, b"failed %b\n" % str(error).replace("\n", " ").encode())
         finally:
             os._exit(1)
 
 
-def forget_signals() -> None:
+def reset_signals() -> None:
     """Reset all signal handlers to their defaults, but ignore Ctrl-C.  It also reaches the parent, which handles it."""
     signal.set_wakeup_fd(-1)
     for number in signal.valid_signals():
@@ -103,12 +103,12 @@ def close_all_but(kept: int) -> None:
     os.closerange(kept + 1, highest_descriptor() + 1)
 
 
-def write_snapshot(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
-    """Write and sync the file in the child, and send the progress to the pipe `report`.  Raises OSError."""
+def write_snapshot(disk: Disk, path: str, chunks: Chunks, pipe: int) -> None:
+    """Write and sync the file in the child, and send the progress to `pipe`.  Raises OSError."""
     progress = Progress()
     parent = os.getppid()
     reported = 0
-    os.set_blocking(report, False)
+    os.set_blocking(pipe, False)
 
     file: File = disk.open(path, "w")
     for chunk in chunks(progress):
@@ -122,16 +122,16 @@ def write_snapshot(disk: Disk, path: str, chunks: Chunks, report: int) -> None:
             reported = progress.bytes
             file.fsync_now()
             with suppress(BlockingIOError):  # if the pipe is full, the parent can do without this line
-                os.write(report, b"progress %d %d\n" % (progress.keys, progress.bytes))
+                os.write(pipe, b"progress %d %d\n" % (progress.keys, progress.bytes))
 
     file.fsync_now()
     file.close()
-    os.set_blocking(report, True)
-    os.write(report, b"done %d %d\n" % (progress.keys, progress.bytes))
+    os.set_blocking(pipe, True)
+    os.write(pipe, b"done %d %d\n" % (progress.keys, progress.bytes))
 
 
 class ForkedSnapshot:
-    """The parent's side: watches the pipe, and collects the child when it has ended."""
+    """The parent's side: watches the pipe, and reaps the child when it has ended."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, child: int, pipe: int, path: str, done: Done) -> None:
         self.child = child
@@ -143,9 +143,9 @@ class ForkedSnapshot:
         self._unfinished_line = b""
         self._finished = False
         self._error: str | None = None
-        loop.add_reader(pipe, self._readable)
+        loop.add_reader(pipe, self._on_readable)
 
-    def _readable(self) -> None:
+    def _on_readable(self) -> None:
         """Read the child's reports from the pipe.  At the end of the pipe, tell `done` whether the file is complete."""
         try:
             data = os.read(self._pipe, 65536)
@@ -160,7 +160,7 @@ class ForkedSnapshot:
         # The child has ended.
         done = self._done
         self._done = None
-        status = self._collect()
+        status = self._reap()
         error = self._error
         if error is None and not (self._finished and status == 0):
             error = f"the child was killed by signal {-status}" if status < 0 else f"the child ended with {status}"
@@ -179,13 +179,13 @@ class ForkedSnapshot:
         self.progress.bytes = int(size)
         self._finished = kind == b"done"
 
-    def _collect(self) -> int:
+    def _reap(self) -> int:
         """Close the pipe, wait for the ending child, and return its exit code, which is negative for a signal."""
         self._loop.remove_reader(self._pipe)
         os.close(self._pipe)
         try:
             _, status = os.waitpid(self.child, 0)
-        except ChildProcessError:  # somebody else has collected it
+        except ChildProcessError:  # somebody else has reaped it
             return 0
         return os.waitstatus_to_exitcode(status)
 
@@ -199,5 +199,5 @@ class ForkedSnapshot:
         self._done = None
         with suppress(ProcessLookupError):
             os.kill(self.child, signal.SIGKILL)
-        self._collect()
+        self._reap()
         self._remove()

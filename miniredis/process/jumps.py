@@ -27,7 +27,7 @@ class Follower:
         self._after_work = after_work
         self._jumps = jumps
         self._ahead_ms = jumps.ahead_ms()  # the sum of the jumps so far
-        engine.expiry.follow_jump = self._before_cycle
+        engine.expiry.on_cycle_start = self._before_cycle
 
     async def catch_up(self) -> CaughtUp:
         """Do all that is due.  An expiry sets no further timer, so one pass is enough for a jump of any length."""

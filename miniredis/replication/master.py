@@ -454,8 +454,8 @@ class Master:
         return None
 
     def _exceeds_output_limit(self, replica: ConnectedReplica, running_s: float) -> bool:
-        """Return whether the unsent output is above the hard limit, or was above the soft one for too long.  0 is no limit."""
-        hard_bytes, soft_bytes, soft_seconds = self.settings.client_output_buffer_limit["slave"]
+        """Return whether the unsent output is above the hard limit, or was above the soft one for too long."""
+        hard_bytes, soft_bytes, soft_seconds = self.settings.client_output_buffer_limit["slave"]  # 0 means no limit
         unsent = self.unsent_bytes(replica)
         if not soft_bytes or unsent < soft_bytes:
             replica.below_soft_limit_running_s = running_s

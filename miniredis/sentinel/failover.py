@@ -71,7 +71,7 @@ def _wait_for_votes(sentinel: Sentinel, group: Group, failover: Failover) -> Non
 
 
 def _front_runner(sentinel: Sentinel, group: Group, epoch: int) -> str:
-    """Return the candidate with the most votes so far, or else this sentinel.  A vote for it makes a split vote less likely."""
+    """Return the candidate with the most votes so far, or else this sentinel.  Voting for it avoids split votes."""
     leading = election.count_votes(group, epoch).most_common(1)
     if not leading:
         return sentinel.id

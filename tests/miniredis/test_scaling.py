@@ -53,7 +53,7 @@ def test_a_half_parsed_request_goes_on_after_authentication(kind):
     words, reader = [b"SET", b"k", bytes(20_000)], kind()
     reader.authenticated = False
     assert reader.receive(request(words)[:15]) == reader.receive(request(words)[15:]) == []
-    assert reader.admit() == [words]
+    assert reader.lift_limits() == [words]
 
 
 @pytest.fixture

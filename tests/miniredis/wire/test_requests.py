@@ -156,13 +156,13 @@ def test_a_large_request_is_read_after_authentication(reader):
     many = b"*12\r\n" + b"$1\r\nx\r\n" * 12
     assert reader.receive(b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n" + many) == [[b"AUTH", b"p"]]
     assert str(reader.error) == "unauthenticated multibulk length"
-    assert (reader.admit(), reader.error) == ([[b"x"] * 12], None)
+    assert (reader.lift_limits(), reader.error) == ([[b"x"] * 12], None)
 
 
 def test_authentication_does_not_forgive_a_malformed_request(reader):
     reader.authenticated = False
     reader.receive(b"*x\r\n")
-    assert (reader.admit(), str(reader.error)) == ([], "invalid multibulk length")
+    assert (reader.lift_limits(), str(reader.error)) == ([], "invalid multibulk length")
 
 
 FORM = b"POST / HTTP/1.1\r\nHost: 127.0.0.1:6379\r\nContent-Type: text/plain\r\n\r\nSET from_a_page 1\r\n"
