@@ -79,7 +79,7 @@ def _front_runner(sentinel: Sentinel, group: Group, epoch: int) -> str:
     return candidate
 
 
-def _promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
+def _select_and_promote(sentinel: Sentinel, group: Group, failover: Failover) -> None:
     """Choose the best replica, and tell it to become the master.  Give up if none is fit."""
     waited = sentinel.now - failover.step_since
     if selection.awaits_info(group) and waited < sentinel.periods.ping_period:
@@ -188,7 +188,7 @@ def _forget_lost_requests(sentinel: Sentinel, group: Group, failover: Failover) 
 
 STEPS = {
     "wait_start": _wait_for_votes,
-    "select_slave": _promote,
+    "select_slave": _select_and_promote,
     "wait_promotion": _wait_for_promotion,
     "reconf_slaves": _reconfigure_replicas,
 }
