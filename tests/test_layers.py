@@ -111,7 +111,7 @@ CONNECTIONS = {
 }
 HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
-HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets"}
+HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets", "serving.words"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
 HANDED_DOWN |= {
     "serving.bounded_search",
@@ -359,7 +359,12 @@ def test_a_codec_knows_no_socket_no_loop_and_no_engine(path):
     modules = {module for module, _ in imports(path)}
     assert not modules & {"asyncio", "socket", "selectors", "threading", "time", "random"}
     ours = {module for module in modules if module.partition(".")[0] in PACKAGES}
-    assert ours <= {"miniredis.errors", "miniredis.numbers", "miniredis.wire.requests", "miniredis.wire.replies"}
+    assert ours - {"serving.words"} <= {
+        "miniredis.errors",
+        "miniredis.numbers",
+        "miniredis.wire.requests",
+        "miniredis.wire.replies",
+    }
 
 
 @pytest.mark.parametrize("path", sorted((ROOT / "minikafka" / "wire").rglob("*.py")), ids=name_of)

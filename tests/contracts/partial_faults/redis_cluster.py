@@ -55,7 +55,7 @@ class RedisCluster(System):
         layout = await self.admin.layout(self.roles["B"])
         lines = {role: layout[host] for role, host in self.roles.items()}
         masters = "".join(role for role, line in lines.items() if line.ranges)
-        flags = [f"{role} {flag}" for role, line in lines.items() for flag in line.trouble]
+        flags = [f"{role} {flag}" for role, line in lines.items() for flag in line.failure_flags]
         return ", ".join([f"masters {masters}", *flags])
 
 

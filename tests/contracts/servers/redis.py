@@ -355,7 +355,7 @@ POWER = {
 }
 IN_NO_PROCEDURE = {
     "miniredis/commands/keys.py: del_": "It calls the command UNLINK, which touches no file.",
-    "miniredis/persistence/superseded.py: remove_mark": "It needs two folders; test_superseded.py cuts the power there.",
+    "miniredis/persistence/aof_folder.py: remove_superseded_mark": "It needs two folders; see test_superseded.py.",
     "miniredis/persistence/fork_snapshotter.py: _remove": "It deletes the temporary file of a real child process.",
     "miniredis/process/machine.py: _replace": "It renames a synced settings file, or deletes the temporary one.",
     "miniredis/sentinel/main.py: _overwrite": "A power failure can damage this file, and the sentinel warns of that.",
@@ -404,7 +404,7 @@ async def evict(subject):
 async def set_a_limit(subject):
     await subject.send("CONFIG SET maxmemory 1gb")
     database = subject.engine.databases[0]
-    await wait_until("all weights", lambda: len(database.weights) == len(database), TIMEOUT_S)
+    await wait_until("all sizes", lambda: len(database.sizes) == len(database), TIMEOUT_S)
 
 
 async def many_tracked_keys(subject):

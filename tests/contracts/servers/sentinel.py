@@ -275,9 +275,9 @@ READY = {
 }
 # fmt: off
 PLANTED_BUGS = {
-    "LOST_DISK": ("an empty master", Change(Replica._full_resync, "self._master_has_lost_data(copy.origin)", "False")),
+    "LOST_DISK": ("an empty master", Change(Replica._full_resync, "self._master_has_lost_data(resync.origin)", "False")),
     "STOPS, sentinels": ("a replica restarts during the failover",
-                         Change(failover._reconfigure_replicas, "not replica.is_down", "replica.is_reachable")),
+                         Change(failover._pending_replicas, "not replica.is_down", "replica.is_reachable")),
     "CLOCKS, sentinels": ("a sentinel sleeps",
                           Change(UptimeClock.monotonic_us, "int(uptime_s() * 1_000_000)", "SystemClock().monotonic_us()")),
     "NAMES, sentinels": ("sentinels announce a name that moves",

@@ -6,7 +6,7 @@ from functools import partial
 from unittest.mock import patch
 
 from chaos.planted import Change
-from miniredis.clients.blocking import Waiting
+from miniredis.clients.blocking import BlockedClients
 from miniredis.keyspace import expiry
 from tests.contracts.cases import Exempt, Scenario
 from tests.contracts.scenarios import within
@@ -81,5 +81,8 @@ SHARED = {
     "maxmemory and maxclients": Exempt("Redis too lets one application use them up, and then refuses all"),
 }
 PLANTED_BUGS = [
-    ("a list", Change(Waiting._serve, "_in_order(database.blocked.get(key, {}))", "[*database.blocked[key]][::-1]")),
+    (
+        "a list",
+        Change(BlockedClients._serve, "_in_order(database.blocked.get(key, {}))", "[*database.blocked[key]][::-1]"),
+    ),
 ]

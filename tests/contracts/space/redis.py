@@ -88,7 +88,7 @@ SHRINKING = {
     "keys in shards": shrinking([f"DEBUG POPULATE {len(KEYS)}"], [("DEL", *KEYS[10:])], within_s=26),
 }
 
-FULL = "if self._weight < BACKLOG_MAX:"
+FULL = "if self._size < BACKLOG_MAX:"
 PLANTED_BUGS = {
     "BACKLOGS": ("UNLINK in a script", Change(LazyFree.add, FULL, "if True:")),
     "BACKLOGS, flush": ("FLUSHDB ASYNC in a transaction", Change(LazyFree.flush, FULL, "if True:")),
