@@ -1,7 +1,7 @@
 """The guarantees of Redis about crashes, checked by comparing the server's keys with the history of the clients.
 
     durability   An acknowledged write survives, and so does a value that a client has read.  A crash may lose only what
-                 the settings allow (promise.py).  `History.must_stand` applies this rule.
+                 the settings allow (guarantee.py).  `History.must_stand` applies this rule.
     prefix       The keys of one connection hold the result of its first n commands, for some n (`Session`, model.py).
     atomicity    A transaction or a script survives completely or not at all.
     once         A value in a shared key was sent by a client, and is there only once (`Claim`).
@@ -219,16 +219,18 @@ class History:
                 self._report_after([seen], text, stories.CHANGED_KEY, session.difference(read, session.seen))
             return
         units = [unit for unit in session.units if not unit.refused]
-        floor = max(
+        minimum = max(
             (count for count, unit in enumerate(units, 1) if self.must_stand(unit.acknowledged_at)),
             default=0,
         )
         acknowledged = sum(unit.acknowledged_at is not None for unit in units)
-        cuts = matching_cuts(units, session.prefix, read, floor, session.field_expiry)
+        cuts = matching_cuts(units, session.prefix, read, minimum, session.field_expiry)
         if not cuts:
             earlier = matching_cuts(units, session.prefix, read, 0, session.field_expiry)
             found = f"only the first {earlier[-1]} are left" if earlier else f"no number of them explains {read}"
-            sent = f"{count_of(len(units), 'writes')} sent, {acknowledged} acknowledged, the first {floor} must survive"
+            sent = (
+                f"{count_of(len(units), 'writes')} sent, {acknowledged} acknowledged, the first {minimum} must survive"
+            )
             text = f"the client of the keys {session.prefix.decode()}*: {sent}; {found}"
             if earlier:
                 missing = units[earlier[-1] :]
@@ -241,7 +243,7 @@ class History:
                 state = f"the keys show {as_typed(survivors)}, but not the rest of that transaction"
                 self.report(text, stories.HALF_TRANSACTION, state, as_typed(unit.commands), unit.acknowledged_at)
             else:
-                expected = session.reading_after(units[:floor])
+                expected = session.reading_after(units[:minimum])
                 wrong_read = first_wrong(reads(session.prefix, session.field_expiry), read, expected)
                 writes = session.writes_behind(wrong_read)
                 self._report_after(writes, text, stories.CHANGED_KEY, session.difference(read, expected))
@@ -299,12 +301,12 @@ class History:
 
     def _check_counter(self, value: int) -> None:
         """Check that the counter has each acknowledged INCR, and none twice."""
-        floor, floor_at = max(((count, at) for count, at in self.counted if self.must_stand(at)), default=(0, None))
+        minimum, minimum_at = max(((count, at) for count, at in self.counted if self.must_stand(at)), default=(0, None))
         self.lost += max(0, len(self.counted) - value)
-        text = f"shared:counter is {value}; {floor} was acknowledged, {len(self.counts)} were sent"
+        text = f"shared:counter is {value}; {minimum} was acknowledged, {len(self.counts)} were sent"
         found = f"GET shared:counter returns {value}"
-        if value < floor:
-            self.report(text, stories.LOST_WRITE, found, f"INCR shared:counter, which returns {floor}", floor_at)
+        if value < minimum:
+            self.report(text, stories.LOST_WRITE, found, f"INCR shared:counter, which returns {minimum}", minimum_at)
         elif value > len(self.counts):
             self.report(text, stories.APPLIED_TWICE, f"{found}, but only {len(self.counts)} INCRs were sent")
         shown_before = max((count for count, at in self.seen_counts if self.must_stand(at)), default=0)
@@ -314,27 +316,29 @@ class History:
         if not self.may_have_lost and len(numbers) != len(set(numbers)):
             self.violations.append("INCR gave the same number twice")
 
-    def check_claims(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
-        """Check that the key named `place` holds each acknowledged value exactly once, and nothing that was not sent."""
+    def check_claims(self, key_name: str, claims: list[Claim], found: list[bytes]) -> None:
+        """Check that the key named `key_name` holds each acknowledged value exactly once, and nothing that was not sent."""
         present = set(found)
         self.lost += sum(claim.acknowledged_at is not None and claim.value not in present for claim in claims)
-        self._check_values(place, claims, found)
+        self._check_values(key_name, claims, found)
 
-    def _check_values(self, place: str, claims: list[Claim], found: list[bytes]) -> None:
+    def _check_values(self, key_name: str, claims: list[Claim], found: list[bytes]) -> None:
         present = set(found)
         lost = [claim for claim in claims if self.must_stand(claim.acknowledged_at) and claim.value not in present]
         invented = sorted(present - {claim.value for claim in claims})
         if lost:
-            text = f"{place}: {count_of(len(lost), 'acknowledged values are')} missing, {_values_of(lost)}"
-            write = f"adding the value {as_shown(lost[-1].value)} to {place}"
-            self.report(text, stories.LOST_WRITE, f"{place} lacks that value", write, lost[-1].acknowledged_at)
+            text = f"{key_name}: {count_of(len(lost), 'acknowledged values are')} missing, {_values_of(lost)}"
+            write = f"adding the value {as_shown(lost[-1].value)} to {key_name}"
+            self.report(text, stories.LOST_WRITE, f"{key_name} lacks that value", write, lost[-1].acknowledged_at)
         if invented:
-            self.violations.append(f"{place}: {count_of(len(invented), 'values')} that nobody wrote, {shown(invented)}")
+            self.violations.append(
+                f"{key_name}: {count_of(len(invented), 'values')} that nobody wrote, {shown(invented)}"
+            )
         if len(found) != len(present):
-            text = f"{place}: {count_of(len(found) - len(present), 'values appear')} twice"
+            text = f"{key_name}: {count_of(len(found) - len(present), 'values appear')} twice"
             [(value, copies)] = Counter(found).most_common(1)
             self.report(
-                text, stories.APPLIED_TWICE, f"{place} has {copies} copies of {as_shown(value)}, sent only once"
+                text, stories.APPLIED_TWICE, f"{key_name} has {copies} copies of {as_shown(value)}, sent only once"
             )
 
     def check_pool(self, pool: Pool, found: list[bytes]) -> None:
@@ -406,15 +410,15 @@ class History:
             last[writer] = serial_numbers
 
 
-def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], floor: int, field_expiry: bool) -> list[int]:
-    """Return each n, from `floor` up, for which the model answers `read` after the first n units."""
+def matching_cuts(units: list[Unit], prefix: bytes, read: list[Reply], minimum: int, field_expiry: bool) -> list[int]:
+    """Return each n, from `minimum` up, for which the model answers `read` after the first n units."""
     model = Model()
     cuts = []
     for count, unit in enumerate([None, *units]):
         if unit:
             for command in unit.commands:
                 model.apply(command)
-        if count >= floor and model.reading(prefix, field_expiry) == read:
+        if count >= minimum and model.reading(prefix, field_expiry) == read:
             cuts.append(count)
     return cuts
 

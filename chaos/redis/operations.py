@@ -11,8 +11,8 @@ from random import Random
 from typing import cast
 
 from chaos.frame import LOST, Violated
-from chaos.redis.promise import WINDOW_S, Promise
-from chaos.redis.wire import Connect, PatientReader, Reply, ReplyError
+from chaos.redis.guarantee import WINDOW_S, Guarantee
+from chaos.redis.wire import Connect, Reply, ReplyError, RetryingReader
 
 ANSWER_S = 10.0  # longer than two slow fsyncs
 REWRITTEN = {b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0", b"aof_last_bgrewrite_status:ok"}
@@ -25,14 +25,14 @@ class Operator:
     """The operations.  Each raises ReplyError if the server refuses it, for instance because a child is running."""
 
     connect: Connect
-    promise: Promise
+    guarantee: Guarantee
     random: Random
     now: Callable[[], float]
 
     async def call(self, *command: str | bytes | int) -> Reply:
         """Send one command on a new connection, and again while the reply is BUSY.  Raises ReplyError, or one of LOST."""
         async with asyncio.timeout(ANSWER_S):
-            client = await PatientReader.connected(self.connect)
+            client = await RetryingReader.connected(self.connect)
             try:
                 return await client.call(*command)
             finally:
@@ -61,25 +61,25 @@ class Operator:
 
     async def set_appendonly(self) -> None:
         """Switch the log off if it is on, and mostly on again a moment later."""
-        promise = self.promise
-        asked_at = self.now()
+        guarantee = self.guarantee
+        requested_at = self.now()
         await self.call("CONFIG", "SET", "appendonly", "no")
-        if promise.logged:
-            promise.logged = False
-            promise.durable_until = asked_at
+        if guarantee.logged:
+            guarantee.logged = False
+            guarantee.durable_until = requested_at
         if self.random.random() < 0.8:
             await asyncio.sleep(self.random.uniform(0, 0.5))
             await self.call("CONFIG", "SET", "appendonly", "yes")
-            is_read_at_a_start = promise.starts_from_log or await self._setting("save") != b""
-            promise.logged = await self._saw(REWRITTEN) and is_read_at_a_start
+            is_read_at_a_start = guarantee.starts_from_log or await self._setting("save") != b""
+            guarantee.logged = await self._saw(REWRITTEN) and is_read_at_a_start
 
     async def set_appendfsync(self) -> None:
         policy = self.random.choice(("always", "everysec", "no"))
-        self.promise.settings_will_change()
+        self.guarantee.settings_will_change()
         await self.call("CONFIG", "SET", "appendfsync", policy)
-        self.promise.appendfsync_is_given = True
+        self.guarantee.appendfsync_is_given = True
         await asyncio.sleep(WINDOW_S.get(policy, 0))  # by then the new policy covers the earlier writes too
-        self.promise.appendfsync = policy
+        self.guarantee.appendfsync = policy
 
     async def set_maxmemory(self) -> None:
         """Lower the limit for a while, so that the server evicts keys or refuses writes."""
@@ -91,10 +91,10 @@ class Operator:
 
     async def save(self, *command: str) -> None:
         """Send a command that writes a snapshot."""
-        asked_at = self.now()
+        requested_at = self.now()
         await self.call(*command)
         if command != ("BGSAVE",) or await self._saw(SAVED):
-            self.promise.saved(asked_at)
+            self.guarantee.saved(requested_at)
 
 
 OPERATIONS: dict[str, Callable[[Operator], Awaitable[object]]] = {

@@ -93,7 +93,7 @@ def _perform(session: Session, command: Command, request: Request) -> None:
     if isinstance(reply, Wait):
         session.reply(NO_REPLY)  # sends no reply, but a monitor gets the lines about its own commands
         engine.end_unit()
-        engine.waiting.block(session, command, request, reply)
+        engine.blocked_clients.block(session, command, request, reply)
     else:
         session.reply(reply)  # first, because the blocked clients that this command wakes are served later
         engine.end_unit()
@@ -138,7 +138,7 @@ def _check_permission(session: Session, command: Command, request: Request) -> N
             "restart the server."
         )
     flags = command.flags
-    if not session.authenticated and engine.acl.login_required and not flags & Flag.NO_AUTH:
+    if not session.authenticated and engine.acl.auth_required and not flags & Flag.NO_AUTH:
         raise RedisError("NOAUTH Authentication required.")
     if session.in_transaction and flags & Flag.NO_MULTI:
         raise RedisError("ERR Command not allowed inside a transaction")

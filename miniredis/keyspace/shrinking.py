@@ -22,9 +22,9 @@ def shrink_tables(engine: Engine, tick: int) -> None:
     if not database.shards:
         shards.append(database)
     for shard in shards:
-        for table in (shard.values, shard.expires, shard.touched, shard.weights):
+        for table in (shard.values, shard.expires, shard.touched, shard.sizes):
             shrink(table)
-    for table in (database.watchers, database.blocked, engine.waiting.needed_keys):
+    for table in (database.watchers, database.blocked, engine.blocked_clients.needed_keys):
         shrink(table)
     # An OrderedDict takes ten times as long to rebuild, so it waits until it is ten times as empty.
     for table in (engine.tracking.readers, engine.replication.own_keys):

@@ -14,7 +14,7 @@ from typing import Protocol
 from durable.disk import Disk, File
 from miniredis.persistence.aof import Log
 
-CopyWritten = Callable[[Callable[[], File] | None], None]
+SnapshotWritten = Callable[[Callable[[], File] | None], None]
 """Gets a function that opens the snapshot, which works only during this call.  It gets None after a failure."""
 
 
@@ -69,11 +69,11 @@ class Persistence(Protocol):
     def begin_rewrite(self) -> bool:
         """Start a child that rewrites the append-only file."""
 
-    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+    def begin_snapshot(self, done: SnapshotWritten, parts: Collection[bytes] | None = None) -> bool:
         """Start a child that writes a snapshot for replicas.  `parts` is as in `rdb.snapshot`."""
 
-    def cancel_copy(self) -> None:
-        """Stop the child of `begin_copy`.  Its `done` is not called."""
+    def cancel_snapshot(self) -> None:
+        """Stop the child of `begin_snapshot`.  Its `done` is not called."""
 
     def everything_removed(self) -> None:
         """Cancel a running snapshot after FLUSHALL.  If there are save points, save an empty snapshot."""
@@ -88,7 +88,7 @@ class Persistence(Protocol):
         """Load the append-only file again, for DEBUG LOADAOF."""
 
     @property
-    def written_offset(self) -> int:
+    def queued_offset(self) -> int:
         """The end of the append-only file, including the bytes that are only queued."""
 
     @property
@@ -96,7 +96,7 @@ class Persistence(Protocol):
         """The offset up to which the append-only file is durable."""
 
     @property
-    def log_is_whole(self) -> bool:
+    def log_is_complete(self) -> bool:
         """False from when the append-only file is switched on, or its fsync fails, until a rewrite has ended."""
 
     def when_durable(self, offset: int, callback: Callable[[], None]) -> None:
@@ -110,7 +110,7 @@ class ReplicaStorage(Protocol):
     log: Log
 
     @property
-    def written_offset(self) -> int:
+    def queued_offset(self) -> int:
         """The end of the append-only file, including the bytes that are only queued."""
 
     @property
@@ -129,8 +129,8 @@ class NoPersistence:
 
     def __init__(self, now_ms: int) -> None:
         self.state = PersistenceState(last_save_ms=now_ms)
-        self.written_offset = self.durable_offset = 0
-        self.log_is_whole = True
+        self.queued_offset = self.durable_offset = 0
+        self.log_is_complete = True
 
     def save(self) -> bool:
         return False
@@ -141,10 +141,10 @@ class NoPersistence:
     def begin_rewrite(self) -> bool:
         return False
 
-    def begin_copy(self, done: CopyWritten, parts: Collection[bytes] | None = None) -> bool:
+    def begin_snapshot(self, done: SnapshotWritten, parts: Collection[bytes] | None = None) -> bool:
         return False
 
-    def cancel_copy(self) -> None:
+    def cancel_snapshot(self) -> None:
         pass
 
     def everything_removed(self) -> None:

@@ -70,7 +70,7 @@ class Instance:
         self.down_since: int | None = None  # set while this sentinel suspects it ("subjectively down")
         self.was_down_at = NEVER
         self.rebooted_at: int | None = None
-        self.login_is_refused = False
+        self.auth_is_refused = False
 
         # INFO, from a master or a replica
         self.info_at = NEVER
@@ -85,7 +85,7 @@ class Instance:
         self.offset = 0
         self.announced = True  # `replica-announced`: whether clients are told of it
 
-        # Its data, also from INFO (holdings.py)
+        # Its data, also from INFO (data_safety.py)
         self.has_keys = False
         self.is_loading = False
         self.has_followed = False  # whether it has been linked to a master since its start
@@ -134,17 +134,19 @@ class Failover:
     step_since: int
     forced: bool  # by SENTINEL FAILOVER, without an election
     chosen: Instance | None = None
-    told_at: dict[Instance, int] = field(default_factory=dict)  # the replicas that were told to follow the new master
-    done: set[Instance] = field(default_factory=set)
+    reconf_sent_at: dict[Instance, int] = field(
+        default_factory=dict
+    )  # the replicas that were told to follow the new master
+    reconf_done: set[Instance] = field(default_factory=set)  # those of them that are no longer waited for
 
 
 @dataclass
 class Group:
     """One master under a name, with its replicas and the other sentinels that watch it.
 
-    config_epoch   the epoch of the failover that chose this master; of two opinions, the higher epoch wins
-    vote_epoch     the last epoch in which this sentinel has voted
-    attempt_at     when this sentinel has last begun a failover, or has voted for another to do so
+    config_epoch      the epoch of the failover that chose this master; of two opinions, the higher epoch wins
+    vote_epoch        the last epoch in which this sentinel has voted
+    last_attempt_at   when this sentinel has last begun a failover, or has voted for another to do so
     """
 
     name: str
@@ -154,10 +156,10 @@ class Group:
     sentinels: dict[str, Instance] = field(default_factory=dict)  # by their ids
     renamed: dict[str, str] = field(default_factory=dict)  # the servers' own names for commands
     config_epoch: int = 0
-    agreed_down_since: int | None = None  # set while a quorum suspects the master ("objectively down")
+    objectively_down_since: int | None = None  # set while a quorum suspects the master ("objectively down")
     voted_for: str = ""
     vote_epoch: int = 0
-    attempt_at: int = NEVER
+    last_attempt_at: int = NEVER
     failover: Failover | None = None
 
     @property
@@ -186,6 +188,12 @@ class Group:
     def has_master_at(self, address: Address | None) -> bool:
         """Return whether `address` means this group's master, by its name or its IP address."""
         return address is not None and self.known_as(address) == self.master.address
+
+    def is_alias_of_master(self, replica: Instance) -> bool:
+        """Return whether `replica` is only a second address of the master, which must not be told to follow itself."""
+        has_same_run_id = replica.run_id != "" and replica.run_id == self.master.run_id
+        has_same_ip_and_port = replica.address.has_ip_of(self.master.address)
+        return has_same_run_id or has_same_ip_and_port
 
     def command(self, name: str) -> str:
         """Return the name under which the servers know a command."""

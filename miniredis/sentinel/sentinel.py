@@ -1,9 +1,9 @@
 """One sentinel: a state machine without sockets.  `tick` and the replies on its links go in; requests and events come out.
 
-    watching.py   PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
-    election.py   a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
-    failover.py   that sentinel promotes a replica, and tells the other replicas to follow it
-    holdings.py   an empty server must not replace one with data, and a stranger must be left alone
+    watching.py      PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
+    election.py      a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
+    failover.py      that sentinel promotes a replica (selection.py), and tells the other replicas to follow it (replicaof.py)
+    data_safety.py   an empty server must not replace one with data, and a server of another deployment is left alone
 
 The sentinels agree only on who the master is.  They do not wait for any data to be copied, so a failover can lose writes.
 
@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import logging
 import re
-from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import ip_address
 from random import Random
@@ -27,6 +26,7 @@ from miniredis.sentinel import election, failover, saved_state, watching
 from miniredis.sentinel.group import MASTER, Address, Group, Instance
 from miniredis.sentinel.link import Link, Wire
 from miniredis.sentinel.options import OWN_OPTIONS
+from miniredis.sentinel.periods import Periods
 from miniredis.sentinel.typed_settings import OwnSettings, SentinelSettings
 from serving.background import isolated
 from serving.clock import Clock
@@ -61,21 +61,6 @@ class Outside(Protocol):
 
     def publish(self, channel: str, message: str) -> None:
         """Send a message to the clients that have subscribed."""
-
-
-@dataclass
-class Periods:
-    """Milliseconds, with the values of the real sentinel.  SENTINEL DEBUG changes them."""
-
-    info_period: int = 10_000
-    ping_period: int = 1000
-    ask_period: int = 1000  # between two questions to another sentinel, whether the master is down
-    publish_period: int = 2000  # between two hellos
-    tilt_trigger: int = 2000  # a longer gap between two ticks begins TILT
-    tilt_period: int = 30_000
-    slave_reconf_timeout: int = 10_000
-    min_link_reconnect_period: int = 15_000
-    election_timeout: int = 10_000
 
 
 class Sentinel:
@@ -146,11 +131,11 @@ class Sentinel:
             self.publish("+tilt", "#tilt mode entered")
             pause_s = (now - before) / 1000
             tilt_s = self.periods.tilt_period / 1000
-            self.tell("tilt", f"stood still for {pause_s:.1f} s, and takes no decision for {tilt_s:g} s (TILT)")
+            self.log_event("tilt", f"stood still for {pause_s:.1f} s, and takes no decision for {tilt_s:g} s (TILT)")
         elif self.tilt_since is not None and now - self.tilt_since >= self.periods.tilt_period:
             self.tilt_since = None
             self.publish("-tilt", "#tilt mode exited")
-            self.tell("tilt-ended", "takes decisions again")
+            self.log_event("tilt-ended", "takes decisions again")
 
     def save(self) -> bool:
         """Make the state durable, and return whether that has worked."""
@@ -228,13 +213,13 @@ class Sentinel:
         logger.info("%s %s", channel, message)
         self.outside.publish(channel, message)
 
-    def publish_about(self, channel: str, group: Group, instance: Instance, more: str = "") -> None:
+    def publish_event(self, channel: str, group: Group, instance: Instance, more: str = "") -> None:
         """Publish an event about an instance: `slave 10.0.0.2:6379 10.0.0.2 6379 @ shop 10.0.0.1 6379`."""
         message = f"{group.name} {group.master.address.host} {group.master.address.port}"
         if instance.kind != MASTER:
             message = f"{instance.name} {instance.address.host} {instance.address.port} @ {message}"
         self.publish(channel, f"{instance.kind} {message}{more}")
 
-    def tell(self, event: str, predicate: str) -> None:
+    def log_event(self, event: str, predicate: str) -> None:
         """Log a sentence whose subject is this sentinel."""
         logger.info("Sentinel %d %s", self.settings.port, predicate, extra={"event": event}, stacklevel=2)

@@ -16,7 +16,7 @@ def in_state(harness, state):
     harness.files.state.child = "rdb" if state == "waiting" else None
     replica = harness.arrive()
     if state == "sending":
-        harness.files.end_copy()
+        harness.files.end_snapshot()
         harness.timers.timers.clear()  # it takes no byte, so the master's retries would change nothing
     return replica
 
@@ -40,7 +40,7 @@ def hold(harness, replica, size):
 def test_a_replica_that_must_answer_is_dropped_after_the_timeout(state, must_answer):
     harness = Harness(repl_timeout=5)
     replica = in_state(harness, state)
-    harness.clock.us = round(replica.heard_s * 1e6)
+    harness.clock.us = round(replica.last_contact_s * 1e6)
     harness.tick(5000)
     assert harness.master.replicas == [replica]
     harness.tick(1)
@@ -60,7 +60,7 @@ def test_a_replica_is_not_silent_while_its_snapshot_is_written_or_while_it_takes
     harness = Harness(repl_timeout=5)
     replica = harness.arrive()
     harness.tick(9000)
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     for _ in range(2):  # it takes the length, and then the chunk, each after four seconds
         harness.clock.us += 4_000_000
         harness.replication.tick()
@@ -74,7 +74,7 @@ def test_an_empty_line_is_a_sign_of_life_only_from_a_replica_that_has_its_snapsh
     harness = Harness()
     replica = in_state(harness, state)
     harness.advance(3500)
-    harness.master.hear(replica)
+    harness.master.record_keepalive(replica)
     assert harness.master.lag_s(replica) == lag_s
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from miniredis.replication.master import CHUNK
+from miniredis.replication.master import SNAPSHOT_CHUNK_BYTES
 from tests.miniredis.replication.harness import A, Harness, events
 from tests.miniredis.replication.test_replica import commands
 
@@ -24,7 +24,7 @@ def with_history():
 
 def counts(harness):
     stats = harness.engine.stats
-    return {"full": stats.full_copies, "partial": stats.partial_copies, "refused": stats.partial_copies_refused}
+    return {"full": stats.full_resyncs, "partial": stats.partial_resyncs, "refused": stats.partial_resyncs_refused}
 
 
 @pytest.mark.parametrize("missed", [0, 1, BACKLOG - 1, BACKLOG])
@@ -59,7 +59,7 @@ def test_any_other_replica_gets_a_full_resync_and_the_log_says_why(replication_i
     assert events(caplog) == [
         ("full-copy", f"The server on port 6379 starts a full resync of replica 127.0.0.1:7000, because {reason}")
     ]
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, len(stream))
     assert counts(harness) == {"full": 2, "partial": 0, "refused": int(replication_id != "?")}
 
@@ -69,13 +69,15 @@ def test_a_replica_without_psync2_is_not_told_the_id():
     assert harness.read(harness.arrive(request=f"PSYNC {harness.history.id} {len(stream) + 1}")) == b"+CONTINUE\r\n"
 
 
-@pytest.mark.parametrize("size", [1, CHUNK - 1, CHUNK, CHUNK + 1, 2 * CHUNK + 7])
+@pytest.mark.parametrize(
+    "size", [1, SNAPSHOT_CHUNK_BYTES - 1, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES + 1, 2 * SNAPSHOT_CHUNK_BYTES + 7]
+)
 def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_meanwhile(size):
     harness, snapshot = Harness(repl_backlog_size=1), (bytes(range(251)) * (size // 251 + 1))[:size]
     replica = harness.arrive()
     harness.ask("SET while saving")
     harness.master.flush()
-    harness.files.end_copy(snapshot)
+    harness.files.end_snapshot(snapshot)
     file = replica.snapshot
     harness.ask("SET while sending")
     received = harness.read(replica)
@@ -87,13 +89,13 @@ def test_a_snapshot_of_any_size_arrives_whole_and_before_the_writes_that_came_me
 def test_the_next_chunk_waits_until_the_replica_has_taken_the_one_before():
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy(bytes(2 * CHUNK + 7))
+    harness.files.end_snapshot(bytes(2 * SNAPSHOT_CHUNK_BYTES + 7))
     harness.said(replica.session)
     sizes = []
     for _ in range(4):
         harness.advance(20)
         sizes.append(len(harness.said(replica.session)))
-    assert sizes == [CHUNK, CHUNK, 7, 0]
+    assert sizes == [SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_BYTES, 7, 0]
 
 
 def test_a_replica_that_comes_during_a_snapshot_gets_the_next_one_with_its_own_offset():
@@ -101,11 +103,11 @@ def test_a_replica_that_comes_during_a_snapshot_gets_the_next_one_with_its_own_o
     first = harness.arrive()
     harness.ask("SET k 1")
     late = harness.arrive()
-    harness.files.end_copy(b"first")
+    harness.files.end_snapshot(b"first")
     assert harness.read(late) == b""
     harness.tick()
     harness.ask("SET k 2")
-    harness.files.end_copy(b"second")
+    harness.files.end_snapshot(b"second")
     one, two = commands("SELECT 0", "SET k 1"), commands("SELECT 0", "SET k 2")
     assert harness.read(late) == full_resync(harness, len(one), b"second") + two
     assert harness.read(first) == full_resync(harness, 0, b"first") + one + two
@@ -118,7 +120,7 @@ def test_a_change_that_is_still_pending_belongs_to_the_snapshot_and_not_to_the_s
     harness.files.state.child = None
     harness.engine.propagate(0, (b"DEL", b"expired"))
     harness.tick()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, len(commands("SELECT 0", "DEL expired")))
 
 
@@ -141,7 +143,7 @@ def test_only_replicas_that_want_the_same_parts_share_a_snapshot():
     harness.files.state.child = None
     harness.tick()
     assert [replica.state for replica in replicas] == ["saving", "waiting", "saving"]
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     harness.tick()
     assert harness.files.begun == [{b"functions"}, None]
 
@@ -182,7 +184,7 @@ def test_a_client_that_wants_only_the_snapshot_is_dropped_after_it():
     harness = Harness()
     replica = harness.arrive("rdb-only 1")
     harness.ask("SET k 1")
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     assert harness.read(replica) == full_resync(harness, 0)
     assert (replica.session.closing, harness.master.replicas) == ("it wanted only the snapshot", [])
 
@@ -196,7 +198,7 @@ def test_a_master_that_cannot_start_a_child_drops_the_replica():
 def test_a_failed_snapshot_ends_only_the_replicas_that_it_was_for():
     harness = Harness()
     online, saving, waiting = harness.online(), harness.arrive(), harness.arrive()
-    harness.files.end_copy(None)
+    harness.files.end_snapshot(None)
     harness.advance(0)
     assert (harness.master.replicas, saving.state) == ([online, waiting], "saving")
 
@@ -207,7 +209,7 @@ def test_a_snapshot_that_cannot_be_read_ends_its_replica():
 
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     file, replica.snapshot.pread = replica.snapshot, fail
     harness.read(replica)
     assert (replica.session.closing, file.is_open) == ("its snapshot cannot be read: Input/output error", False)
@@ -216,7 +218,7 @@ def test_a_snapshot_that_cannot_be_read_ends_its_replica():
 def test_a_replica_that_leaves_during_its_snapshot_gets_no_more_and_is_told_of_once(caplog):
     harness = Harness()
     replica = harness.arrive()
-    harness.files.end_copy()
+    harness.files.end_snapshot()
     file = replica.snapshot
     harness.said(replica.session)
     caplog.set_level("INFO")

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from miniredis.persistence import listpack, rdb, rdb_streams
-from miniredis.persistence.damage import Corrupt
+from miniredis.persistence.corruption import Corrupt
 from miniredis.persistence.fast import listpack as fast_listpack
 from miniredis.persistence.fast import streams as fast_streams
 from miniredis.persistence.rdb_format import RdbError
@@ -100,7 +100,7 @@ def outcome(data, fast_paths, piece=1 << 20, keep_expired=False, **settings):
     except RdbError as error:
         return "a key twice" if "twice" in error.reason and ": " not in error.reason else str(error)
     keys = [
-        (key, described(value), at_ms, database.touched[key], database.weights.get(key))
+        (key, described(value), at_ms, database.touched[key], database.sizes.get(key))
         for database in redis.engine.databases
         for key, value, at_ms in database.items()
     ]
@@ -165,8 +165,8 @@ def test_a_client_that_waits_for_a_loaded_list_is_woken():
 def result(function, *arguments):
     try:
         return function(*arguments)
-    except Corrupt as damage:
-        return damage.args
+    except Corrupt as corruption:
+        return corruption.args
 
 
 def one_byte_changed(data, random):
