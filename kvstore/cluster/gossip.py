@@ -8,7 +8,7 @@ this by raising its *incarnation*, a counter that only it may raise (membership.
 
 A ping and its reply both carry *rumours*: the sender's table of who is alive, suspect or dead.  The ping also has a
 *fingerprint*, a hash of the sender's ring and of its buckets' settings.  Only if that differs does the reply bring those
-too, as *news*.
+too.
 
 Sources: SWIM §3.1 and §4.1; Dynamo §4.8.  SWIM sends only recent rumours.  The table is small here, so all of it is sent.
 """
@@ -23,7 +23,7 @@ from ..errors import KvError
 from ..network.peers import SLOW_AFTER_S, Peers
 from ..summaries import listed
 from ..wire.peer import ANY_RING, PING, PING_REQ
-from .view import News
+from .view import ClusterState
 
 logger = logging.getLogger("kvstore")
 
@@ -70,9 +70,9 @@ class Gossip:
             if round_trip > SLOW_AFTER_S:
                 self._slow_round_trips[name] = round_trip
 
-            rumours, news = result
-            if news:
-                self._view.learn(news)
+            rumours, cluster_state = result
+            if cluster_state:
+                self._view.learn(cluster_state)
             self._membership.hear(rumours, self._view.ring.members)
             answered.set_result(True)
 
@@ -136,8 +136,8 @@ class Gossip:
                         return True
         return False
 
-    def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], News | None]:
+    def _on_ping(self, rumours: dict[str, Any], fingerprint: int) -> tuple[dict[str, Any], ClusterState | None]:
         """Merge the sender's rumours, and return ours.  Add our ring and buckets if its fingerprint of them differs."""
         self._membership.hear(rumours, self._view.ring.members)
-        news = self._view.news() if fingerprint != self._view.fingerprint else None
-        return self._membership.table, news
+        cluster_state = self._view.cluster_state() if fingerprint != self._view.fingerprint else None
+        return self._membership.table, cluster_state

@@ -24,7 +24,7 @@ from typing import Any
 from xxhash import xxh3_64_hexdigest
 
 from .buckets import Row, member_prefix
-from .news import GENERATION_AT, catalog_in
+from .cluster_state import GENERATION_AT, catalog_in
 
 Lineage = list[str]
 
@@ -66,25 +66,25 @@ def outranks(lineage: Lineage, other: Lineage) -> bool:
     return (len(lineage), lineage) > (len(other), other)
 
 
-def generation_in(news: Sequence[Any]) -> int:
-    """Return the generation in `news`, the cluster state in a greeting.  An anonymous greeting has none."""
-    return int(news[GENERATION_AT]) if len(news) > GENERATION_AT else 0
+def generation_in(cluster_state: Sequence[Any]) -> int:
+    """Return the generation in the cluster state of a greeting.  An anonymous greeting has none."""
+    return int(cluster_state[GENERATION_AT]) if len(cluster_state) > GENERATION_AT else 0
 
 
-def folder_objection(name: str, news: Sequence[Any], other: str, its_news: Sequence[Any]) -> str | None:
+def folder_objection(name: str, cluster_state: Sequence[Any], other: str, its_state: Sequence[Any]) -> str | None:
     """Return why the folders of two nodes of one cluster do not belong together, or None if they do.
 
     The two are called `name` and `other`, and each has greeted with its cluster state.
     """
-    theirs = catalog_in(its_news)
-    ours = catalog_in(news)
+    theirs = catalog_in(its_state)
+    ours = catalog_in(cluster_state)
     if not continues(lineage_in(theirs, other), lineage_in(ours, other)):
         return f"A node calls itself {other}, but its folder was replaced or belongs to another copy of this cluster"
     if not continues(lineage_in(ours, name), lineage_in(theirs, name)):
         return f"{other} knows another folder as the member {name}"
-    if generation_in(its_news) > generation_in(news):
+    if generation_in(its_state) > generation_in(cluster_state):
         return f"A node calls itself {other}, but runs on a copied or moved folder, so it is kept apart"
-    if generation_in(its_news) < generation_in(news):
+    if generation_in(its_state) < generation_in(cluster_state):
         return (
             f"This folder was copied or moved, so it is kept apart from the original {other}.  "
             f"If it is meant to replace the original {name}, start it with --join and the peer port of {other}"

@@ -17,9 +17,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from ..cluster.buckets import Row
+from ..cluster.cluster_state import catalog_in, rumours_in
 from ..cluster.identity import continues, generation_in, lineage_in
 from ..cluster.membership import Address, Rumour, address_text
-from ..cluster.news import catalog_in, rumours_in
 from ..cluster.view import View
 from ..wire.peer import Greeting
 
@@ -45,7 +45,7 @@ async def look_for_original(peers: Peers, address: Address) -> None:
 def has_same_addresses(view: View, other: Greeting) -> bool:
     """Return whether this node and `other` both listen where the other one expects it."""
     ours = view.membership.table
-    theirs = rumours_in(other.news)
+    theirs = rumours_in(other.cluster_state)
     return all(
         name in ours and name in theirs and ours[name].address == Rumour(*theirs[name]).address
         for name in (view.name, other.name)
@@ -55,20 +55,20 @@ def has_same_addresses(view: View, other: Greeting) -> bool:
 async def replace_original(peers: Peers, other: Greeting) -> None:
     """Make this node's folder a member of the cluster of `other`, which has an earlier generation, or refuse to go on."""
     view = peers.view
-    generation = generation_in(other.news)
-    ours = catalog_in(view.news())
-    theirs = catalog_in(other.news)
+    generation = generation_in(other.cluster_state)
+    ours = catalog_in(view.cluster_state())
+    theirs = catalog_in(other.cluster_state)
     if other.name != view.name and not _is_up_to_date(theirs, ours, other.name):
         return  # this node has met a copy of `other`, and stays with that
 
     # Our catalog names a copied folder for this member, and perhaps for others.  Once it spreads, the cluster refuses
     # their original folders.  So none of those originals may be running.
-    for name, rumour in rumours_in(other.news).items():
+    for name, rumour in rumours_in(other.cluster_state).items():
         host, port = Rumour(*rumour).address
         if _is_up_to_date(theirs, ours, name):
             continue
         running = await _member_at(peers, (host, port), name, generation)
-        if running and not _is_up_to_date(catalog_in(running.news), ours, name):
+        if running and not _is_up_to_date(catalog_in(running.cluster_state), ours, name):
             view.refuse(
                 f"This folder is a copy, and the original {name} runs at {host}:{port}.  "
                 "Stop the original, or give the copy no --join and no --dial that leads to it"
@@ -76,9 +76,9 @@ async def replace_original(peers: Peers, other: Greeting) -> None:
             return
 
     # The cluster may know a later folder of this member.  Our catalog may have changed during the waits above.
-    ours = catalog_in(view.news())
+    ours = catalog_in(view.cluster_state())
     if not _is_up_to_date(ours, theirs, view.name):
-        view.on_replaced(other.news)
+        view.on_replaced(other.cluster_state)
     if not view.refusal and generation < view.generation:  # another connection may have been quicker
         logger.warning(
             "This folder replaces the former one of %s.  If it is a backup, deleted keys can return", view.name
@@ -97,4 +97,4 @@ async def _member_at(peers: Peers, address: Address, name: str, generation: int)
     other = await peers.look_at(address)
     if other is None or not peers.is_of_this_cluster(other):
         return None
-    return other if other.name == name and generation_in(other.news) == generation else None
+    return other if other.name == name and generation_in(other.cluster_state) == generation else None

@@ -17,8 +17,8 @@ from collections.abc import Awaitable, Callable
 
 from serving.background import Background
 
+from ..cluster.cluster_state import ring_in, rumours_in
 from ..cluster.membership import DEAD, Address, Rumour, address_text
-from ..cluster.news import ring_in, rumours_in
 from ..cluster.view import View
 from ..wire.peer import Greeting
 
@@ -63,7 +63,7 @@ class NewDisk:
 
     def greeted_by(self, other: Greeting) -> None:
         """Enter the cluster of `other` if this node is its member, now or after a look at the members' addresses."""
-        rumours = {name: Rumour(*fields) for name, fields in rumours_in(other.news).items()}
+        rumours = {name: Rumour(*fields) for name, fields in rumours_in(other.cluster_state).items()}
         own_address = self._view.membership.table[self._view.name].address
         members_here = [name for name, rumour in rumours.items() if tuple(rumour.address) == own_address]
         if members_here:
@@ -93,11 +93,11 @@ class NewDisk:
     def _enter_if_member(self, other: Greeting, rumours: dict[str, Rumour], members_here: list[str]) -> None:
         """Enter the cluster of `other` if this node is its member, unless a seed has brought it into one meanwhile."""
         view = self._view
-        may_enter = view.is_unattached and ring_in(other.news).cluster != view.ring.cluster
+        may_enter = view.is_unattached and ring_in(other.cluster_state).cluster != view.ring.cluster
         if not may_enter or not is_the_member(view.name, rumours, members_here):
             return
         if self._has_seeds:
-            view.enter(other.news)
+            view.enter(other.cluster_state)
         else:
             seed = address_text(rumours[other.name].address)
             view.refuse(NAMESAKE.format(name=view.name, seed=seed))

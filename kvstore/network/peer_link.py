@@ -197,5 +197,5 @@ class Answering(Channel):
         if not isinstance(result, KvError):
             self.queue((number, None, result))
         else:
-            detail = self.peers.view.news() if isinstance(result, StaleRing) else str(result)
+            detail = self.peers.view.cluster_state() if isinstance(result, StaleRing) else str(result)
             self.queue((number, name_of(result), detail))

@@ -78,7 +78,7 @@ class Route:
             # A new cluster state goes first, so that no node acts on a request with an older ring than its sender's.
             if self._sent_fingerprint != view.fingerprint:
                 self._sent_fingerprint = view.fingerprint
-                channel.request(LEARN.name, ANY_RING, (view.news(),), ignore)
+                channel.request(LEARN.name, ANY_RING, (view.cluster_state(),), ignore)
             channel.request(message, version, arguments, callback)
 
     @property

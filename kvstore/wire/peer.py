@@ -82,16 +82,16 @@ LIST      = Message("list",      BULK,     "prefix, partitions -> for each name 
 class Greeting(NamedTuple):
     """What two nodes tell each other first.
 
-    process    a random number that tells two processes of one name apart
-    since      the version that the ring had when the node first entered it with this folder
-    news       the cluster state as the node knows it, followed by the generation of its folder
+    process          a random number that tells two processes of one name apart
+    since            the version that the ring had when the node first entered it with this folder
+    cluster_state    what the node knows of the cluster, followed by the generation of its folder
     """
 
     protocol: int
     name: str
     process: int
     since: int
-    news: Any
+    cluster_state: Any
 
 
 pack = msgpack.Packer().pack

@@ -56,7 +56,7 @@ def belief(cluster, believer, name):
 
 
 async def share_the_ring_and_the_buckets(cluster):
-    """Give A and B the same fingerprint.  Until then each reply brings news, and news has rumours too."""
+    """Give A and B the same fingerprint.  Until then each reply brings the cluster state, which has rumours too."""
     await cluster.nodes[A].gossip.ping(B)
     await cluster.nodes[B].gossip.ping(A)
 

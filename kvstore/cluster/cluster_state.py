@@ -1,4 +1,4 @@
-"""The parts of `news`, the cluster state that nodes send each other.
+"""The parts of the cluster state that nodes send each other.
 
     (ring, rumours about the members, rows of the catalog)                in gossip
     (ring, rumours about the members, rows of the catalog, generation)    in a greeting; identity.py explains generations
@@ -18,23 +18,23 @@ CATALOG_AT = 2
 GENERATION_AT = 3
 
 
-def ring_in(news: Sequence[Any]) -> Ring:
+def ring_in(cluster_state: Sequence[Any]) -> Ring:
     """Return the sender's ring."""
-    return Ring(*news[RING_AT])
+    return Ring(*cluster_state[RING_AT])
 
 
-def rumours_in(news: Sequence[Any]) -> dict[str, Any]:
+def rumours_in(cluster_state: Sequence[Any]) -> dict[str, Any]:
     """Return the sender's membership list, which has the fields of a Rumour for each member."""
-    rumours: dict[str, Any] = news[RUMOURS_AT]
+    rumours: dict[str, Any] = cluster_state[RUMOURS_AT]
     return rumours
 
 
-def catalog_in(news: Sequence[Any]) -> Sequence[Row]:
+def catalog_in(cluster_state: Sequence[Any]) -> Sequence[Row]:
     """Return the rows of the sender's catalog."""
-    rows: Sequence[Row] = news[CATALOG_AT]
+    rows: Sequence[Row] = cluster_state[CATALOG_AT]
     return rows
 
 
-def without_rumours(news: Sequence[Any]) -> Any:
+def without_rumours(cluster_state: Sequence[Any]) -> Any:
     """Return the same state with an empty membership list."""
-    return (news[RING_AT], {}, *news[CATALOG_AT:])
+    return (cluster_state[RING_AT], {}, *cluster_state[CATALOG_AT:])
