@@ -119,7 +119,7 @@ BUGS = [
         Change(versions.write, "covers(context, sibling)", "covers(vector, sibling)"),
         verdict="lost Write", needs=under("clock_jump"), seed=1),
     Bug("clock-decides-later-set", "A SET loses to an earlier one that its node has missed, if that node's clock is behind.",
-        Change(Overwrite.take, "result is not None", "False"),
+        Change(Overwrite.record_reply, "result is not None", "False"),
         verdict="GET returns b.* after the SET of", seed=2,
         needs=under("partition", sets=True, sync="always", usual=(ASKED[STRICT], ASKED[STRICT]))),
     Bug("condition-checked-anywhere", "Each node checks the condition of a write by itself, so two clients can both pass it.",

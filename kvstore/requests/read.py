@@ -55,7 +55,7 @@ class Read(Operation):
         else:
             self.peers.call(name, GET, self.version, self._arguments, self.on_answer)
 
-    def take(self, name: str, result: Any) -> None:
+    def record_reply(self, name: str, result: Any) -> None:
         """Merge the copy of the node `name` into the result.  An owner that has lost nothing also gets a vote."""
         if name in self._copies:  # the node's second reply confirms the hint that it was sent
             self._copies[name] = self._hinted
@@ -67,9 +67,9 @@ class Read(Operation):
         if copy != self._merged:
             self._merged = merge_encoded(self._merged, copy) if self._merged else copy
         if not is_refilling and name in self.tally.holders:
-            self.agreed.add(name)
+            self.acked.add(name)
 
-    def judge(self) -> None:
+    def check_quorum(self) -> None:
         """Answer the client if R replicas have answered.  If no more will, try to gain the votes of empty fallbacks."""
         votes = self._votes()
         if self.is_met(votes):
@@ -87,14 +87,14 @@ class Read(Operation):
         if not tally.expects_more:
             return self._final_votes()
         if self.quorum.notfound_ok:  # an owner's "not found" is a vote like any other
-            return tally.votes(self.agreed)
+            return tally.votes(self.acked)
 
         # The read waits for owners that have the key.  With `basic_quorum`, it stops waiting when most owners lack it.
-        found = {name for name in self.agreed if self._copies[name]}
-        not_found_votes, _ = tally.votes(self.agreed - found)
+        found = {name for name in self.acked if self._copies[name]}
+        not_found_votes, _ = tally.votes(self.acked - found)
         most_lack_it = not_found_votes > len(tally.preference.owners) // 2
         if self.quorum.basic_quorum and most_lack_it:
-            return tally.votes(self.agreed)
+            return tally.votes(self.acked)
         return tally.votes(found)
 
     def _final_votes(self) -> tuple[int, int]:
@@ -107,8 +107,8 @@ class Read(Operation):
         if holders <= self._copies.keys():  # all owners have answered, so none could know more than a refilling one
             return tally.votes(holders)
         with_copy = {name for name, copy in self._copies.items() if copy}
-        all_votes, _ = tally.votes(self.agreed | with_copy)
-        _, owner_votes = tally.votes(self.agreed)
+        all_votes, _ = tally.votes(self.acked | with_copy)
+        _, owner_votes = tally.votes(self.acked)
         return all_votes, owner_votes
 
     def _copy_to_fallbacks(self) -> None:
@@ -116,15 +116,15 @@ class Read(Operation):
 
         This keeps a key readable while two of its three owners are dead, and it puts the last copy on more disks.
         """
-        if not any(owner in self.agreed for owner in self.tally.preference.owners):
+        if not any(owner in self.acked for owner in self.tally.preference.owners):
             return
         self._hinted = self._merged
-        empty = [name for name, copy in self._copies.items() if not copy and name not in self.agreed]
+        empty = [name for name, copy in self._copies.items() if not copy and name not in self.acked]
         self.tally.waiting.update(empty)
         for name in empty:
             self.peers.call(name, PUT, self.version, (self.key, self._hinted, NO_DIGEST), self.on_answer)
 
-    def conclude(self) -> None:
+    def finish(self) -> None:
         """Send the merge to every owner that has answered with something else.  This is read repair."""
         for name, copy in self._copies.items():
             # No copy is sent after the deadline, since the removal of tombstones relies on that limit to its age.

@@ -48,19 +48,19 @@ class Tally:
         self.waiting.add(fallback)
         return fallback
 
-    def votes(self, agreed: set[str]) -> tuple[int, int]:
-        """Return the votes of the nodes `agreed`: all of them, and those of owners alone."""
+    def votes(self, acked: set[str]) -> tuple[int, int]:
+        """Return the votes of the nodes `acked`: all of them, and those of owners alone."""
         owners, successors, holders, _ = self.preference
         if not successors:
-            votes = len(agreed)
-            primary = len(agreed.intersection(owners))
+            votes = len(acked)
+            primary = len(acked.intersection(owners))
         else:
             # The range moves, so an old owner votes only together with its successors, which are the new owners.
             # If a successor was given up, the old owner stands in for it, and then counts like a fallback.
-            votes = len(agreed.difference(holders))  # the fallbacks
+            votes = len(acked.difference(holders))  # the fallbacks
             primary = 0
-            for owner in agreed.intersection(owners):
-                missing = {new for old, new in successors if old == owner and new not in agreed}
+            for owner in acked.intersection(owners):
+                missing = {new for old, new in successors if old == owner and new not in acked}
                 if not missing:
                     primary += 1
                 if missing <= self.given_up:

@@ -40,13 +40,13 @@ class Write(Operation):
         else:
             self.peers.call(name, PUT, self.version, self._arguments, self.on_answer)
 
-    def take(self, name: str, result: Any) -> None:
+    def record_reply(self, name: str, result: Any) -> None:
         """Count the vote of the node `name`, which has stored the copy."""
-        self.agreed.add(name)
+        self.acked.add(name)
 
-    def judge(self) -> None:
+    def check_quorum(self) -> None:
         """Answer the client if W replicas have stored the copy."""
-        if self.is_met(self.tally.votes(self.agreed)):
+        if self.is_met(self.tally.votes(self.acked)):
             self.on_quorum()
 
     def on_quorum(self) -> None:
@@ -54,18 +54,18 @@ class Write(Operation):
         _, copy, _ = self._arguments
         self.answer(copy)
 
-    def conclude(self) -> None:
+    def finish(self) -> None:
         """Count the write for the log if fallbacks have taken it."""
         if not self.tally.given_up:
             return
-        fallbacks = self.agreed.difference(self.tally.holders)
+        fallbacks = self.acked.difference(self.tally.holders)
         if fallbacks:
             sentence = "{node} left hints of {count} write{s} on {fallbacks}, since it cannot reach {owners}"
             owners = self.tally.given_up.intersection(self.tally.holders)
             self.coordinator.replica.summaries.note("hint kept", sentence, self.key, fallbacks=fallbacks, owners=owners)
 
     def shortfall(self) -> str:
-        missing = self.unsatisfied("W", self.tally.votes(self.agreed))
+        missing = self.unsatisfied("W", self.tally.votes(self.acked))
         return f"{missing}; the write may still appear"
 
     def begin_again(self, preference: Preference) -> None:
@@ -92,9 +92,9 @@ class Overwrite(Write):
 
     _repetition: Change | None = None
 
-    def take(self, name: str, result: Any) -> None:
+    def record_reply(self, name: str, result: Any) -> None:
         """Count the vote of the node `name`, and note what hides the write there."""
-        self.agreed.add(name)
+        self.acked.add(name)
         if result is not None:
             hiding = Hiding(*result)
             change = self._repetition or self.change

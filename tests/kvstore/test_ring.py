@@ -49,9 +49,9 @@ def test_two_votes_in_a_moving_range_are_a_quorum_of_the_old_and_of_the_new_owne
         for partition in range(0, PARTITIONS, 37):
             preference, new = moving.preference(partition, 3), moving.moved().preference(partition, 3).owners
             for mask in range(1 << len(preference.holders)):
-                agreed = {name for bit, name in enumerate(preference.holders) if mask >> bit & 1}
-                if Tally(preference, ()).votes(agreed)[0] >= min(2, len(preference.owners)):
-                    assert all(len(agreed & set(each)) > len(each) // 2 for each in (preference.owners, new))
+                acked = {name for bit, name in enumerate(preference.holders) if mask >> bit & 1}
+                if Tally(preference, ()).votes(acked)[0] >= min(2, len(preference.owners)):
+                    assert all(len(acked & set(each)) > len(each) // 2 for each in (preference.owners, new))
 
 
 def test_each_failed_node_gets_one_fallback_which_is_no_primary_vote():

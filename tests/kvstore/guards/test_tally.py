@@ -9,7 +9,7 @@ MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",)
 
 
 @pytest.mark.parametrize(
-    ("agreed", "given_up", "votes"),
+    ("acked", "given_up", "votes"),
     [
         ("a", "", (1, 1)),
         ("c", "", (0, 0)),
@@ -19,11 +19,11 @@ MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",)
         ("e", "a", (1, 0)),
     ],
 )
-def test_an_old_owner_votes_together_with_its_successor(agreed, given_up, votes):
+def test_an_old_owner_votes_together_with_its_successor(acked, given_up, votes):
     tally = Tally(MOVING, MOVING.fallbacks)
     for name in given_up:
         tally.give_up(name)
-    assert tally.votes(set(agreed)) == votes
+    assert tally.votes(set(acked)) == votes
 
 
 @pytest.mark.parametrize(("name", "fallback"), [("c", "e"), ("d", None)])
