@@ -107,7 +107,7 @@ def _state_of(name: str, ring: Ring) -> str:
     return "valid"
 
 
-def trouble_of(node: Node) -> str | None:
+def unready_reason(node: Node) -> str | None:
     """Return why the node is not healthy, or None if it is."""
     if not node.view.ring.version:
         return "it has not found its cluster"

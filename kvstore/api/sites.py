@@ -10,7 +10,7 @@ from serving.site import Guard, Site, is_clients_mistake
 
 from ..cluster.membership import Address
 from ..node import Node
-from ..stats import COUNTERS, GAUGES, trouble_of
+from ..stats import COUNTERS, GAUGES, unready_reason
 from .routes import answer
 
 LINE_BYTES_MAX = 16 * 1024
@@ -47,7 +47,7 @@ async def admin_site(node: Node, clients: OpenConnections) -> AsyncIterator[None
     gauges = [Metric(name, "gauge", doc, partial(read, node)) for name, (doc, read) in GAUGES.items()]
     counters = [Metric(name, "counter", doc, partial(count_of, name)) for name, doc in COUNTERS.items()]
     metrics = [*gauges, *counters, *connection_metrics(clients)]
-    admin = Admin("kvstore", metrics, partial(trouble_of, node), browsers=Guard(node.settings.allowed_hosts))
+    admin = Admin("kvstore", metrics, partial(unready_reason, node), browsers=Guard(node.settings.allowed_hosts))
     await admin.start(node.settings.admin_bind, node.settings.admin_port)
     try:
         yield

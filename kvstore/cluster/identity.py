@@ -71,7 +71,9 @@ def generation_in(cluster_state: Sequence[Any]) -> int:
     return int(cluster_state[GENERATION_AT]) if len(cluster_state) > GENERATION_AT else 0
 
 
-def folder_objection(name: str, cluster_state: Sequence[Any], other: str, its_state: Sequence[Any]) -> str | None:
+def folder_rejection_reason(
+    name: str, cluster_state: Sequence[Any], other: str, its_state: Sequence[Any]
+) -> str | None:
     """Return why the folders of two nodes of one cluster do not belong together, or None if they do.
 
     The two are called `name` and `other`, and each has greeted with its cluster state.
