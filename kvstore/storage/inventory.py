@@ -21,16 +21,16 @@ TAIL_BYTES = 64
 class Listed(NamedTuple):
     """One data file in the inventory.
 
-    size        how many bytes were durable
-    tail_crc    a checksum of the last of those bytes
-    damaged     how many bytes are corrupt and have been reported already
-    head_crc    a checksum of the first record's header, whose digest tells this file from the file of another node
+    size           how many bytes were durable
+    tail_crc       a checksum of the last of those bytes
+    corrupt_bytes  how many bytes are corrupt and have been reported already
+    head_crc       a checksum of the first record's header, whose digest tells this file from the file of another node
     """
 
     number: int
     size: int
     tail_crc: int
-    damaged: int = 0
+    corrupt_bytes: int = 0
     head_crc: int | None = None
 
 

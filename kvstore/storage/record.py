@@ -70,13 +70,13 @@ def has_digest(header: bytes, digest: int) -> bool:
 class Index:
     """The last record of each key in one data file.
 
-    end        the position after the last whole record
-    damaged    the bytes before `end` that belong to no whole record
+    end            the position after the last whole record
+    corrupt_bytes  the bytes before `end` that belong to no whole record
     """
 
     entries: dict[bytes, bytes] = field(default_factory=dict)
     end: int = 0
-    damaged: int = 0
+    corrupt_bytes: int = 0
 
 
 def whole_records(data: bytes) -> Iterator[tuple[bytes, int, int, int, int]]:
@@ -104,7 +104,7 @@ def scan(data: bytes, file_number: int) -> Index:
     index = Index()
     for key, kind, position, size, digest in whole_records(data):
         index.entries[key] = pack_entry(kind, file_number, position, size, digest)
-        index.damaged += position - index.end  # the gap since the last whole record
+        index.corrupt_bytes += position - index.end  # the gap since the last whole record
         index.end = position + size
     return index
 

@@ -103,7 +103,7 @@ def test_a_power_failure_never_leaves_a_removed_file_without_its_marker(disk):
     inventory, disks = store.inventory(), []
     disk.begin = lambda path: disks.append(after_power_failure(disk, only_removals))
     store.remove_file(1)
-    assert {opened(each, inventory).damaged for each in disks} == {False}
+    assert {opened(each, inventory).has_lost_records for each in disks} == {False}
     assert not after_power_failure(disk).exists(FIRST)
 
 
