@@ -39,7 +39,7 @@ def address_of(text: str) -> Address:
     return host, int(match["port"])
 
 
-class Place(Kind):
+class OptionalAddress(Kind):
     """An address, or None for the empty text."""
 
     placeholder = "[host:]port"
@@ -51,7 +51,7 @@ class Place(Kind):
         return address_text(value) if value else ""
 
 
-class RequiredPlace(Place):
+class RequiredAddress(OptionalAddress):
     """An address, which cannot be left out."""
 
     def read(self, text: str, option: Option) -> Address:
@@ -133,10 +133,10 @@ fixed = partial(Option, mutable=False)
 OPTIONS = Table([
     fixed("name", Text, "n1", "The node's name.  It decides its places on the ring.", check=_check_name),
     fixed("dir", Text, "", "The folder of the node's data; data/kv/NAME if none is given."),
-    fixed("http", Place, "8098", "Where Riak's HTTP API is served.  No port has a password.", aliases=["port"]),
-    fixed("resp", Place, "7001", 'Where Redis clients are served; "" for nowhere.'),
-    fixed("peer", RequiredPlace, "7101", "Where the other nodes connect."),
-    fixed("advertise", Place, "", "The address of the peer port that other nodes are told, if it differs."),
+    fixed("http", OptionalAddress, "8098", "Where Riak's HTTP API is served.  No port has a password.", aliases=["port"]),
+    fixed("resp", OptionalAddress, "7001", 'Where Redis clients are served; "" for nowhere.'),
+    fixed("peer", RequiredAddress, "7101", "Where the other nodes connect."),
+    fixed("advertise", OptionalAddress, "", "The address of the peer port that other nodes are told, if it differs."),
     fixed("join", Seeds, (), "Peer ports of the cluster.  A new node without any bootstraps a cluster.", multiple=True),
     fixed("dial", Dials, (), "Reach a member at this address, whatever gossip says.", multiple=True),
 

@@ -36,7 +36,7 @@ logger = logging.getLogger("kvstore")
 
 
 class Server:
-    """What `serving.program` runs.  After `start`, `places` has the address of "http", "resp" and "peer"."""
+    """What `serving.program` runs.  After `start`, `bound_addresses` has the address of "http", "resp" and "peer"."""
 
     node: Node
 
@@ -55,11 +55,11 @@ class Server:
         self._location_of = place_of
         self._make_node = partial(Node, settings, disk, clock, random, request_stop)
         self._to_stop = AsyncExitStack()
-        self.places: dict[str, Address] = {}
+        self.bound_addresses: dict[str, Address] = {}
         self._answers_peers = False
 
     def addresses(self) -> list[Address]:
-        return [self.places[name] for name in ("http", "resp", "peer") if name in self.places]
+        return [self.bound_addresses[name] for name in ("http", "resp", "peer") if name in self.bound_addresses]
 
     async def start(self) -> None:
         """Load the folder and open all ports.  Raises StartError or ListenError."""
@@ -158,7 +158,7 @@ class Server:
 
         await look_for_original(node.peers, settings.advertise or settings.peer)
         self._answers_peers = True
-        node.view.membership.listen_at(settings.advertise or self.places["peer"])
+        node.view.membership.listen_at(settings.advertise or self.bound_addresses["peer"])
         await node.find_cluster()
         if node.view.refusal:  # the node is about to stop, and no client may write to it meanwhile
             return
@@ -169,7 +169,7 @@ class Server:
             self._to_stop.push_async_callback(clients.stop, settings.drain_seconds)
             await self._listen("resp", settings.resp, lambda: RedisConnection(clients, keyspace))
         if settings.http:
-            self.places["http"] = await self._to_stop.enter_async_context(sites.riak_site(node))
+            self.bound_addresses["http"] = await self._to_stop.enter_async_context(sites.riak_site(node))
         if settings.admin_port:
             await self._to_stop.enter_async_context(sites.admin_site(node, clients))
 
@@ -179,5 +179,5 @@ class Server:
         host, port = address
         await listener.start([Tcp(host, port)])
         self._to_stop.callback(listener.stop_accepting)
-        self.places[name] = (host, listener.port)  # for the port 0, the kernel has chosen one
+        self.bound_addresses[name] = (host, listener.port)  # for the port 0, the kernel has chosen one
         return listener

@@ -20,7 +20,7 @@ from kvstore.storage.record import unpack_entry
 from kvstore.wire.peer import GET, OFFER, PROGRESS, PUSH, PUT, REMOVABLE
 from simulation.disk import SimulatedFile
 
-Place = tuple[SimulatedFile, int]
+LogPosition = tuple[SimulatedFile, int]
 """A data file, and the position up to which it must be durable."""
 
 
@@ -33,9 +33,11 @@ class Promises:
         self._put = node.store.put
         self._dispatch = node.peers.dispatch
         self._exchange = node.anti_entropy.exchange
-        self._newest: dict[bytes, Place] = {}  # the end of each key's newest record
-        self._moved_in: list[Place] = []  # the end of the log after the last transfer for a new ring, if there was one
-        self._refilled: list[Place] = []  # the same after the last transfer that followed a loss
+        self._newest: dict[bytes, LogPosition] = {}  # the end of each key's newest record
+        self._moved_in: list[
+            LogPosition
+        ] = []  # the end of the log after the last transfer for a new ring, if there was one
+        self._refilled: list[LogPosition] = []  # the same after the last transfer that followed a loss
         for entries in node.store.keydir.values():
             for key, entry in entries.items():
                 _, number, position, size, _ = unpack_entry(entry)
@@ -44,7 +46,7 @@ class Promises:
         node.peers.dispatch = self._watched_dispatch  # type: ignore[method-assign]
         node.anti_entropy.exchange = self._watched_exchange  # type: ignore[method-assign]
 
-    def _end_of_log(self) -> Place:
+    def _end_of_log(self) -> LogPosition:
         file = cast(SimulatedFile, self._node.store.files[self._node.store.active])
         return file, file.size()
 
@@ -68,14 +70,14 @@ class Promises:
         node = self._node
         promised = None
 
-        def places() -> list[Place]:
+        def positions() -> list[LogPosition]:
             return [self._newest[key] for key in keys if key in self._newest]
 
         def on_reply(label: Any, result: Any) -> None:
             if isinstance(result, KvError):
                 owed = []
             elif promised is None:
-                owed = places()
+                owed = positions()
             else:
                 owed = promised
             if message == PROGRESS.name and result is True and node.view.ring.is_moving:
@@ -95,4 +97,4 @@ class Promises:
         else:
             keys = []
         self._dispatch(message, version, arguments, on_reply, label)
-        promised = places()  # later writes are no part of the promise
+        promised = positions()  # later writes are no part of the promise

@@ -55,9 +55,9 @@ class SimulatedCluster(Harness):
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()
 
-        # By default a node's name and its folder's location (`places`) are the host's name, and it joins `seeds`.
+        # By default a node's name and its folder's location (`locations`) are the host's name, and it joins `seeds`.
         self.member_names: dict[str, str] = {}
-        self.places: dict[str, str] = {}
+        self.locations: dict[str, str] = {}
         self.own_seeds: dict[str, list[str]] = {}
         for name in names:
             world.start(name, self._serve)
@@ -70,7 +70,7 @@ class SimulatedCluster(Harness):
         identity = ["--name", self.member_names.get(name, name), *addresses]
         joins = ["--join", ",".join(f"{seed}:{PEER_PORT}" for seed in self.own_seeds.get(name, self.seeds))]
         settings = OPTIONS.load(read_arguments([*identity, *joins, "--dir", "data", *self.options]).given)
-        location = self.places.get(name, name)
+        location = self.locations.get(name, name)
         server = Server(settings, host.disk, host.clock, host.random, ended.put_nowait, lambda folder: location)
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, ended.put_nowait, 0)
         starting = asyncio.create_task(server.start())

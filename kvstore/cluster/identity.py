@@ -45,12 +45,12 @@ def lineage_in(rows: Iterable[Row], name: str) -> Lineage:
     return []
 
 
-def next_lineage(rows: Iterable[Row], name: str, place: str) -> Row:
-    """Return the row that makes the folder at the location `place` the next folder of the member `name`.
+def next_lineage(rows: Iterable[Row], name: str, location: str) -> Row:
+    """Return the row that makes the folder at `location` the next folder of the member `name`.
 
     The row depends on nothing random.  So a node that crashes before it has saved the row makes the same one again.
     """
-    folder = xxh3_64_hexdigest(place.encode(errors="surrogateescape"))
+    folder = xxh3_64_hexdigest(location.encode(errors="surrogateescape"))
     lineage = [*lineage_in(rows, name), folder]
     clock = len(lineage)  # so the longer lineage wins when catalogs are merged
     return member_prefix(name), "lineage", clock, json.dumps(lineage)

@@ -14,7 +14,7 @@ REQUESTS = {key: 1 / rank for rank, key in enumerate(KEYS, 1)}
 """The nth most popular key gets 1/n of the requests of the first one (Zipf's law)."""
 NODES: dict[str, Tone] = {"a": "blue", "b": "orange", "c": "green", "d": "purple"}
 COLUMNS = 48
-Place = TypeVar("Place")
+Owner = TypeVar("Owner")
 
 OPENING = f"""\
 Redis Cluster hashes a key to one of {SLOTS:,} slots, and a table says which node
@@ -38,11 +38,11 @@ def resharded(table: list[str], new: str) -> list[str]:
     return [new if slot - firsts[node] < sizes[node] // 4 else node for slot, node in enumerate(table)]
 
 
-def summed(requests: Mapping[bytes, float], place_of: Callable[[bytes], Place]) -> dict[Place, float]:
+def summed(requests: Mapping[bytes, float], owner_of: Callable[[bytes], Owner]) -> dict[Owner, float]:
     """Return the load of each node, or of each slot."""
-    loads: dict[Place, float] = defaultdict(float)
+    loads: dict[Owner, float] = defaultdict(float)
     for key, load in requests.items():
-        loads[place_of(key)] += load
+        loads[owner_of(key)] += load
     return loads
 
 
