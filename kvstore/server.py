@@ -26,7 +26,7 @@ from .api.redis_connection import RedisConnection
 from .cluster.membership import Address
 from .errors import Conflict, UnusableFolder
 from .network.copies import look_for_original
-from .network.peer_link import Answering
+from .network.peer_link import ServerChannel
 from .network.peers import SLOW_AFTER_S
 from .network.route import TICK_S
 from .node import Node
@@ -143,7 +143,7 @@ class Server:
 
     def _accept_peer(self) -> asyncio.Protocol:
         """Return the protocol for a new connection to the peer port.  A node that is still starting hangs up."""
-        return Answering(self.node.peers) if self._answers_peers else HangUp()
+        return ServerChannel(self.node.peers) if self._answers_peers else HangUp()
 
     async def _open_ports(self) -> None:
         """Find the cluster, and only then open the ports for clients."""

@@ -85,7 +85,7 @@ class Channel(Connection):
         super().drain()
 
 
-class Asking(Channel):
+class ClientChannel(Channel):
     """The end that has connected.  Every request gets exactly one call of its callback.
 
     silent_since    when the wait for the next frame began, or None if no request is open
@@ -151,7 +151,7 @@ class Asking(Channel):
         self.expire(inf, "was cut off before it answered")
 
 
-class Answering(Channel):
+class ServerChannel(Channel):
     """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and is still a member."""
 
     _sender: Greeting | None = None

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ..errors import KvError, Unavailable
 from ..wire.peer import ANY_RING, LEARN, NUDGE, REQUESTS
-from .peer_link import Asking, Callback
+from .peer_link import Callback, ClientChannel
 
 if TYPE_CHECKING:
     from .peers import Peers
@@ -51,7 +51,7 @@ class Route:
         self._peers = peers
         self.name = name
         self._lane = lane
-        self.channel: Asking | None = None
+        self.channel: ClientChannel | None = None
         self._connecting_since: float | None = None
         self._unsent: list[Unsent] = []
         self._sent_fingerprint = 0  # of the cluster state that the node has got on this connection
