@@ -46,7 +46,7 @@ from .rules_schema import (
     RULE,
     as_received,
 )
-from .toml_reading import Place, Reading, lines_of, parse_toml, reason_in
+from .toml_reading import KeyPath, Reading, lines_of, parse_toml, reason_in
 
 logger = logging.getLogger("ratelimit")
 
@@ -89,16 +89,16 @@ def read_rules(content: str, file: str = "rules.toml", warn: Callable[[str], obj
 class _Reading(Reading):
     """The state of reading one rules file.  A method with the name of a table reads that table.
 
-    In these methods, `place` is the table's key path, `value` is the table as TOML gave it, and `found` holds only its
+    In these methods, `key_path` is the table's key path, `value` is the table as TOML gave it, and `found` holds only its
     valid keys, with converted values.  So a key that is in `value` but not in `found` has been reported already.
     """
 
     client: dict[str, Any] = field(default_factory=dict)
     defaults: dict[str, Any] = field(default_factory=dict)
-    warnings: list[tuple[Place, str]] = field(default_factory=list)
+    warnings: list[tuple[KeyPath, str]] = field(default_factory=list)
 
-    def no_effect(self, place: Place, reason: str) -> None:
-        self.warnings.append((place, f"has no effect, since {reason}"))
+    def no_effect(self, key_path: KeyPath, reason: str) -> None:
+        self.warnings.append((key_path, f"has no effect, since {reason}"))
 
     def hint(self, key: str, known: Iterable[str]) -> str:
         return _section_hint(key)
@@ -152,22 +152,22 @@ class _Reading(Reading):
             if key in headers and rules.headers.when == "never":
                 self.no_effect(("headers", key), 'send is "never"')
 
-    def paths_and_methods(self, place: Place, found: Mapping[str, Any]) -> Where:
+    def paths_and_methods(self, key_path: KeyPath, found: Mapping[str, Any]) -> Where:
         """Return where a table applies, and report paths and methods that miss the requests that they mean."""
         where = Where(found.get("path", ()), found.get("method", ()))
         for path in where.paths:
             if habit := path_habit(path):
                 is_certain, advice = habit
                 if is_certain:
-                    self.error((*place, "path"), f"{advice}.  To mean such a character itself, escape it, as in %3A")
+                    self.error((*key_path, "path"), f"{advice}.  To mean such a character itself, escape it, as in %3A")
                 else:
-                    self.warnings.append(((*place, "path"), advice))
+                    self.warnings.append(((*key_path, "path"), advice))
         for method in sorted(where.methods - METHODS):
             advice = f"{method} is not a known method; omit the key to match all"
             if method in METHOD_HABITS:
-                self.error((*place, "method"), advice)
+                self.error((*key_path, "method"), advice)
             else:
-                self.warnings.append(((*place, "method"), advice))
+                self.warnings.append(((*key_path, "method"), advice))
         return where
 
     def check_names(self, rules: Sequence[Rule | None]) -> None:
@@ -176,7 +176,7 @@ class _Reading(Reading):
         for index, rule in enumerate(rules):
             if rule is None:
                 continue
-            names: dict[Place, str] = {("rules", index): rule.name}
+            names: dict[KeyPath, str] = {("rules", index): rule.name}
             for route_index, route in enumerate(rule.routes):
                 if route.policies:  # any other route counts under the name of its rule
                     names["rules", index, "routes", route_index] = route.name
@@ -185,9 +185,9 @@ class _Reading(Reading):
                     self.error((*key_path, "name"), f"the name {name!r} is taken; give another one")
                 taken.add(name)
 
-    def allow(self, place: Place, value: Any) -> AllowList:
-        found = self.section(place, value, ALLOW)
-        where = self.paths_and_methods(place, found)
+    def allow(self, key_path: KeyPath, value: Any) -> AllowList:
+        found = self.section(key_path, value, ALLOW)
+        where = self.paths_and_methods(key_path, found)
         return AllowList(
             networks=found.get("ip", ()),
             users=as_received(found.get("user", ())),
@@ -202,15 +202,15 @@ class _Reading(Reading):
         field = Proxies((), self.client.get("forwarded", "x-forwarded-for")).field
         return field if self.client.get("trusted_proxies") and field != "none" else ""
 
-    def rule(self, place: Place, value: Any) -> Rule | None:
+    def rule(self, key_path: KeyPath, value: Any) -> Rule | None:
         """Return one rule with its policies and routes, or None if it is not a table with a valid name."""
-        found = self.section(place, value, RULE)
+        found = self.section(key_path, value, RULE)
         if not isinstance(value, dict):
             return None
         values = self.defaults | found
         for needed in ("name", "limit"):
             if needed not in value:
-                self.error(place, f"has no {needed}")
+                self.error(key_path, f"has no {needed}")
         if "name" not in found:
             return None
 
@@ -226,32 +226,32 @@ class _Reading(Reading):
         address_headers = ADDRESS_HEADERS.intersection(map(header_of, counted.names))
         for claimed in sorted(address_headers - {self.address_header()}):
             reason = f"counts by the field {claimed}, which any client can write unless a proxy replaces it"
-            self.warnings.append(((*place, "who"), f'{reason}: use who = "ip" with trusted_proxies'))
+            self.warnings.append(((*key_path, "who"), f'{reason}: use who = "ip" with trusted_proxies'))
 
         # The rule comes first, because its policies refer to it.
         rule = Rule(
             values["name"],
             counted,
-            self.paths_and_methods(place, found),
+            self.paths_and_methods(key_path, found),
             values.get("cost", 1),
             values.get("shadow", False),
             values.get("on_failure"),
-            self.allow((*place, "allow"), values["allow"]) if "allow" in values else None,
+            self.allow((*key_path, "allow"), values["allow"]) if "allow" in values else None,
         )
         if "limit" in found:
-            rule.policies = self.policies(place, rule.name, rule, values)
-        raw = self.tables((*place, "routes"), values["routes"]) if "routes" in values else []
-        routes = [self.route((*place, "routes", index), one, rule, values) for index, one in enumerate(raw)]
+            rule.policies = self.policies(key_path, rule.name, rule, values)
+        raw = self.tables((*key_path, "routes"), values["routes"]) if "routes" in values else []
+        routes = [self.route((*key_path, "routes", index), one, rule, values) for index, one in enumerate(raw)]
         rule.routes = tuple(route for route in routes if route is not None)
-        self.check_costs(place, rule)
-        self.check_effects(place, rule, found)
+        self.check_costs(key_path, rule)
+        self.check_effects(key_path, rule, found)
         return rule
 
-    def check_effects(self, place: Place, rule: Rule, found: Mapping[str, Any]) -> None:
+    def check_effects(self, key_path: KeyPath, rule: Rule, found: Mapping[str, Any]) -> None:
         """Warn of the keys and routes of a rule that can change no decision."""
         for key, reason in ineffective_keys(rule):
             if key in found:
-                self.no_effect((*place, key), reason)
+                self.no_effect((*key_path, key), reason)
 
         # The first route that matches takes a request.  The index finds the earlier routes that may cover a route.
         earlier = LiteralIndex()
@@ -262,35 +262,35 @@ class _Reading(Reading):
             if not is_covered:
                 earlier.add(index, route.where.literals())
             if not may_overlap(rule.where, route.where):
-                self.no_effect((*place, "routes", index), "it is outside the paths or methods of its rule")
+                self.no_effect((*key_path, "routes", index), "it is outside the paths or methods of its rule")
             elif is_covered:
-                self.no_effect((*place, "routes", index), "an earlier route takes all its requests")
+                self.no_effect((*key_path, "routes", index), "an earlier route takes all its requests")
 
-    def route(self, place: Place, value: Any, rule: Rule, of_rule: Mapping[str, Any]) -> Route | None:
+    def route(self, key_path: KeyPath, value: Any, rule: Rule, of_rule: Mapping[str, Any]) -> Route | None:
         """Return one route of `rule`, or None if it is not a table.  Its limit inherits options from `of_rule`."""
-        found = self.section(place, value, ROUTE)
+        found = self.section(key_path, value, ROUTE)
         if not isinstance(value, dict):
             return None
         if not {"path", "method"} & set(value):
-            self.error(place, "has neither path nor method: it would match everywhere")
+            self.error(key_path, "has neither path nor method: it would match everywhere")
         if not {"limit", "cost", "exempt"} & set(value):
-            self.error(place, "changes nothing: give it a limit, a cost, or exempt = true")
+            self.error(key_path, "changes nothing: give it a limit, a cost, or exempt = true")
         if found.get("exempt") and {"limit", "cost"} & set(found):
-            self.error(place, "an exempt route has neither limit nor cost")
-        where = self.paths_and_methods(place, found)
+            self.error(key_path, "an exempt route has neither limit nor cost")
+        where = self.paths_and_methods(key_path, found)
         methods_and_paths = (*found.get("method", ()), *where.paths)
         route_name = found.get("name") or f"{rule.name}.{_slug(methods_and_paths)}"
         policies: tuple[Policy, ...] = ()
         if "limit" in found:
             # HOW_MUCH names the options of a limit, such as its algorithm.
             inherited = {key: value for key, value in of_rule.items() if key in HOW_MUCH and key != "burst"}
-            policies = self.policies(place, route_name, rule, inherited | found)
+            policies = self.policies(key_path, route_name, rule, inherited | found)
         else:
             for key in sorted(found.keys() & HOW_MUCH):
-                self.no_effect((*place, key), "the route has no limit")
+                self.no_effect((*key_path, key), "the route has no limit")
         return Route(where, route_name, policies, found.get("cost"), found.get("exempt", False))
 
-    def policies(self, place: Place, base: str, rule: Rule, values: Mapping[str, Any]) -> tuple[Policy, ...]:
+    def policies(self, key_path: KeyPath, base: str, rule: Rule, values: Mapping[str, Any]) -> tuple[Policy, ...]:
         """Return a policy for each limit.  Its default name is `base`, followed by a number if there are several."""
         # `limit` may be a text, several texts joined by `;`, a table, or a list of texts and tables.
         raw = values["limit"]
@@ -302,27 +302,27 @@ class _Reading(Reading):
 
         found: list[Policy] = []
         for index, value in enumerate(entries):
-            key_path = (*place, "limit", index) if several else (*place, "limit")
+            limit_path = (*key_path, "limit", index) if several else (*key_path, "limit")
             table = value if isinstance(value, dict) else {"limit": value}
-            own = self.section(key_path, table, LIMIT)
+            own = self.section(limit_path, table, LIMIT)
             if "limit" not in own:
                 if "limit" not in table:  # an invalid limit has been reported already
-                    self.error(key_path, "has no limit")
+                    self.error(limit_path, "has no limit")
                 continue
             default_name = f"{base}.{index + 1}" if several else base
             name = own.pop("name", None) or default_name
             try:
                 policy = self.policy(name, own, options, rule)
             except ValueError as error:
-                self.error(key_path, reason_in(error))
+                self.error(limit_path, reason_in(error))
                 continue
             if any(policy.limit == other.limit for other in found):
-                self.error(key_path, f"{policy.limit} is listed twice")
+                self.error(limit_path, f"{policy.limit} is listed twice")
             elif any(policy.name == other.name for other in found):
-                self.error(key_path, f"the name {policy.name!r} is listed twice")
+                self.error(limit_path, f"the name {policy.name!r} is listed twice")
             found.append(policy)
         if not entries:
-            self.error((*place, "limit"), "is empty")
+            self.error((*key_path, "limit"), "is empty")
         return tuple(found)
 
     def policy(self, name: str, own: Mapping[str, Any], options: Mapping[str, Any], rule: Rule) -> Policy:
@@ -334,18 +334,18 @@ class _Reading(Reading):
             raise LimitError(f"{text!r} has a burst, and `burst` is given as well")
         return Policy(name, Limit.parse(text, **options), rule)
 
-    def check_costs(self, place: Place, rule: Rule) -> None:
+    def check_costs(self, key_path: KeyPath, rule: Rule) -> None:
         """Report each cost that exceeds a policy's capacity, since such a request could never pass."""
-        self.check_cost(place, rule.cost, rule.policies)
+        self.check_cost(key_path, rule.cost, rule.policies)
         for index, route in enumerate(rule.routes):
             cost = rule.cost if route.cost is None else route.cost
-            self.check_cost((*place, "routes", index), cost, route.policies or rule.policies)
+            self.check_cost((*key_path, "routes", index), cost, route.policies or rule.policies)
 
-    def check_cost(self, place: Place, cost: int, policies: Sequence[Policy]) -> None:
+    def check_cost(self, key_path: KeyPath, cost: int, policies: Sequence[Policy]) -> None:
         for policy in policies:
             if policy.limit.rate and cost > policy.limit.capacity:
                 reason = f"{cost} can never pass: {policy.name} admits {policy.limit.capacity} at most"
-                self.error((*place, "cost"), reason)
+                self.error((*key_path, "cost"), reason)
 
 
 def _slug(words: Iterable[str]) -> str:
