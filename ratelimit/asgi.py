@@ -33,7 +33,7 @@ from .limiter import AsyncStore, Store, awaits, check_functions
 from .matching.callers import Request
 from .matching.client_address import UNIX_SOCKET
 from .matching.paths import if_ambiguous
-from .matching.rules import Asked, Policy, RuleSet
+from .matching.rules import Policy, Query, RuleSet
 from .matching.verdicts import Verdict
 from .responses.headers import Field, added
 from .responses.problem import Denial, answer, denial, never
@@ -149,13 +149,13 @@ class RateLimitMiddleware:
             return
         began_ms = 0 if self._charge is None else self._now_ms()
         try:
-            asked = rules.asks(request, cost)
+            query = rules.asks(request, cost)
             if LEDGER_KEY in scope:  # an outer limiter has seen this request, and nothing is counted twice
-                asked = unpaid_rules(scope, self, self.store, asked)
+                query = unpaid_rules(scope, self, self.store, query)
             if self._awaits:
-                verdict = await rules.decide_async(asked, cast(AsyncStore, self.store))
+                verdict = await rules.decide_async(query, cast(AsyncStore, self.store))
             else:
-                verdict = rules.decide(asked, cast(Store, self.store))
+                verdict = rules.decide(query, cast(Store, self.store))
         except CostTooHigh as error:
             await deny(answer(never(str(error))), scope, receive, send)
             return
@@ -176,9 +176,9 @@ class RateLimitMiddleware:
         if verdict.delay_ms:
             await asyncio.sleep(verdict.delay_ms / 1000)
         fields = rules.fields(verdict, self._now_ms)
-        record(scope, self, self.store, asked.asks, verdict.decision, fields)
+        record(scope, self, self.store, query.asks, verdict.decision, fields)
         send_response = with_fields(send, fields) if fields else send
-        hits = None if self._charge is None else _counted_hits(asked, verdict)
+        hits = None if self._charge is None else _counted_hits(query, verdict)
         if hits:
             await self._run_and_charge(scope, receive, send_response, hits, cost, began_ms)
         else:
@@ -229,9 +229,9 @@ class RateLimitMiddleware:
             await self.store.connect()
 
 
-def _counted_hits(asked: Asked, verdict: Verdict) -> list[Hit]:
+def _counted_hits(query: Query, verdict: Verdict) -> list[Hit]:
     """Return the hits that a store has counted for an admitted request, including those of shadow rules."""
-    asks = [*asked.asks, *(ask for _, shadow_asks in asked.shadows for ask in shadow_asks)]
+    asks = [*query.asks, *(ask for _, shadow_asks in query.shadows for ask in shadow_asks)]
     parts = [*verdict.parts, *verdict.shadows]
 
     # A rule has counted nothing if one of its policies denied, or failed open (Blind).

@@ -11,7 +11,7 @@ from collections.abc import MutableMapping, Sequence
 from typing import Any
 
 from .decision import Ask, Decision
-from .matching.rules import Asked
+from .matching.rules import Query
 from .responses.headers import Field
 from .stores.failing import Blind, Guard
 
@@ -79,16 +79,16 @@ def unpaid(scope: Scope, limiter: object, store: object, ask: Ask) -> Ask | None
     return ask._replace(cost=ask.cost - paid)
 
 
-def unpaid_rules(scope: Scope, limiter: object, store: object, asked: Asked) -> Asked:
+def unpaid_rules(scope: Scope, limiter: object, store: object, query: Query) -> Query:
     """Return the unpaid part of each of a middleware's asks, with its policy."""
     policies = []
     asks = []
-    for policy, ask in zip(asked.policies, asked.asks, strict=True):
+    for policy, ask in zip(query.policies, query.asks, strict=True):
         rest = unpaid(scope, limiter, store, ask)
         if rest is not None:
             policies.append(policy)
             asks.append(rest)
-    return asked._replace(policies=policies, asks=asks)
+    return query._replace(policies=policies, asks=asks)
 
 
 def location_of(store: object) -> object:

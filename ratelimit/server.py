@@ -25,7 +25,7 @@ from serving.taken_ports import check_port
 from .clock import steady_ms
 from .config.reload import RulesFile
 from .config.watched_file import SETTLE_MS
-from .matching.rules import Asked, Policy, RuleSet
+from .matching.rules import Policy, Query, RuleSet
 from .matching.verdicts import Verdict
 from .service.busiest import Busiest
 from .service.http_api import HttpApi
@@ -168,12 +168,12 @@ class Server:
 
     # Deciding
 
-    async def decide(self, rules: RuleSet, asked: Asked) -> Verdict:
+    async def decide(self, rules: RuleSet, query: Query) -> Verdict:
         """Ask the store, count the result for the metrics, and return the verdict.  HTTP and gRPC both come here."""
-        verdict = await rules.decide_async(asked, self._async_store)
+        verdict = await rules.decide_async(query, self._async_store)
         self.verdicts[verdict.allowed] += 1
         now_ms = self.now_ms()
-        for ask in asked.asks:
+        for ask in query.asks:
             self.busiest.count(ask.key, verdict.allowed, now_ms)
         for policy, decision in verdict.parts:
             if verdict.allowed:

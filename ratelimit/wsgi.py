@@ -88,10 +88,10 @@ class RateLimitMiddleware:
         if cost == 0:
             return self.app(environ, start_response)
         try:
-            asked = rules.asks(request, cost)
+            query = rules.asks(request, cost)
             if LEDGER_KEY in environ:
-                asked = unpaid_rules(environ, self, self.store, asked)
-            verdict = rules.decide(asked, self.store)
+                query = unpaid_rules(environ, self, self.store, query)
+            verdict = rules.decide(query, self.store)
         except CostTooHigh as error:
             return deny(answer(never(str(error))), request, start_response)
         if verdict.parts or ENVIRON_KEY not in environ:  # otherwise the verdict of an outer middleware says more
@@ -109,7 +109,7 @@ class RateLimitMiddleware:
         if verdict.delay_ms:
             self._sleep(verdict.delay_ms / 1000)
         fields = rules.fields(verdict, self._now_ms)
-        record(environ, self, self.store, asked.asks, verdict.decision, fields)
+        record(environ, self, self.store, query.asks, verdict.decision, fields)
         return self.app(environ, with_fields(start_response, fields))
 
 

@@ -22,7 +22,7 @@ def lab_name(limiter: int) -> str:
 def check_closed(admitted: list[Hit], killed_at: float) -> Iterator[str]:
     """Check the requests that were sent after the kill of Redis.  Call this before Redis is started again."""
     for hit in admitted:
-        if hit.asked > killed_at:
+        if hit.sent > killed_at:
             text = f"the rule fails closed, and yet {hit} at {hit.answered:.3f} s"
             found = Moment(hit.answered, f"{lab_name(hit.node)} admits a request, although its rule fails closed")
             yield with_story(text, Severity.WRONG, "A request was admitted without being counted.", found)

@@ -166,7 +166,7 @@ class Run:
     # The checks
 
     def _hits_since(self, moment: float) -> list[Hit]:
-        return [hit for hit in self.hits if hit.asked > moment]
+        return [hit for hit in self.hits if hit.sent > moment]
 
     async def _check_without_faults(self) -> None:
         """Let the caller exceed each limit before the first fault, so that no fault is blamed for a wrong algorithm."""
@@ -229,7 +229,7 @@ class Run:
             await asyncio.sleep(self.random.uniform(0, 2 * self.plan.think_s))
 
     async def _ask(self, limiter: int, algorithm: str) -> None:
-        asked = self.now()
+        sent = self.now()
         try:
             async with asyncio.timeout(self.plan.request_timeout_s):
                 status = await post_check(self.limiters[limiter], algorithm)
@@ -249,11 +249,11 @@ class Run:
                 algorithm,
                 limiter,
                 life=0,
-                asked=asked,
+                sent=sent,
                 answered=answered,
                 allowed=status == ADMITTED,
                 by=by,
-                took_s=answered - asked,
+                took_s=answered - sent,
             )
         )
 

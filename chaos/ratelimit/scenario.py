@@ -114,7 +114,7 @@ class Hit(NamedTuple):
     key: str
     node: int
     life: int
-    asked: float
+    sent: float
     answered: float
     allowed: bool
     by: str
@@ -143,13 +143,13 @@ class Excess(NamedTuple):
 def excesses(limit: Limit, admitted: list[Hit], clock_rate: float) -> Iterator[Excess]:
     """Yield each interval from a request to a response in which more hits were admitted than the limit allows."""
     answered: list[float] = []
-    for hit in sorted(admitted, key=lambda hit: hit.asked, reverse=True):
+    for hit in sorted(admitted, key=lambda hit: hit.sent, reverse=True):
         insort(answered, hit.answered)
         for count, until in enumerate(answered, 1):
-            seconds = (until - hit.asked + CLOCK_S) * clock_rate
+            seconds = (until - hit.sent + CLOCK_S) * clock_rate
             bound = limit.bound(seconds)
             if count > bound:
-                yield Excess(limit, hit.asked, until, seconds, count, bound)
+                yield Excess(limit, hit.sent, until, seconds, count, bound)
 
 
 class Harness(Protocol):
@@ -391,13 +391,13 @@ class Run:
     async def _pipeline(self, streams: Streams, node: int, keys: list[str], count: int) -> list[Hit]:
         """Make `count` hits for each key without waiting in between, and return all of them."""
         reader, writer = streams
-        asked = self._now()
+        sent = self._now()
         writer.write("".join(f"hit {key} {count}\n" for key in keys).encode())
         hits = []
         for key in keys:
             for _ in range(count):
                 allowed, by, life, took_s = (await reader.readuntil(b"\n")).decode().split()
-                hit = Hit(key, node, int(life), asked, self._now(), allowed == "1", by, float(took_s))
+                hit = Hit(key, node, int(life), sent, self._now(), allowed == "1", by, float(took_s))
                 hits.append(hit)
                 self.hits.append(hit)
                 self.report.hits[f"{by} {'allowed' if hit.allowed else 'denied'}"] += 1
@@ -471,7 +471,7 @@ class Run:
             nodes = plan.limiters if counts_a_share else 1
             checks = [(limit, admitted) for limit in plan.limits]
             for since, until in self.added:
-                checks.append((ADDED, [hit for hit in admitted if since <= hit.asked and hit.answered <= until]))
+                checks.append((ADDED, [hit for hit in admitted if since <= hit.sent and hit.answered <= until]))
             for limit, hits in checks:
                 if text := self._too_many(limit.share(nodes), hits):
                     title = f"The caller {who[0]} got more than its limit: {text}."
@@ -479,7 +479,7 @@ class Run:
 
     def _during_fault(self, hit: Hit) -> bool:
         return any(
-            hit.node == node and since <= hit.answered and hit.asked <= until for node, since, until in self.disturbed
+            hit.node == node and since <= hit.answered and hit.sent <= until for node, since, until in self.disturbed
         )
 
     def _too_many(self, limit: Limit, admitted: list[Hit]) -> str:
@@ -496,7 +496,7 @@ class Run:
         """Return how many admissions the store may have lost in the power failures of this interval."""
         forgets_s = FORGETS_S[self.plan.appendfsync]
         return sum(
-            hit.asked <= failed and hit.answered >= failed - forgets_s
+            hit.sent <= failed and hit.answered >= failed - forgets_s
             for failed in self.power_failures
             if forgets_s and since <= failed <= until
             for hit in admitted

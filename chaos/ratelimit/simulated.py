@@ -32,7 +32,7 @@ from ratelimit import Ask, Decision
 from ratelimit.config.reload import RulesFile
 from ratelimit.config.watched_file import SETTLE_MS
 from ratelimit.matching.callers import Request
-from ratelimit.matching.rules import Asked, RuleSet
+from ratelimit.matching.rules import Query, RuleSet
 from ratelimit.service.options import OPTIONS
 from ratelimit.stores.circuit_breaker import CircuitBreaker
 from ratelimit.stores.failing import ON_FAILURE, Blind, GuardedStore
@@ -140,21 +140,21 @@ async def limiter(host: Host, plan: scenario.Plan, rules: Rules) -> None:
     file.keep_small(memory := MemoryStore(MAX_KEYS, now_ms=steady_clock()))
     now = asyncio.get_running_loop().time
 
-    async def hit(asked: Asked) -> list[Decision]:
-        return memory.hit(asked.asks) if guard is None else await guard.hit(asked.asks, None, asked.on_failure)
+    async def hit(query: Query) -> list[Decision]:
+        return memory.hit(query.asks) if guard is None else await guard.hit(query.asks, None, query.on_failure)
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError):
             while True:
                 _, key, count = (await reader.readuntil(b"\n")).decode().split()
-                asked = now()
-                asked_by = asks_of(file.current(), key)
-                times = int(count) if asked_by.asks else 0
-                hits = [hit(asked_by) for _ in range(times)]
+                began = now()
+                query = asks_of(file.current(), key)
+                times = int(count) if query.asks else 0
+                hits = [hit(query) for _ in range(times)]
                 for decisions in await asyncio.gather(*hits) or [[]] * int(count):
                     by = decided_by(decisions)
                     allowed = all(decision.allowed for decision in decisions)
-                    writer.write(f"{allowed:d} {by} {host.lives} {now() - asked:.6f}\n".encode())
+                    writer.write(f"{allowed:d} {by} {host.lives} {now() - began:.6f}\n".encode())
         writer.close()
 
     stopping = asyncio.create_task(until_sigterm())
@@ -192,7 +192,7 @@ class SimulatedRun(scenario.Run):
             await restart_in_order(world, names)
 
 
-def asks_of(rules: RuleSet, key: str) -> Asked:
+def asks_of(rules: RuleSet, key: str) -> Query:
     """Return what the rules ask about a caller.  `key-7` has the address 10.0.0.7."""
     address = "" if key == scenario.NO_ADDRESS else f"10.0.0.{key.removeprefix('key-')}"
     return rules.asks(Request("GET", "/", address))

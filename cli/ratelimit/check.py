@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from cli.ratelimit.service import asked, url_option
+from cli.ratelimit.service import call_service, url_option
 from cli.reporting import say_missing
 from tooling.terminal import table
 
@@ -50,7 +50,7 @@ def check(
 
     # The service decides, or this process does.  A file without a question is only listed.
     if rules is None:
-        answers = (asked(url, "/check", question) for _ in range(times))
+        answers = (call_service(url, "/check", question) for _ in range(times))
     elif question:
         answers = decided_here(rules, question, times)
     else:
@@ -104,18 +104,18 @@ def decided_here(file: Path, question: dict[str, Any], times: int) -> Any:
     """Yield the statuses and answers that a newly started service would give."""
     from ratelimit.decision import CostTooHigh
     from ratelimit.service.answers import described
-    from ratelimit.service.questions import BadQuestion, asked_by
+    from ratelimit.service.questions import BadQuestion, query_of
     from ratelimit.stores.memory import MemoryStore
 
     rules = read(file)
     store = MemoryStore()
     for _ in range(times):
         try:
-            asked = asked_by(rules, question)
-            verdict = rules.decide(asked, store)
+            query = query_of(rules, question)
+            verdict = rules.decide(query, store)
         except (BadQuestion, CostTooHigh) as error:
             raise click.ClickException(str(error)) from None
-        yield (200 if verdict.allowed else 429), described(verdict, asked.silent)
+        yield (200 if verdict.allowed else 429), described(verdict, query.silent)
 
 
 def line(status: int, answer: dict[str, Any]) -> str:

@@ -24,7 +24,7 @@ def url_option(f: Command) -> Command:
     return address_option("ratelimit", "--url", scheme="http://", unless="rules", **attributes)(f)
 
 
-def asked(url: str, path: str, body: Any = None, is_live: bool = False) -> tuple[int, dict[str, Any]]:
+def call_service(url: str, path: str, body: Any = None, is_live: bool = False) -> tuple[int, dict[str, Any]]:
     """Send a GET, or a POST if there is a body, and return status and JSON.  Raises click.ClickException.
 
     A POST is a change, since the limiter counts it.  A view that `is_live` waits only briefly, and says nothing of that.

@@ -8,7 +8,7 @@ import click
 
 from cli.addresses import json_option
 from cli.asking import follow
-from cli.ratelimit.service import asked, url_option
+from cli.ratelimit.service import call_service, url_option
 from tooling.plurals import count_of
 from tooling.terminal import table
 
@@ -28,18 +28,18 @@ def watch(url: str, top: int, every: float, once: bool, as_json: bool) -> None:
     """Show the keys with the most requests, until Ctrl-C."""
 
     def text(is_live: bool = True) -> str:
-        _, answer = asked(url, f"/busiest?top={top}", is_live=is_live)
+        _, answer = call_service(url, f"/busiest?top={top}", is_live=is_live)
         busiest = answer["busiest"]
         if as_json:
             return json.dumps(busiest)
-        _, rules = asked(url, "/rules", is_live=is_live)
+        _, rules = call_service(url, "/rules", is_live=is_live)
         return "\n".join(picture(busiest, rules))
 
     if once:
         click.echo(text(is_live=False))
         return
     with suppress(KeyboardInterrupt):
-        asked(url, "/rules")  # a wrong address ends the command, but a later failure does not
+        call_service(url, "/rules")  # a wrong address ends the command, but a later failure does not
         click.echo(CLEAR, nl=False)  # click leaves it out in a pipe
         follow(text, every, as_json)
 

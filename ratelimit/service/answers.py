@@ -14,7 +14,7 @@ from ..stores.failing import ON_FAILURE, Blind, Local
 def described(verdict: Verdict, silent: Sequence[str] = ()) -> dict[str, Any]:
     """Return a verdict for JSON: the strictest policy's numbers at the top level, and each policy's under "limits".
 
-    silent    rules that could not count the request, because it lacks what they count by (`Asked.silent`)
+    silent    rules that could not count the request, because it lacks what they count by (`Query.silent`)
     """
     values: dict[str, Any] = {"allowed": verdict.allowed}
     if verdict.policy is not None and verdict.decision is not None:

@@ -45,13 +45,13 @@ from ..limiter import AsyncStore
 from ..matching.callers import Request
 from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import NOTHING, Asked, Policy, RuleSet, within_capacity
+from ..matching.rules import NOTHING, Policy, Query, RuleSet, within_capacity
 from ..matching.verdicts import Verdict
 from ..responses import problem
 from ..responses.headers import Field
 from .grpc_calls import ReleasingServer, only_message
 from .protobuf import Bytes, DecodeError, Integer, Message, Text
-from .questions import BadQuestion, asked_by_request
+from .questions import BadQuestion, query_of_request
 
 METHOD = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit"
 OK = 1
@@ -89,7 +89,7 @@ RESPONSE = Message(
     }
 )
 
-Decide = Callable[[RuleSet, Asked], Awaitable[Verdict]]
+Decide = Callable[[RuleSet, Query], Awaitable[Verdict]]
 Decided = dict[tuple[Limit, str], Decision]
 """The decision about each limit and key."""
 
@@ -152,24 +152,24 @@ class RateLimitService:
         cost = max(1, question["hits_addend"])
 
         # Separate the descriptors that count from those that only peek.  Give negative hits back at once.
-        by_descriptor: list[Asked] = []
-        counted: list[Asked] = []
-        peeking: list[Asked] = []
-        with_own_cost: list[Asked] = []
+        by_descriptor: list[Query] = []
+        counted: list[Query] = []
+        peeking: list[Query] = []
+        with_own_cost: list[Query] = []
         for descriptor in question["descriptors"]:
             own_hits = descriptor["hits_addend"]
             hits = cost if own_hits is None else own_hits["value"]
-            asked = asked_by_descriptor(rules, descriptor["entries"], hits or 1)  # a peek asks about one hit
+            query = query_of_descriptor(rules, descriptor["entries"], hits or 1)  # a peek asks about one hit
             if descriptor["is_negative_hits"]:
-                await self._store.give_back(within_capacity(asked.asks) if hits else [])
-                asked = NOTHING
-            by_descriptor.append(asked)
+                await self._store.give_back(within_capacity(query.asks) if hits else [])
+                query = NOTHING
+            by_descriptor.append(query)
             if hits:
-                counted.append(asked)
+                counted.append(query)
             else:
-                peeking.append(asked)
+                peeking.append(query)
             if own_hits is not None and hits:
-                with_own_cost.append(asked)
+                with_own_cost.append(query)
 
         # Decide all together.  A denial has consumed nothing, but a reported cost must count all the same.
         try:
@@ -187,8 +187,8 @@ class RateLimitService:
 
         # Report a status for each descriptor.
         statuses = []
-        for asked in by_descriptor:
-            pairs = zip(asked.policies, asked.asks, strict=True)
+        for query in by_descriptor:
+            pairs = zip(query.policies, query.asks, strict=True)
             statuses.append(status_of([(policy, decided[ask.limit, ask.key]) for policy, ask in pairs]))
 
         if not verdict.allowed:
@@ -196,7 +196,7 @@ class RateLimitService:
         headers = _headers_of(rules.fields(verdict, self._now_ms))
         return {"overall_code": OK, "statuses": statuses, "response_headers_to_add": headers}
 
-    async def _overdraw(self, denied: Asked) -> bool:
+    async def _overdraw(self, denied: Query) -> bool:
         """Count those of the `denied` costs whose key a peek has marked.  Return whether there were any."""
         if not denied.asks:
             return False
@@ -211,16 +211,16 @@ class RateLimitService:
             await self._store.overdraw(reports)
         return bool(reports)
 
-    async def _with_longer_waits(self, asked: Asked, before: Decided) -> tuple[Verdict, Decided]:
+    async def _with_longer_waits(self, query: Query, before: Decided) -> tuple[Verdict, Decided]:
         """Return the verdict and the decisions of a denial, with the waits that hold now that its costs are counted."""
         decided = dict(before)
-        for ask, decision in zip(asked.asks, await self._store.peek(asked.asks), strict=True):
+        for ask, decision in zip(query.asks, await self._store.peek(query.asks), strict=True):
             if not decision.allowed:
                 decided[ask.limit, ask.key] = decision
-        decisions = [decided[ask.limit, ask.key] for ask in asked.asks]
-        return RuleSet.verdict(asked.policies, decisions), decided
+        decisions = [decided[ask.limit, ask.key] for ask in query.asks]
+        return RuleSet.verdict(query.policies, decisions), decided
 
-    async def _decided(self, rules: RuleSet, counted: Asked, peeking: Asked) -> tuple[Verdict, Decided]:
+    async def _decided(self, rules: RuleSet, counted: Query, peeking: Query) -> tuple[Verdict, Decided]:
         """Return one verdict, and the decision of each ask.  If a peek is denied, the other asks consume nothing."""
         peeked = await self._store.peek(peeking.asks) if peeking.asks else []
         verdict = RuleSet.verdict(peeking.policies, peeked)
@@ -239,9 +239,9 @@ def _mark_of(key: str) -> Ask:
     return Ask(MARK, f"{key} peeked")
 
 
-def _marks_of(asked: Asked) -> list[Ask]:
+def _marks_of(query: Query) -> list[Ask]:
     """Return one mark for each key.  The limits of a rule share their key."""
-    return list(dict.fromkeys(_mark_of(ask.key) for ask in asked.asks))
+    return list(dict.fromkeys(_mark_of(ask.key) for ask in query.asks))
 
 
 def _headers_of(fields: Sequence[Field]) -> list[dict[str, str]]:
@@ -259,16 +259,16 @@ def _over_limit(statuses: list[dict[str, Any]], denial: problem.Denial) -> dict[
     }
 
 
-def _never_admitted(by_descriptor: Sequence[Asked], reason: str) -> dict[str, Any]:
+def _never_admitted(by_descriptor: Sequence[Query], reason: str) -> dict[str, Any]:
     """Return the RESPONSE for a cost that exceeds a whole limit.  It names no time to wait, because none would help."""
     statuses = []
-    for asked in by_descriptor:
-        can_fit = all(ask.cost <= ask.limit.capacity for ask in asked.asks)
+    for query in by_descriptor:
+        can_fit = all(ask.cost <= ask.limit.capacity for ask in query.asks)
         statuses.append({"code": OK if can_fit else OVER_LIMIT})
     return _over_limit(statuses, problem.answer(problem.document(429, "Too Many Requests", reason)))
 
 
-def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Asked:
+def query_of_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], cost: int) -> Query:
     """Return what to ask the store about one descriptor.  Raises BadQuestion for an unknown rule."""
     values = {entry["key"]: entry["value"] for entry in entries}
     client = values.pop("remote_address", "") or values.pop("masked_remote_address", "").partition("/")[0]
@@ -280,25 +280,25 @@ def asked_by_descriptor(rules: RuleSet, entries: Sequence[Mapping[str, str]], co
     rule = values.pop("rule", "")
     headers = {name.lower(): value for name, value in values.items()}
     request = Request(method.upper(), path_of(path), client, headers, user, target=if_ambiguous(path))
-    return asked_by_request(rules, request, rule, cost)
+    return query_of_request(rules, request, rule, cost)
 
 
-def together(askeds: Sequence[Asked]) -> Asked:
+def together(queries: Sequence[Query]) -> Query:
     """Merge the asks of several descriptors.  If two have the same limit and key, the higher cost counts."""
     asks: dict[tuple[Limit, str], Ask] = {}
     policies: dict[tuple[Limit, str], Policy] = {}
     shadows: dict[str, tuple[Sequence[Policy], list[Ask]]] = {}
-    for asked in askeds:
-        for policy, ask in zip(asked.policies, asked.asks, strict=True):
+    for query in queries:
+        for policy, ask in zip(query.policies, query.asks, strict=True):
             counter = (ask.limit, ask.key)
             known = asks.get(counter)
             if known is None or known.cost < ask.cost:
                 asks[counter] = ask
                 policies[counter] = policy
-        for shadow_policies, shadow_asks in asked.shadows:
+        for shadow_policies, shadow_asks in query.shadows:
             key = shadow_asks[0].key  # all asks of one rule have the same key
             shadows.setdefault(key, (shadow_policies, shadow_asks))
-    return Asked(list(policies.values()), list(asks.values()), list(shadows.values()))
+    return Query(list(policies.values()), list(asks.values()), list(shadows.values()))
 
 
 def status_of(parts: Sequence[tuple[Policy, Decision]]) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from ..decision import Ask
 from ..matching.callers import Request, hashed, short
 from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import Asked, Rule, RuleSet, key_of, within_capacity
+from ..matching.rules import Query, Rule, RuleSet, key_of, within_capacity
 
 COST_MOST = 1_000_000
 KEY_MOST = 1000
@@ -93,7 +93,7 @@ def batch_of(value: Any) -> list[Any]:
     return value
 
 
-def asked_by(rules: RuleSet, value: Any) -> Asked:
+def query_of(rules: RuleSet, value: Any) -> Query:
     """Return what to ask the store for one check.  Raises BadQuestion."""
     if not isinstance(value, dict):
         raise BadQuestion("expected an object that describes a request, or names a rule and a key")
@@ -102,7 +102,7 @@ def asked_by(rules: RuleSet, value: Any) -> Asked:
         for needed in ("rule", "key"):
             if needed not in values:
                 raise BadQuestion(f"{needed}: is missing")
-        return asked_by_rule(rules, values["rule"], values["key"], values.get("cost", 1))
+        return query_of_rule(rules, values["rule"], values["key"], values.get("cost", 1))
     values = _read(value, REQUEST)
     request = request_of(
         rules,
@@ -124,7 +124,7 @@ def _read(value: Mapping[str, Any], known: Mapping[str, Callable[[str, Any], Any
     return {name: known[name](name, one) for name, one in value.items()}
 
 
-def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
+def query_of_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Query:
     """Return the asks that count `key` under the rule or route called `name`.  Raises BadQuestion."""
     for rule in rules.rules:
         candidates = [(rule.name, rule.policies, rule.cost)]
@@ -137,26 +137,26 @@ def asked_by_rule(rules: RuleSet, name: str, key: str, cost: int = 1) -> Asked:
                 stored = key_of(who_of(rule, key), name)
                 asks = [Ask(policy.limit, stored, own_cost * cost) for policy in policies]
                 if rule.shadow:
-                    return Asked([], [], [(policies, within_capacity(asks))])
-                return Asked(list(policies), asks, [])
+                    return Query([], [], [(policies, within_capacity(asks))])
+                return Query(list(policies), asks, [])
 
     names = [rule.name for rule in rules.rules]
     names += [route.name for rule in rules.rules for route in rule.routes]
     raise BadQuestion(f"there is no rule {name!r}{meant(name, names)}", 404)
 
 
-def asked_by_request(rules: RuleSet, request: Request, rule: str = "", cost: int = 1) -> Asked:
+def query_of_request(rules: RuleSet, request: Request, rule: str = "", cost: int = 1) -> Query:
     """Return the asks of all rules that match `request`, or only of `rule`.  Raises BadQuestion for an unknown rule."""
     _address("address", request.client)
-    asked = rules.asks(request, cost)
+    query = rules.asks(request, cost)
     if not rule:
-        return asked
+        return query
     if all(rule != one.name for one in rules.rules):
         raise BadQuestion(f"there is no rule {rule!r}", 404)
-    pairs = zip(asked.policies, asked.asks, strict=True)
+    pairs = zip(query.policies, query.asks, strict=True)
     kept = [(policy, ask) for policy, ask in pairs if policy.rule.name == rule]
-    shadows = [(policies, asks) for policies, asks in asked.shadows if policies[0].rule.name == rule]
-    return Asked([policy for policy, _ in kept], [ask for _, ask in kept], shadows)
+    shadows = [(policies, asks) for policies, asks in query.shadows if policies[0].rule.name == rule]
+    return Query([policy for policy, _ in kept], [ask for _, ask in kept], shadows)
 
 
 def who_of(rule: Rule, key: str) -> str:

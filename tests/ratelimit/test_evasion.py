@@ -7,8 +7,8 @@ import pytest
 from ratelimit import asgi, wsgi
 from ratelimit.config.rules_file import read_rules
 from ratelimit.matching.client_address import Proxies
-from ratelimit.service.envoy import asked_by_descriptor
-from ratelimit.service.questions import BadQuestion, asked_by, forwarded_request
+from ratelimit.service.envoy import query_of_descriptor
+from ratelimit.service.questions import BadQuestion, forwarded_request, query_of
 
 CLIENT = "203.0.113.9"
 RULES = read_rules("""
@@ -41,7 +41,7 @@ def by_wsgi(target):
 
 
 def by_question(target):
-    return asked_by(RULES, {"path": target})
+    return query_of(RULES, {"path": target})
 
 
 def by_proxy(target):
@@ -49,11 +49,11 @@ def by_proxy(target):
 
 
 def by_envoy(target):
-    return asked_by_descriptor(RULES, [{"key": "path", "value": target}], 1)
+    return query_of_descriptor(RULES, [{"key": "path", "value": target}], 1)
 
 
-def costs(asked):
-    return sorted((policy.name, ask.cost) for policy, ask in zip(asked.policies, asked.asks, strict=True))
+def costs(query):
+    return sorted((policy.name, ask.cost) for policy, ask in zip(query.policies, query.asks, strict=True))
 
 
 @pytest.mark.parametrize("entrance", [by_asgi, by_wsgi, by_question, by_proxy, by_envoy])
@@ -99,8 +99,8 @@ BY_FIELD = '[[rules]]\nname = "a"\nwho = "header:X-Forwarded-For"\nlimit = "1/s"
 @pytest.mark.parametrize(("peer", "chain"), [(CLIENT, "1.1.1.1"), ("10.0.0.2", f"1.1.1.1, {CLIENT}")])
 def test_a_rule_that_counts_by_the_field_of_the_proxies_gets_the_believed_address(peer, chain, caplog):
     rules = read_rules('[client]\ntrusted_proxies = "10.0.0.0/8"\n' + BY_FIELD)
-    asked = asked_by(rules, {"ip": peer, "headers": {"x-forwarded-for": chain}})
-    assert (asked.asks[0].key, caplog.text) == (f"{{header:x-forwarded-for={CLIENT}}}:a", "")
+    query = query_of(rules, {"ip": peer, "headers": {"x-forwarded-for": chain}})
+    assert (query.asks[0].key, caplog.text) == (f"{{header:x-forwarded-for={CLIENT}}}:a", "")
 
 
 def test_without_trusted_proxies_such_a_rule_is_warned_of(caplog):

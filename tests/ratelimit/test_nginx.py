@@ -59,8 +59,8 @@ async def test_the_snippet_of_the_tour_turns_a_denial_into_429(tmp_path):
     [snippet] = re.findall(r"```nginx\n(.*?)```", REFERENCE.read_text(), re.DOTALL)
     port = free_port()
     async with live_service(RULES) as live:
-        for asked in (":8429", ":8000"):  # the application is the service as well
-            snippet = snippet.replace(asked, f":{live.server.addresses()[0][1]}")
+        for query in (":8429", ":8000"):  # the application is the service as well
+            snippet = snippet.replace(query, f":{live.server.addresses()[0][1]}")
         (tmp_path / "nginx.conf").write_text(AROUND.format(at=tmp_path, port=port, snippet=snippet))
         arguments = [program("nginx"), "-p", str(tmp_path), "-c", str(tmp_path / "nginx.conf")]
         nginx = Child("nginx", arguments, tmp_path / "nginx.out")

@@ -51,8 +51,8 @@ def test_the_algorithms_keep_the_bounds(name, burst):
     assert min(slack) == 0 or name == "sliding_window_counter"  # its worst case needs a trickle of hits
 
 
-def hit(asked, answered, **changed):
-    return Hit("k", 0, 1, asked, answered, True, "store", 0.0)._replace(**changed)
+def hit(sent, answered, **changed):
+    return Hit("k", 0, 1, sent, answered, True, "store", 0.0)._replace(**changed)
 
 
 async def verdict(hits, **plan):

@@ -4,7 +4,7 @@ import pytest
 
 from ratelimit.config.rules_file import read_rules
 from ratelimit.matching.callers import Request
-from ratelimit.service.questions import asked_by_rule
+from ratelimit.service.questions import query_of_rule
 
 SECRET = "Bearer sk_live_51&x"
 
@@ -37,6 +37,6 @@ def test_an_operator_finds_a_caller_by_its_credential_or_by_the_hash():
     key = key_of(rules, "X-User", "ann")
     hashed = key.removeprefix("{").removesuffix("}:a")
     for written in ("ann", "header:x-user=ann", hashed):
-        assert [ask.key for ask in asked_by_rule(rules, "a", written).asks] == [key]
+        assert [ask.key for ask in query_of_rule(rules, "a", written).asks] == [key]
     for written in ("header:x-user=ann", hashed):
         assert [ask.key for _, ask in rules.asks_about(written)] == [key]

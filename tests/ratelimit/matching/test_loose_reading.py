@@ -87,5 +87,5 @@ def test_the_allow_list_exempts_a_path_only_if_its_loose_reading_is_listed_too(p
 )
 def test_a_delimiter_is_data_if_it_is_escaped_or_in_the_pattern(table, pattern, target, stays):
     rules = read_rules(f'[[rules]]\nname = "all"\nlimit = "1/s"\n{table}\npath = "{pattern}"')
-    asked = rules.asks(Request("GET", path_of(target), "1.1.1.1", target=if_ambiguous(target)))
-    assert ("all" not in [policy.name for policy in asked.policies]) == stays
+    query = rules.asks(Request("GET", path_of(target), "1.1.1.1", target=if_ambiguous(target)))
+    assert ("all" not in [policy.name for policy in query.policies]) == stays

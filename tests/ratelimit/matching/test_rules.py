@@ -131,8 +131,8 @@ cost = 5
 [[rules.routes]]
 path = "/health"
 exempt = true""")
-    asked = {path: rules.asks(request(path)).asks for path in ("/", "/search", "/upload", "/health")}
-    assert asked == {
+    query = {path: rules.asks(request(path)).asks for path in ("/", "/search", "/upload", "/health")}
+    assert query == {
         "/": [Ask(Limit(10, 1000), "{ip=203.0.113.9}:r1", 1)],
         "/search": [Ask(Limit(1, 1000), "{ip=203.0.113.9}:r1.search", 1)],
         "/upload": [Ask(Limit(10, 1000), "{ip=203.0.113.9}:r1", 5)],
@@ -159,8 +159,8 @@ def test_the_allowed_are_not_limited():
 
 def test_the_strictest_decides_and_a_denial_consumes_nothing():
     rules = rules_of('who = "ip"\nlimit = ["3/s", "4/h"]', 'limit = "2/day"')
-    asked = store()
-    verdicts = [rules.check(request(), asked) for _ in range(3)]
+    query = store()
+    verdicts = [rules.check(request(), query) for _ in range(3)]
     assert [verdict.allowed for verdict in verdicts] == [True, True, False]
     assert [verdict.policy.name for verdict in verdicts] == ["r2", "r2", "r2"]
     assert verdicts[0].decision == Decision(True, 1, 0, 43_200_000)
@@ -177,8 +177,8 @@ def test_of_two_denials_the_longer_wait_is_told():
 
 def test_a_shadow_rule_counts_what_passed_and_denies_nobody():
     rules = rules_of('who = "ip"\nlimit = "3/h"', 'who = "ip"\nlimit = "1/h"\nshadow = true')
-    asked = store()
-    verdicts = [rules.check(request(), asked) for _ in range(4)]
+    query = store()
+    verdicts = [rules.check(request(), query) for _ in range(4)]
     assert [verdict.allowed for verdict in verdicts] == [True, True, True, False]
     assert [[decision.allowed for _, decision in verdict.shadows] for verdict in verdicts] == [
         [True],
@@ -222,15 +222,15 @@ def test_the_same_over_a_store_that_must_be_awaited():
         async def hit(self, asks):
             return self.store.hit(asks)
 
-    asked, awaited = store(), Awaited()
+    query, awaited = store(), Awaited()
     for _ in range(2):
-        assert asyncio.run(rules.check_async(request(), awaited)) == rules.check(request(), asked)
+        assert asyncio.run(rules.check_async(request(), awaited)) == rules.check(request(), query)
 
 
 def test_a_queue_tells_how_long_to_wait_for_one_s_turn():
     rules = rules_of('limit = "10/s"\nalgorithm = "leaking_bucket"\nqueue = true')
-    asked = store()
-    assert [rules.check(request(), asked).delay_ms for _ in range(3)] == [0, 100, 200]
+    query = store()
+    assert [rules.check(request(), query).delay_ms for _ in range(3)] == [0, 100, 200]
     assert Verdict(True).delay_ms == 0
 
 

@@ -10,7 +10,7 @@ from ratelimit.decision import Ask
 from ratelimit.limit import Limit
 from ratelimit.matching.callers import Request, hashed
 from ratelimit.service import questions
-from ratelimit.service.questions import BadQuestion, asked_by, asked_by_rule, batch_of, forwarded_request, json_of
+from ratelimit.service.questions import BadQuestion, batch_of, forwarded_request, json_of, query_of, query_of_rule
 
 RULES = read_rules("""
 [client]
@@ -42,7 +42,7 @@ absent = "skip"
 
 
 def test_a_described_request_is_matched_against_the_rules():
-    asked = asked_by(
+    query = query_of(
         RULES,
         {
             "method": "post",
@@ -53,16 +53,16 @@ def test_a_described_request_is_matched_against_the_rules():
             "cost": 3,
         },
     )
-    assert asked.asks == [
+    assert query.asks == [
         Ask(Limit(9, 1000), "{ip=203.0.113.0/24}:per-address", 6),
         Ask(Limit(7, 1000), f"{{api_key={hashed('k')}}}:per-key", 3),
     ]
-    assert [asks for _, asks in asked.shadows] == [[Ask(Limit(6, 1000), "{user=ann&method=POST}:pair", 3)]]
+    assert [asks for _, asks in query.shadows] == [[Ask(Limit(6, 1000), "{user=ann&method=POST}:pair", 3)]]
 
 
 def test_a_described_chain_is_walked_as_any():
     question = {"ip": "10.0.0.1", "headers": {"x-forwarded-for": "1.1.1.1, 203.0.113.9"}}
-    assert asked_by(RULES, question).asks[0].key == "{ip=203.0.113.0/24}:per-address"
+    assert query_of(RULES, question).asks[0].key == "{ip=203.0.113.0/24}:per-address"
 
 
 @pytest.mark.parametrize(
@@ -75,12 +75,12 @@ def test_a_described_chain_is_walked_as_any():
     ],
 )
 def test_a_rule_and_a_key_are_named(rule, key, stored):
-    assert [ask.key for ask in asked_by(RULES, {"rule": rule, "key": key}).asks] == [stored]
+    assert [ask.key for ask in query_of(RULES, {"rule": rule, "key": key}).asks] == [stored]
 
 
 def test_a_shadow_rule_that_is_named_is_a_shadow_still():
-    asked = asked_by(RULES, {"rule": "pair", "key": "user=ann&method=GET"})
-    assert (asked.asks, len(asked.shadows)) == ([], 1)
+    query = query_of(RULES, {"rule": "pair", "key": "user=ann&method=GET"})
+    assert (query.asks, len(query.shadows)) == ([], 1)
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_a_shadow_rule_that_is_named_is_a_shadow_still():
 )
 def test_a_bad_question_is_told_why(question, reason):
     with pytest.raises(BadQuestion) as error:
-        asked_by(RULES, question)
+        query_of(RULES, question)
     assert str(error.value) == reason
 
 
@@ -117,10 +117,10 @@ plain = st.none() | st.booleans() | st.integers() | st.floats() | st.text()
 @given(st.recursive(plain, lambda inner: st.lists(inner) | st.dictionaries(names, inner)))
 def test_whatever_json_is_asked_it_is_a_question_or_a_bad_one(value):
     try:
-        asked = asked_by(RULES, value)
+        query = query_of(RULES, value)
     except BadQuestion:
         return
-    assert all(ask.key.encode() for ask in asked.asks)
+    assert all(ask.key.encode() for ask in query.asks)
 
 
 def test_a_batch_is_an_array_of_a_thousand_at_most():
@@ -173,11 +173,11 @@ cost = 2
 
 
 def test_a_question_that_names_a_route_pays_the_cost_of_that_route():
-    asked = asked_by_rule(read_rules(COSTS % "false"), "search", "203.0.113.9", cost=2)
-    assert [ask.cost for ask in asked.asks] == [4]
+    query = query_of_rule(read_rules(COSTS % "false"), "search", "203.0.113.9", cost=2)
+    assert [ask.cost for ask in query.asks] == [4]
 
 
 def test_a_question_that_names_a_shadow_rule_passes_whatever_it_costs():
     rules = read_rules(COSTS % "true")
-    asked = asked_by_rule(rules, "api", "203.0.113.9", cost=11)
-    assert rules.decide(asked, MemoryStore()).allowed
+    query = query_of_rule(rules, "api", "203.0.113.9", cost=11)
+    assert rules.decide(query, MemoryStore()).allowed
