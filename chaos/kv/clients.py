@@ -23,7 +23,7 @@ Count = int | str
 
 
 @dataclass(frozen=True)
-class Asked:
+class QuorumOptions:
     """The R and PR of a read, or the W and PW of a write.  Each is a number, "quorum" or "all"."""
 
     votes: Count = "quorum"
@@ -39,9 +39,9 @@ class Asked:
 
 USUAL = "usual"
 """A usual request names no quorum, so the options of the nodes count."""
-ASKED = {STRICT: Asked(owners="quorum"), SLOPPY: Asked(), WEAK: Asked(1)}
-READ_OPTIONS = {kind: ("R", asked.votes, "PR", asked.owners) for kind, asked in ASKED.items()}
-WRITE_OPTIONS = {kind: ("W", asked.votes, "PW", asked.owners) for kind, asked in ASKED.items()}
+QUORUM_OPTIONS = {STRICT: QuorumOptions(owners="quorum"), SLOPPY: QuorumOptions(), WEAK: QuorumOptions(1)}
+READ_OPTIONS = {kind: ("R", options.votes, "PR", options.owners) for kind, options in QUORUM_OPTIONS.items()}
+WRITE_OPTIONS = {kind: ("W", options.votes, "PW", options.owners) for kind, options in QUORUM_OPTIONS.items()}
 
 Seen = tuple[bytes, list[bytes]]
 """A context, and the values that came with it."""
@@ -65,9 +65,9 @@ class Workload:
         hot_keys: int,
         quorums: Sequence[str],
         timeout_s: float,
-        usual: tuple[Asked, Asked],
+        usual: tuple[QuorumOptions, QuorumOptions],
     ) -> None:
-        self.reads_ask, self.writes_ask = (ASKED | {USUAL: each} for each in usual)
+        self.read_quorums, self.write_quorums = (QUORUM_OPTIONS | {USUAL: each} for each in usual)
         self._address_of = address_of
         self._nodes = nodes
         self._random = random
@@ -128,19 +128,19 @@ class Workload:
     async def read(self, key: str, quorum: str, node: str | None = None) -> Seen | None:
         """Read a key through `node`, or through any node.  Return None if that fails."""
         began = self._now()
-        asked = self.reads_ask[quorum]
+        options = self.read_quorums[quorum]
         outcome, reply = await self.call(node, "KV.GET", key, *READ_OPTIONS.get(quorum, ()))
         recording.answered(outcome == ACKNOWLEDGED)
         if outcome != ACKNOWLEDGED:
             self.failed_reads += 1
             return None
-        self.histories[key].reads.append(Read(reply[1], asked.kind, began, self._now()))
+        self.histories[key].reads.append(Read(reply[1], options.kind, began, self._now()))
         return reply[0], reply[1]
 
     async def write(self, key: str, seen: Seen, quorum: str, deletes: bool = False, node: str | None = None) -> bool:
         """Write a key through `node`, or through any node.  Return whether that was acknowledged."""
-        asked = self.writes_ask[quorum]
-        write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], asked.kind, self._now())
+        options = self.write_quorums[quorum]
+        write = Write(None if deletes else b"v%d" % next(self._numbers), seen[1], options.kind, self._now())
         self.histories[key].writes.append(write)
         command = ("KV.DEL", key) if write.value is None else ("KV.PUT", key, write.value)
         write.outcome, _ = await self.call(node, *command, seen[0], *WRITE_OPTIONS.get(quorum, ()))

@@ -17,7 +17,7 @@ from random import Random
 
 from chaos.frame import Violated
 from chaos.kv.checker import SLOPPY
-from chaos.kv.clients import UNSEEN, Asked, Count, Seen, Workload
+from chaos.kv.clients import UNSEEN, Count, QuorumOptions, Seen, Workload
 from chaos.kv.nemesis import Harness, Nemesis
 
 OUTAGES = {
@@ -93,18 +93,18 @@ class Outage:
         workload = self._workload
         random = self._random
         key = random.choice(workload.constant)
-        quorum = random.choice([*workload.reads_ask])
+        quorum = random.choice([*workload.read_quorums])
         node = random.choice(nodes)
-        if self._allows(key, workload.reads_ask[quorum], nodes, owners_min=1):
+        if self._allows(key, workload.read_quorums[quorum], nodes, owners_min=1):
             await self._demand(f"a {quorum} read of {key} at {node}", partial(workload.read, key, quorum, node))
 
     async def _try_write(self, nodes: Sequence[str]) -> None:
         workload = self._workload
         random = self._random
         key = workload.new_key()
-        quorum = random.choice([*workload.writes_ask])
+        quorum = random.choice([*workload.write_quorums])
         node = random.choice(nodes)
-        if self._allows(key, workload.writes_ask[quorum], nodes, owners_min=0):
+        if self._allows(key, workload.write_quorums[quorum], nodes, owners_min=0):
             write = partial(workload.write, key, UNSEEN, quorum, node=node)
             await self._demand(f"a {quorum} write of {key} at {node}", write)
 
@@ -113,7 +113,7 @@ class Outage:
         workload = self._workload
         new_keys = (f"overwritten-{constant}" for constant in workload.constant)
         key = next((key for key in new_keys if set(self._owners_of(nodes[0], key)).isdisjoint(nodes)), None)
-        if key is None or not self._allows(key, workload.writes_ask[SLOPPY], nodes, owners_min=0):
+        if key is None or not self._allows(key, workload.write_quorums[SLOPPY], nodes, owners_min=0):
             return
         seen = UNSEEN
         for node in nodes:
@@ -140,12 +140,12 @@ class Outage:
         missed = f"{reader} misses the last write of {key}, which {writer} has acknowledged"
         raise Violated(f"{missed}: its read gets {found} during {self._nemesis.log[-1]}")
 
-    def _allows(self, key: str, asked: Asked, nodes: Sequence[str], owners_min: int) -> bool:
+    def _allows(self, key: str, options: QuorumOptions, nodes: Sequence[str], owners_min: int) -> bool:
         """Return whether `nodes` are enough for a request."""
         owners = self._owners_of(nodes[0], key)
         n = self._nemesis.n
         numbers: dict[Count, int] = {0: 0, 1: 1, "quorum": n // 2 + 1, "all": n}
-        votes, primary = (min(numbers[count], len(owners)) for count in (asked.votes, asked.owners))
+        votes, primary = (min(numbers[count], len(owners)) for count in (options.votes, options.owners))
         return len(nodes) >= votes and len(set(owners).intersection(nodes)) >= max(primary, owners_min)
 
     async def _demand(self, what: str, request: Callable[[], Awaitable[object]]) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 from chaos.kv import scenes
 from chaos.kv.checker import SLOPPY, STRICT, WEAK
-from chaos.kv.clients import ASKED
+from chaos.kv.clients import QUORUM_OPTIONS
 from chaos.kv.simulated import drawn_plan, kv_run
 from chaos.planted import Bug, Change
 from hashring import ring
@@ -121,7 +121,7 @@ BUGS = [
     Bug("clock-decides-later-set", "A SET loses to an earlier one that its node has missed, if that node's clock is behind.",
         Change(Overwrite.record_reply, "result is not None", "False"),
         verdict="GET returns b.* after the SET of", seed=2,
-        needs=under("partition", sets=True, sync="always", usual=(ASKED[STRICT], ASKED[STRICT]))),
+        needs=under("partition", sets=True, sync="always", usual=(QUORUM_OPTIONS[STRICT], QUORUM_OPTIONS[STRICT]))),
     Bug("condition-checked-anywhere", "Each node checks the condition of a write by itself, so two clients can both pass it.",
         Change(ConditionalWrites._ask_first, "for name in owners:", "for name in ():"),
         verdict="have both created", needs=scenes.two_new_carts, seed=1),

@@ -22,7 +22,7 @@ from chaos import frame, recording, timeline
 from chaos.frame import Layout, Note, Violated
 from chaos.kv import overwrites
 from chaos.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, anomalies_of, lost_values
-from chaos.kv.clients import USUAL, Asked, Workload
+from chaos.kv.clients import USUAL, QuorumOptions, Workload
 from chaos.kv.nemesis import Harness, Nemesis
 from chaos.kv.outage import Outage, OwnersOf
 from chaos.losses import Anomaly, Losses
@@ -68,7 +68,7 @@ class Plan:
     request_timeout: float = 3.0
     nodes: int = len(NODES)
     n_val: int = N
-    usual: tuple[Asked, Asked] = (Asked(), Asked())
+    usual: tuple[QuorumOptions, QuorumOptions] = (QuorumOptions(), QuorumOptions())
     file_size: str = "32mb"
     new_n_val: int = 0
     outage: str = ""

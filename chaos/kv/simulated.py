@@ -10,7 +10,7 @@ from random import Random
 from chaos.clocks import WrongClocks, draw_clocks
 from chaos.frame import Violated
 from chaos.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
-from chaos.kv.clients import ASKED, USUAL, Asked, Count
+from chaos.kv.clients import QUORUM_OPTIONS, USUAL, Count, QuorumOptions
 from chaos.kv.invariants import Watcher
 from chaos.kv.invariants_of_replies import Promises
 from chaos.kv.nemesis import ALL_CRASH, FAULTS, OF_OPERATORS, RESTARTS
@@ -50,7 +50,7 @@ def drawn_plan(random: Random) -> Plan:
 def with_sets(plan: Plan) -> Plan:
     """Return `plan` with the clients of SET.  Their guarantee needs strict quorums, and owners that have lost nothing."""
     faults = tuple(fault for fault in plan.faults if fault not in ("wipe", "remove"))
-    strict = (ASKED[STRICT], ASKED[STRICT])
+    strict = (QUORUM_OPTIONS[STRICT], QUORUM_OPTIONS[STRICT])
     return replace(plan, sets=True, usual=strict, sync="always", faults=faults, overlap=min(plan.overlap, len(faults)))
 
 
@@ -75,8 +75,8 @@ def draw_shape(world: World) -> Plan:
         plan,
         n_val=world.draw("n_val", N_VALUES),
         usual=(
-            Asked(world.draw("r", VOTES), world.draw("pr", OWNERS)),
-            Asked(world.draw("w", VOTES), world.draw("pw", OWNERS)),
+            QuorumOptions(world.draw("r", VOTES), world.draw("pr", OWNERS)),
+            QuorumOptions(world.draw("w", VOTES), world.draw("pw", OWNERS)),
         ),
         sync=world.draw("sync", ("everysec", "always")),
         file_size=world.draw("file size", ("1kb", "2kb", "16kb")),

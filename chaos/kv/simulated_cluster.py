@@ -190,9 +190,9 @@ class SimulatedCluster(Harness):
     async def _leave(self, name: str) -> None:
         self.nodes[name].changes.leave()
 
-    async def _remove(self, asked: str, name: str) -> None:
+    async def _remove(self, coordinator: str, name: str) -> None:
         with suppress(KvError):
-            await self.nodes[asked].changes.remove((name,))
+            await self.nodes[coordinator].changes.remove((name,))
 
     # For lessons and tests
 

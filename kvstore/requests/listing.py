@@ -55,9 +55,9 @@ class Listing:
         # Other nodes have about as many keys in a partition as this one.
         page_partitions = min(PAGE_PARTITIONS, self._replica.store.partitions_per_turn())
         for partitions in batches(within, page_partitions):
-            asked = [self._view.name] if local else [name for name in self._view.up if name not in failed]
-            replies = await self._peers.ask_all(asked, LIST, prefix, partitions)
-            failed.update(asked - replies.keys())
+            targets = [self._view.name] if local else [name for name in self._view.up if name not in failed]
+            replies = await self._peers.ask_all(targets, LIST, prefix, partitions)
+            failed.update(targets - replies.keys())
             if not local:
                 self._check_owners(prefix, partitions, set(replies), complete)
             elif not replies:  # this node has refused its own request, in `_names`

@@ -132,7 +132,7 @@ async def test_news_is_spread_to_the_members_that_are_up_and_those_that_reply_ar
     cluster.believe_dead(A, B)
     cluster.silent.add(C)
     assert await cluster.nodes[A].gossip.spread() == [D, E]
-    assert cluster.asked(PING) == {C: 1, D: 1, E: 1}
+    assert cluster.requests_sent(PING) == {C: 1, D: 1, E: 1}
 
 
 @stepped
@@ -150,7 +150,7 @@ async def test_a_member_that_answers_an_indirect_ping_is_not_suspected(cluster):
     cluster.before(PING, B, lambda cluster: cluster.silent.clear(), number=4)
     cluster.delays = dict.fromkeys((C, D, E), 1.5 * SLOW_AFTER_S)
     await probe(cluster, B)
-    assert (belief(cluster, A, B), cluster.asked(PING_REQ)) == (ALIVE, {C: 1, D: 1, E: 1})
+    assert (belief(cluster, A, B), cluster.requests_sent(PING_REQ)) == (ALIVE, {C: 1, D: 1, E: 1})
 
 
 @stepped
@@ -187,4 +187,4 @@ async def test_no_indirect_ping_is_spent_on_a_member_that_answers_or_is_known_to
     cluster.believe_dead(A, B)
     await probe(cluster, B)
     await probe(cluster, C)
-    assert cluster.asked(PING_REQ) == {}
+    assert cluster.requests_sent(PING_REQ) == {}

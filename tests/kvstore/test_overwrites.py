@@ -49,7 +49,7 @@ def put_through_a(cluster, change):
 async def test_a_hidden_overwrite_is_repeated_once_and_keeps_the_date(cluster, context, value):
     old = write_on_b_and_c(cluster)
     new = decode(await put_through_a(cluster, Change(value, context, True, (("Content-Type", "text/plain"),))))
-    assert (cluster.held(), cluster.asked(PUT)) == ({name: [value] for name in (A, B, C)}, {B: 2, C: 2})
+    assert (cluster.held(), cluster.requests_sent(PUT)) == ({name: [value] for name in (A, B, C)}, {B: 2, C: 2})
     assert modified_s(new.siblings) == modified_s(old.siblings)
 
 
@@ -60,7 +60,7 @@ async def test_a_hidden_overwrite_is_repeated_once_and_keeps_the_date(cluster, c
 async def test_another_write_is_not_repeated(cluster, overwrite, ahead_us):
     write_on_b_and_c(cluster, ahead_us)
     await put_through_a(cluster, Change(b"new", {}, overwrite))
-    assert (set(cluster.held()[B]), cluster.asked(PUT)) == ({b"old", b"new"}, {B: 1, C: 1})
+    assert (set(cluster.held()[B]), cluster.requests_sent(PUT)) == ({b"old", b"new"}, {B: 1, C: 1})
 
 
 @stepped

@@ -93,13 +93,13 @@ def test_the_only_copy_of_a_key_stays_corrupt_until_a_client_replaces_it(count, 
         await rig.call("n1", "SET", "k", "precious")
         [owner] = rig.holders()
         corrupt(rig, owner)
-        asked = next((name for name in rig.nodes if name != owner), owner)
+        requests_sent = next((name for name in rig.nodes if name != owner), owner)
         for _ in range(2):
             with pytest.raises(ReplyError, match="unreadable"):
-                await rig.call(asked, "GET", "k")
+                await rig.call(requests_sent, "GET", "k")
             await sleep(GIVEN_UP_S)
-        await rig.call(asked, *command)
-        assert await rig.call(asked, "GET", "k") == value
+        await rig.call(requests_sent, *command)
+        assert await rig.call(requests_sent, "GET", "k") == value
 
     scenario()
 

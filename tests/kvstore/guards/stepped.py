@@ -87,7 +87,7 @@ class SteppedCluster:
         """Call `action` with this cluster just before the node `name` gets `message` for the `number`th time."""
         self._actions[message, name, number] = action
 
-    def asked(self, message):
+    def requests_sent(self, message):
         """Return how often each node was sent `message`."""
         return {name: times for (each, name), times in self.sent.items() if each is message}
 

@@ -26,7 +26,7 @@ async def test_an_owner_is_sent_a_hint_only_if_it_lacks_that_very_copy(cluster):
     cluster.write(b"old", D, A)
     cluster.write(b"new", D, B)
     await cluster.nodes[D].hints.round()
-    assert cluster.asked(PUSH) == {A: 1, C: 1}
+    assert cluster.requests_sent(PUSH) == {A: 1, C: 1}
     assert cluster.held() == {name: [b"new"] for name in OWNERS}
 
 
@@ -97,7 +97,7 @@ async def test_a_round_ends_with_the_batch_in_which_the_ring_has_changed(cluster
         cluster.write(b"v", D, key=key)
     cluster.before(PUSH, A, lambda _: cluster.learn_newer_ring(D))
     await cluster.nodes[D].hints.round()
-    assert cluster.asked(OFFER)[A] == 1
+    assert cluster.requests_sent(OFFER)[A] == 1
 
 
 @stepped
@@ -128,7 +128,7 @@ async def test_while_an_owner_is_dead_the_others_are_offered_only_what_they_have
     async def offers_in_a_round():
         cluster.sent.clear()
         await cluster.nodes[D].hints.round()
-        return cluster.asked(OFFER)
+        return cluster.requests_sent(OFFER)
 
     cluster.write(b"v", D)
     cluster.believe_dead(D, C)
@@ -147,7 +147,7 @@ async def test_a_silent_owner_is_asked_only_once_in_a_round(cluster, monkeypatch
         cluster.write(b"v", D, key=key)
     cluster.silent = {B}
     await cluster.nodes[D].hints.round()
-    assert cluster.asked(OFFER) == {A: 2, B: 1, C: 2}
+    assert cluster.requests_sent(OFFER) == {A: 2, B: 1, C: 2}
 
 
 @stepped
@@ -157,7 +157,7 @@ async def test_an_owner_that_was_silent_for_one_range_counts_as_dead_for_the_nex
     cluster.silent = {B}
     for _ in range(2):
         await cluster.nodes[D].hints.round()
-    assert cluster.asked(OFFER) == {A: 3, B: 2, C: 2, E: 1}
+    assert cluster.requests_sent(OFFER) == {A: 3, B: 2, C: 2, E: 1}
 
 
 @stepped

@@ -49,7 +49,7 @@ async def test_one_obstacle_at_either_question_is_enough_to_keep_a_tombstone(clu
     old = await delete(cluster)
     cluster.before(REMOVABLE, E, lambda _: OBSTACLES[obstacle](cluster, old), question)
     await cluster.nodes[A].tombstones.round()
-    assert (cluster.asked(REMOVABLE), cluster.asked(REAP)) == (dict.fromkeys(NAMES, question), {})
+    assert (cluster.requests_sent(REMOVABLE), cluster.requests_sent(REAP)) == (dict.fromkeys(NAMES, question), {})
     assert cluster.held().keys() >= {*OWNERS}
 
 
