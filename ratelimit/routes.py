@@ -43,7 +43,7 @@ from .limiter import AsyncStore, Store, awaits, check_functions, is_generator, w
 from .matching.callers import short
 from .matching.client_address import UNIX_SOCKET, Prefixes
 from .matching.verdicts import strictness
-from .responses.headers import Field, HeaderWriter, Spoken, limit_prefix, policy_item, retry_after
+from .responses.headers import Field, HeaderWriter, PolicyDecision, limit_prefix, policy_item, retry_after
 from .stores.failing import ON_FAILURE, Blind, Guard, OnFailure, guarded, guarded_with_timeout, hit
 
 Result = TypeVar("Result")
@@ -188,7 +188,7 @@ class RouteLimit:
 
         # The strictest decision counts, and the fields list all policies.
         policies = [
-            Spoken(policy_item(str(limit), limit), limit_prefix(str(limit)), limit, decision)
+            PolicyDecision(policy_item(str(limit), limit), limit_prefix(str(limit)), limit, decision)
             for (limit, _, _), decision in zip(asks, decisions, strict=True)
         ]
         strictest = min(policies, key=lambda one: strictness(one.decision))

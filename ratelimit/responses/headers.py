@@ -78,7 +78,7 @@ def policy_item(name: str, limit: Limit) -> str:
     return item
 
 
-class Spoken(NamedTuple):
+class PolicyDecision(NamedTuple):
     """One policy and what it decided, ready to be written.
 
     prefix    `"name";r=`, computed once per policy
@@ -125,7 +125,9 @@ class HeaderWriter:
         self.draft = draft
         self._policies: dict[tuple[str, ...], bytes] = {}  # caches the field for each combination of policies
 
-    def fields(self, spoken: Sequence[Spoken], strictest: Spoken | None, epoch_ms: int = 0) -> list[Field]:
+    def fields(
+        self, decisions: Sequence[PolicyDecision], strictest: PolicyDecision | None, epoch_ms: int = 0
+    ) -> list[Field]:
         """Return name and value of each field, with names in lower case.  There are none if no rule applied.
 
         epoch_ms    the wall clock, for legacy="x-ratelimit" alone
@@ -136,12 +138,12 @@ class HeaderWriter:
         denied = not decision.allowed
         fields: list[Field] = []
         if self.when == "always" or (denied and self.when == "denied"):
-            if len(spoken) == 1:
+            if len(decisions) == 1:
                 limit = self._limit_item(strictest.prefix, strictest.limit, decision)
                 members: tuple[str, ...] = (strictest.policy_item,)
             else:
-                limit = ", ".join([self._limit_item(one.prefix, one.limit, one.decision) for one in spoken])
-                members = tuple([one.policy_item for one in spoken])
+                limit = ", ".join([self._limit_item(one.prefix, one.limit, one.decision) for one in decisions])
+                members = tuple([one.policy_item for one in decisions])
             policy = self._policies.get(members)
             if policy is None:
                 policy = ", ".join(members).encode("ascii")
@@ -162,7 +164,7 @@ class HeaderWriter:
             return f"{prefix[:-2]}a={available};w={window}"  # `a=` replaces the `r=` that ends the prefix
         return f"{prefix}{available};t={window}"
 
-    def _legacy_fields(self, strictest: Spoken, epoch_ms: int) -> list[Field]:
+    def _legacy_fields(self, strictest: PolicyDecision, epoch_ms: int) -> list[Field]:
         decision = strictest.decision
         limit = strictest.limit
         reset = seconds(decision.reset_ms)

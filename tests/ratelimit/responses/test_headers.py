@@ -10,7 +10,7 @@ from ratelimit.limit import Limit
 from ratelimit.limiter import Limiter
 from ratelimit.responses.headers import (
     HeaderWriter,
-    Spoken,
+    PolicyDecision,
     added,
     limit_prefix,
     policy_item,
@@ -27,13 +27,13 @@ denials = st.builds(Decision, st.just(False), numbers, numbers, numbers)
 admissions = st.builds(Decision, st.just(True), numbers, st.just(0), numbers)
 
 
-def spoken(name, limit, decision):
-    return Spoken(policy_item(name, limit), limit_prefix(name), limit, decision)
+def policy_decision(name, limit, decision):
+    return PolicyDecision(policy_item(name, limit), limit_prefix(name), limit, decision)
 
 
-BURST = spoken("burst", Limit(10, 1000), Decision(True, 4, 0, 600))
-DAILY = spoken("daily", Limit(5000, 86_400_000), Decision(True, 4711, 0, 83_020_001))
-DENIED = spoken("burst", Limit(10, 1000), Decision(False, 0, 1, 1000))
+BURST = policy_decision("burst", Limit(10, 1000), Decision(True, 4, 0, 600))
+DAILY = policy_decision("daily", Limit(5000, 86_400_000), Decision(True, 4711, 0, 83_020_001))
+DENIED = policy_decision("burst", Limit(10, 1000), Decision(False, 0, 1, 1000))
 
 
 @given(names, limits)
@@ -52,7 +52,7 @@ def test_a_policy_is_read_back_by_another_parser(name, limit):
     st.lists(st.tuples(names, limits.filter(lambda limit: limit.rate), admissions | denials), min_size=1, max_size=4)
 )
 def test_what_is_left_is_read_back_by_another_parser(rows):
-    rows = [spoken(*row) for row in rows]
+    rows = [policy_decision(*row) for row in rows]
     fields = dict(HeaderWriter().fields(rows, rows[0]))
     read = http_sf.parse(fields[b"ratelimit"], tltype="list")
     most = 999_999_999_999_999
@@ -87,7 +87,7 @@ def test_the_draft_s_own_example():
 def test_what_is_left_of_a_bucket_lasts_for_as_long_as_the_field_says(algorithm, limit, taken, expected):
     """Draft -11, 4.1.2: after the last admitted request a client need not wait until the whole bucket is full."""
     limiter = Limiter(Limit.parse(limit, algorithm=algorithm), MemoryStore(now_ms=lambda: 0))
-    said = spoken("a", limiter.limit, limiter.hit("k", taken))
+    said = policy_decision("a", limiter.limit, limiter.hit("k", taken))
     assert HeaderWriter().fields([said], said)[1] == (b"ratelimit", f'"a";{expected}'.encode())
 
 
