@@ -80,7 +80,7 @@ def warn_of_new_options(rules: RulesFile) -> None:
             if changed:
                 _check_options(options)
         except (SettingError, StartError) as error:
-            rules.trouble = str(error)
+            rules.reload_error = str(error)
             logger.error("The new rules apply, but a restart would fail because of [server]:\n%s", error)
         except (OSError, ValueError):
             pass  # the file has changed again, so another reload follows

@@ -48,7 +48,7 @@ class RulesFile(WatchedFile):
 
     rules     the current rules, which are replaced as a whole
     loaded    how often rules were loaded;  refused: how often a changed file was refused
-    trouble   what is wrong with the file as it is now, or None
+    reload_error  what is wrong with the file as it is now, or None
     """
 
     def __init__(
@@ -66,7 +66,7 @@ class RulesFile(WatchedFile):
         self.rules: RuleSet = self._read_rules()
         self.loaded = 1
         self.refused = 0
-        self.trouble: str | None = None
+        self.reload_error: str | None = None
         self._listeners: list[Callable[[RuleSet, RuleSet], None]] = []
         if not self.rules.rules:
             logger.warning("%s: %s", path, EMPTY)
@@ -100,15 +100,15 @@ class RulesFile(WatchedFile):
         except (RulesError, OSError) as error:
             reason = f"{self.path}: {error.strerror}" if isinstance(error, OSError) else str(error)
             self._unread = isinstance(error, OSError)
-            if reason != self.trouble or changed:  # a file that stays missing is reported only once
+            if reason != self.reload_error or changed:  # a file that stays missing is reported only once
                 self.refused += 1
                 logger.error("The old rules stay, since the new ones cannot be used:\n%s", reason)
-            self.trouble = reason
+            self.reload_error = reason
             return False
 
         before = self.rules
         self.rules = rules
-        self.trouble = None
+        self.reload_error = None
         self._unread = False
         self.loaded += 1
         for listener in self._listeners:

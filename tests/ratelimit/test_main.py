@@ -143,11 +143,13 @@ def test_a_reload_applies_the_rules_and_reports_an_option_that_would_fail_a_star
     path.write_text(RULES.replace("port = 0", f"port = 0\n{option}").replace('"a"', '"b"'))
     assert rules.reload()
     assert [rule.name for rule in rules.rules.rules] == ["b"]
-    assert named in rules.trouble and "hunter2" not in rules.trouble
-    assert caplog.messages == [f"The new rules apply, but a restart would fail because of [server]:\n{rules.trouble}"]
+    assert named in rules.reload_error and "hunter2" not in rules.reload_error
+    assert caplog.messages == [
+        f"The new rules apply, but a restart would fail because of [server]:\n{rules.reload_error}"
+    ]
 
     path.write_text(RULES)
-    assert (rules.reload(), rules.trouble) == (True, None)
+    assert (rules.reload(), rules.reload_error) == (True, None)
 
 
 def test_max_keys_bounds_the_memory_that_stands_in_for_redis():

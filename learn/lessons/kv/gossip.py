@@ -59,7 +59,7 @@ def spread(size: int) -> list[float]:
     return shares
 
 
-async def troubles(cluster: SimulatedCluster) -> AsyncIterator[Part]:
+async def faults(cluster: SimulatedCluster) -> AsyncIterator[Part]:
     """Break one link of n3, freeze it for a moment, and kill it."""
     world = cluster.world
     began = cluster.world.loop.now
@@ -88,10 +88,10 @@ async def troubles(cluster: SimulatedCluster) -> AsyncIterator[Part]:
 
 
 def lesson() -> Iterator[Part]:
-    """Spread some news in clusters of several sizes, and then play `troubles` on five nodes."""
+    """Spread some news in clusters of several sizes, and then play `faults` on five nodes."""
     yield OPENING
     curves = {f"{size} nodes": spread(size) for size in SIZES}
     yield Curves("Nodes that know the news", curves, "round", [str(each) for each in range(ROUNDS + 1)], "{:.0%}")
     yield FAILURES
-    yield from perform(troubles)
+    yield from perform(faults)
     yield CLOSING

@@ -55,7 +55,7 @@ def test_a_saved_file_is_taken_a_second_later_when_it_has_stood_still():
     assert limits(file.current()) == ["1 per second"]
     disk.now_ms += SETTLE_MS
     assert limits(file.current()) == ["2 per second"]
-    assert (file.loaded, file.refused, file.trouble) == (2, 0, None)
+    assert (file.loaded, file.refused, file.reload_error) == (2, 0, None)
 
 
 def test_the_file_is_looked_at_once_a_second_however_many_ask():
@@ -79,7 +79,7 @@ def test_a_bad_file_changes_nothing_and_says_so_once(caplog):
     assert (file.loaded, file.refused) == (1, 1)
     (record,) = caplog.records
     assert "rules.toml, line 3: rules.a.limit: 'lots' is not a limit" in record.getMessage()
-    assert file.trouble in record.getMessage()
+    assert file.reload_error in record.getMessage()
 
 
 def test_a_file_that_is_gone_changes_nothing_and_is_taken_when_it_is_back():
@@ -87,10 +87,10 @@ def test_a_file_that_is_gone_changes_nothing_and_is_taken_when_it_is_back():
     file = disk.file()
     disk.text = None
     assert file.reload() is False
-    assert file.trouble == "dir/rules.toml: No such file or directory"
+    assert file.reload_error == "dir/rules.toml: No such file or directory"
     disk.write(rule("2/s"))
     assert file.look() is True
-    assert (limits(file.rules), file.trouble) == (["2 per second"], None)
+    assert (limits(file.rules), file.reload_error) == (["2 per second"], None)
 
 
 def test_half_a_file_is_not_taken_while_the_rest_is_being_written():
