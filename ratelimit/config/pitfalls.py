@@ -13,8 +13,8 @@ from ..matching.rules import Rule, RuleSet
 
 ADDRESS_HEADERS = frozenset({"x-forwarded-for", "forwarded", "x-real-ip", "cf-connecting-ip", "true-client-ip"})
 """The header fields in which proxies pass on a client's address."""
-PATH_HABITS = (
-    # Ways to write a path that mean something else here.  Each row has an expression that finds the habit, whether the
+PATH_MISTAKES = (
+    # Ways to write a path that mean something else here.  Each row has an expression that finds the mistake, whether the
     # path is certainly a mistake, and the advice.
     (r"/:\w|/<[\w:]+>|\{[^}]*[^\w}][^}]*\}", True,  # /:id  /<int:id>  /{id:int}
      "this matches only these very characters; one segment is {name} or *, and any number is **"),
@@ -26,16 +26,16 @@ PATH_HABITS = (
     (r"[^*]/$", False, "this matches one path and nothing below it; end it with /**, or drop the last slash"),
     (r"/\*$", False, "the * is one segment, and nothing below it; end the path with /**, or with /{name} for one segment"),
 )  # fmt: skip
-METHOD_HABITS = frozenset({"ALL", "ANY", "*"})
+METHOD_MISTAKES = frozenset({"ALL", "ANY", "*"})
 """How other programs write "every method".  No request has such a method."""
 
 _UNNAMED = "\0"
 """A segment or a method that no rule names, so that only a wildcard matches it."""
 
 
-def path_habit(path: str) -> tuple[bool, str] | None:
+def path_mistake(path: str) -> tuple[bool, str] | None:
     """Return whether `path` certainly misses what was meant, and advice.  Return None if it looks right."""
-    for pattern, is_certain, advice in PATH_HABITS:
+    for pattern, is_certain, advice in PATH_MISTAKES:
         if re.search(pattern, path):
             return is_certain, f"{path}: {advice}"
     return None

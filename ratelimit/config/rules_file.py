@@ -24,12 +24,12 @@ from ..responses.headers import HeaderWriter
 from .literal_index import LiteralIndex
 from .pitfalls import (
     ADDRESS_HEADERS,
-    METHOD_HABITS,
+    METHOD_MISTAKES,
     covers,
     ineffective_keys,
     may_overlap,
     names_a_caller,
-    path_habit,
+    path_mistake,
     samples,
 )
 from .rules_schema import (
@@ -156,15 +156,15 @@ class _Reading(Reading):
         """Return where a table applies, and report paths and methods that miss the requests that they mean."""
         where = Where(found.get("path", ()), found.get("method", ()))
         for path in where.paths:
-            if habit := path_habit(path):
-                is_certain, advice = habit
+            if mistake := path_mistake(path):
+                is_certain, advice = mistake
                 if is_certain:
                     self.error((*key_path, "path"), f"{advice}.  To mean such a character itself, escape it, as in %3A")
                 else:
                     self.warnings.append(((*key_path, "path"), advice))
         for method in sorted(where.methods - METHODS):
             advice = f"{method} is not a known method; omit the key to match all"
-            if method in METHOD_HABITS:
+            if method in METHOD_MISTAKES:
                 self.error((*key_path, "method"), advice)
             else:
                 self.warnings.append(((*key_path, "method"), advice))
