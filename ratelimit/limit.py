@@ -10,7 +10,7 @@ next.
 All numbers are integers.  Time is whole milliseconds, and a fraction is kept as a remainder: in units of 1/R ms, or 1/P
 of a token.  Python's integers never round, but in Redis the same decision is taken by Lua, whose doubles are exact only
 up to 2^53.  So a limit whose products would exceed that is refused when the configuration is read.  Buckets need only
-the quotient P/R, so `pace` first tries to cancel common factors.
+the quotient P/R, so `reduced_rate` first tries to cancel common factors.
 """
 
 import re
@@ -103,7 +103,7 @@ class Limit:
         for field in fields(self)[_FIRST_OPTION:]:
             self._check_option_applies(field.name, field.default)
         self._check_option_applies("burst", None)
-        rate, per_ms = self.pace
+        rate, per_ms = self.reduced_rate
         if self._product(rate, per_ms) >= EXACT:
             raise LimitError(
                 f"{self.capacity} times {per_ms} ms is more than a double can count exactly; fixed_window needs no product"
@@ -124,7 +124,7 @@ class Limit:
         return 2 * (self.capacity + 1) * per_ms + rate
 
     @property
-    def pace(self) -> tuple[int, int]:
+    def reduced_rate(self) -> tuple[int, int]:
         """The rate and the period as the algorithms use them.  Common factors are cancelled if they would be too large."""
         rate = self.rate
         per_ms = self.per_ms

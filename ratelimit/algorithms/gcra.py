@@ -36,7 +36,7 @@ class GCRA(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
-        self._rate, self._per = limit.pace
+        self._rate, self._per = limit.reduced_rate
         self._burst_span = limit.capacity * self._per  # B·T: how far TAT may be ahead of now
         self._forgotten_beyond = self._burst_span + self._per * self._rate  # one period more
         self._initially_spent = 0 if limit.start_full else self._burst_span

@@ -30,7 +30,7 @@ class LeakingBucket(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
-        self._rate, self._per = limit.pace
+        self._rate, self._per = limit.reduced_rate
         self._full = limit.capacity * self._per
         self._initial_level = 0 if limit.start_full else self._full  # a full allowance is an empty bucket
         self._queue = limit.queue

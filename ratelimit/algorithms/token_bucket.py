@@ -36,7 +36,7 @@ class TokenBucket(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
-        self._rate, self._per = limit.pace  # R and P: a millisecond adds R credit, and a token is P credit
+        self._rate, self._per = limit.reduced_rate  # R and P: a millisecond adds R credit, and a token is P credit
         self._full = limit.capacity * self._per  # the credit of a full bucket
         self._initial_credit = self._full if limit.start_full else 0
         self._credit_bits = self._full.bit_length()

@@ -80,7 +80,7 @@ def words_of(limit: Limit, cost: int) -> tuple[Word, ...]:
     if not 0 < cost <= limit.capacity:
         raise CostTooHigh(cost, limit.capacity)
     letters = "".join(letter for letter, option, value in OPTIONS if getattr(limit, option) == value)
-    return limit.algorithm, cost, *limit.pace, limit.capacity, letters
+    return limit.algorithm, cost, *limit.reduced_rate, limit.capacity, letters
 
 
 @lru_cache(maxsize=10_000)
@@ -101,7 +101,7 @@ def giving_back(prefix: str, ask: Ask) -> tuple[Any, ...]:
     """Return the arguments of the EVAL that runs give_back.lua for `ask`."""
     limit, key, cost = ask
     name = f"{prefix}{tagged(key)}:{limit.fingerprint}"
-    return text_of("give_back.lua"), 1, name, limit.algorithm, cost, *limit.pace, limit.capacity
+    return text_of("give_back.lua"), 1, name, limit.algorithm, cost, *limit.reduced_rate, limit.capacity
 
 
 def overdrawing(prefix: str, ask: Ask, now_ms: int | None) -> tuple[Word, ...]:

@@ -49,12 +49,12 @@ class PlainBucket(Plain):
 
     def hit(self, state: State | None, now_ms: int) -> tuple[State, Decision]:
         last_ms, tokens = state or (now_ms, self.capacity)
-        pace = self.limit.rate / self.limit.per_ms
-        admitted, tokens = plain.take_token(float(tokens), now_ms - last_ms, pace, self.capacity)
+        tokens_per_ms = self.limit.rate / self.limit.per_ms
+        admitted, tokens = plain.take_token(float(tokens), now_ms - last_ms, tokens_per_ms, self.capacity)
         tokens = round(tokens, 9)  # a story should show 0.3, and not 0.30000000000000004
         held = min(self.capacity, max(0, tokens))
-        wait_ms = 0 if admitted else max(1, ceil((1 - held) / pace))
-        return (now_ms, tokens), Decision(admitted, int(held), wait_ms, ceil((self.capacity - held) / pace))
+        wait_ms = 0 if admitted else max(1, ceil((1 - held) / tokens_per_ms))
+        return (now_ms, tokens), Decision(admitted, int(held), wait_ms, ceil((self.capacity - held) / tokens_per_ms))
 
     def give_back(self, state: State, cost: int) -> State:
         return state[0], min(self.capacity, state[1] + cost)
