@@ -174,7 +174,7 @@ class Report(frame.Report):
     """What happened, in numbers; `violations` is empty when the guarantees were kept."""
 
     keys: int = 0
-    deeds: int = 0  # executions
+    executions: int = 0
     executed_twice: int = 0  # keys with more than one execution
     successions: int = 0  # executions by a second or later attempt
     nobody_knows: int = 0  # keys that were given up
@@ -339,7 +339,7 @@ class Run:
                 lines = [f"the key {text}" if text.startswith(key) else text, *map(str, executions.get(key, []))]
                 self.report.violations.append("\n    ".join([*lines, f"responses: {', '.join(map(str, responses))}"]))
         report = self.report
-        report.deeds = len(self.harness.ledger)
+        report.executions = len(self.harness.ledger)
         report.executed_twice = sum(len(done) > 1 for done in executions.values())
         report.successions = sum(execution.attempt > 1 for execution in self.harness.ledger)
         report.nobody_knows = sum(any(response.status == 409 for response in told) for told in self.told.values())
@@ -350,13 +350,13 @@ def owner_of(key: str) -> bytes:
     return b"shopper-" + key.partition("-")[0].encode()
 
 
-def violations(plan: Plan, key: str, deeds: list[LedgerEntry], answers: list[Answer]) -> list[str]:
+def violations(plan: Plan, key: str, entries: list[LedgerEntry], answers: list[Answer]) -> list[str]:
     """Return the guarantees that were broken for one key."""
     broken = []
-    unguarded = {execution.order.encode() for execution in deeds if not execution.attempt}
+    unguarded = {execution.order.encode() for execution in entries if not execution.attempt}
     if unguarded and not plan.fail_open:
         broken.append(f"{key} was executed without the store")
-    guarded = [execution for execution in deeds if execution.attempt]
+    guarded = [execution for execution in entries if execution.attempt]
     answers = [response for response in answers if response.replayed or response.body not in unguarded]
     orders = {response.body for response in answers if response.status == 201}
     replayed = {response.body for response in answers if response.replayed}

@@ -29,7 +29,7 @@ class Ledger:
 
     fenced: bool
     now: Callable[[], float]
-    deeds: list[LedgerEntry] = field(default_factory=list)
+    entries: list[LedgerEntry] = field(default_factory=list)
     _orders: dict[str, str] = field(default_factory=dict)
     delayed: set[str] = field(default_factory=set)  # the records about which the store has answered late
     note: Note = quiet
@@ -39,15 +39,15 @@ class Ledger:
         key = execution.key.decode()
         if self.fenced and key in self._orders:
             return self._orders[key]
-        order = self._orders[key] = f"order {len(self.deeds) + 1}"
-        self.deeds.append(LedgerEntry(key, order, worker, execution.fence, execution.attempt, self.now()))
+        order = self._orders[key] = f"order {len(self.entries) + 1}"
+        self.entries.append(LedgerEntry(key, order, worker, execution.fence, execution.attempt, self.now()))
         self.note(f"worker-{worker} writes {order} into the ledger, for the key {key}")
         return order
 
     def carry_out_unguarded(self, key: str, worker: int) -> str:
         """Execute an order that the middleware has let pass without its store, and return its number."""
-        self.deeds.append(LedgerEntry(key, f"order {len(self.deeds) + 1}", worker, 0, 0, self.now()))
-        return self.deeds[-1].order
+        self.entries.append(LedgerEntry(key, f"order {len(self.entries) + 1}", worker, 0, 0, self.now()))
+        return self.entries[-1].order
 
 
 @dataclass(frozen=True)

@@ -52,7 +52,7 @@ class SimulatedHarness(Workers):
 
     @property
     def ledger(self) -> list[LedgerEntry]:
-        return self._ledger.deeds
+        return self._ledger.entries
 
     def was_delayed(self, key: str) -> bool:
         return field.name_of(scenario.owner_of(key), key.encode()) in self._ledger.delayed
