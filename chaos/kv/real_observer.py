@@ -7,7 +7,7 @@ from chaos import timeline
 from chaos.kv.nemesis import Harness
 from tooling.plurals import listed
 
-LOOK_S = 0.4
+POLL_S = 0.4
 
 
 async def observe(harness: Harness, names: Sequence[str]) -> None:
@@ -15,7 +15,7 @@ async def observe(harness: Harness, names: Sequence[str]) -> None:
     last_view = agreed_view(names, dict.fromkeys(names, names))
     had_hints = False
     while True:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
         answers = await asyncio.gather(*map(harness.stats, names))
         stats = {name: answer for name, answer in zip(names, answers, strict=True) if answer}
 

@@ -33,7 +33,7 @@ from tooling.plurals import listed
 NODES = ("n1", "n2", "n3", "n4", "n5")
 N = 3
 CONVERGE_S = 90.0
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 @dataclass(frozen=True)
@@ -293,7 +293,7 @@ class Run:
                 title = f"The nodes have not converged within {CONVERGE_S:.0f} s."
                 found = reason.sentence if isinstance(reason, Violation) else reason
                 raise Violated(found_now(text, Severity.ERROR, title, found))
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _why_not_converged(self, without_tombstones: bool) -> str | None:
         """Return one reason why the cluster has not converged, or None."""

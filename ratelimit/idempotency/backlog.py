@@ -15,25 +15,25 @@ from .store import StoreUnavailable
 logger = logging.getLogger("ratelimit.idempotency")
 
 PAUSE_S = 0.5
-ACTS_MAX = 10_000
+OPERATIONS_MAX = 10_000
 
-Act = Callable[[], Awaitable[object]]
+Operation = Callable[[], Awaitable[object]]
 
 
 class Backlog:
-    """A queue of operations.  One is given up after its deadline, or if ACTS_MAX are waiting.  Its lease then runs out."""
+    """A queue of operations.  One is given up after its deadline, or if OPERATIONS_MAX are waiting.  Its lease then runs out."""
 
     def __init__(self) -> None:
-        self._operations: deque[tuple[Act, float]] = deque()
+        self._operations: deque[tuple[Operation, float]] = deque()
         self._task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
         return len(self._operations)
 
-    def add(self, act: Act, until: float) -> None:
-        """Retry `act` while it raises StoreUnavailable, until the loop's time reaches `until`."""
-        if len(self._operations) < ACTS_MAX:
-            self._operations.append((act, until))
+    def add(self, operation: Operation, until: float) -> None:
+        """Retry `operation` while it raises StoreUnavailable, until the loop's time reaches `until`."""
+        if len(self._operations) < OPERATIONS_MAX:
+            self._operations.append((operation, until))
         if self._task is None or self._task.done() or not self._task.get_loop().is_running():
             self._task = asyncio.get_running_loop().create_task(self._work())
 

@@ -46,7 +46,7 @@ logger = logging.getLogger("ratelimit.idempotency")
 RENEWALS_PER_LEASE = 3
 DRIFT_MAX = 0.05
 """A holder ends its lease early by this share, so its clock may run that much slower than the store's."""
-LOOK_S = 0.01
+POLL_S = 0.01
 """How often `Handler.finish` checks whether all outcomes are stored."""
 
 
@@ -220,7 +220,7 @@ class Handler:
                 text = "The stop gives up on the store, which lacks the outcome of %d idempotency keys"
                 logger.warning(text, missing)
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def duplicate(self, outcome: Outcome) -> Answer:
         """Return the response for a request that does not hold its key."""
