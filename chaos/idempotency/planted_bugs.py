@@ -77,7 +77,7 @@ BUGS = [
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),
         verdict="never done", needs=four_workers, seed=1),
     Bug("boundary-in-fingerprint", "A form that is sent again with another multipart boundary counts as another request.",
-        Change(field.fingerprint_of, "content(request)", "request.body"),
+        Change(field.fingerprint_of, "update(content)", "update(request.body)"),
         verdict="status=422", needs=NO_FAULTS, seed=1),
 
     # Without the store

@@ -113,10 +113,10 @@ def content_of(request: Request) -> bytes:
     return start.replace(b"\r\n" + delimiter, b"\r\n--")
 
 
-def fingerprint_of(request: Request, content: Callable[[Request], bytes] = content_of) -> bytes:
-    """Return a 16-byte digest of the request's method, target and content."""
+def fingerprint_of(request: Request, content: bytes) -> bytes:
+    """Return a 16-byte digest of the request's method and target, and of its `content`."""
     digest = sha256(b"%b %d:%b" % (request.method.encode(), len(request.target), request.target))
-    digest.update(content(request))
+    digest.update(content)
     return digest.digest()[:16]
 
 

@@ -139,7 +139,7 @@ class Handler:
 
         # The fingerprint is a hash of method, target and content.  It tells a retry from another request with that key.
         content = await awaited(self.policy.fingerprint(request))
-        fingerprint = field.fingerprint_of(request, lambda _: content)  # it wants a function; ours has run already
+        fingerprint = field.fingerprint_of(request, content)
         claim = Claim(
             holder=b"%016x@%b" % (self._random.getrandbits(64), field.host_digest_of(request)),
             fingerprint=fingerprint,

@@ -9,6 +9,7 @@ from ratelimit.idempotency.field import (
     KeyMissing,
     Request,
     anyone,
+    content_of,
     cookie,
     fingerprint_of,
     header,
@@ -17,6 +18,10 @@ from ratelimit.idempotency.field import (
     user,
 )
 from ratelimit.idempotency.policy import Policy, PolicyError
+
+
+def default_fingerprint(request):
+    return fingerprint_of(request, content_of(request))
 
 
 @pytest.mark.parametrize(
@@ -73,13 +78,13 @@ def test_a_fingerprint_tells_requests_apart_by_method_target_and_body():
         Request("POST", b"/orders", [], b"books"),
         Request("POST", b"/order", [], b"sbook"),
     ]
-    assert len({fingerprint_of(request) for request in requests}) == len(requests)
+    assert len({default_fingerprint(request) for request in requests}) == len(requests)
 
 
 def test_a_fingerprint_does_not_look_at_headers():
     """A retry may carry another date, or another trace id."""
     once, again = (Request("POST", b"/", [(b"date", date)], b"x") for date in (b"Mon", b"Tue"))
-    assert fingerprint_of(once) == fingerprint_of(again)
+    assert default_fingerprint(once) == default_fingerprint(again)
 
 
 REQUEST = Request(
@@ -115,9 +120,9 @@ def test_an_upload_that_is_sent_again_with_a_new_boundary_is_the_same():
     """Clients choose a new boundary for each request."""
     body = b'--BOUNDARY\r\ncontent-disposition: form-data; name="a"\r\n\r\nx--y\r\n--BOUNDARY--\r\n'
     one, again, quoted = upload(b"d74496d6", body), upload(b"a0b1c2", body), upload(b'"a b"', body)
-    assert fingerprint_of(one) == fingerprint_of(again) == fingerprint_of(quoted)
-    assert fingerprint_of(one) != fingerprint_of(upload(b"d74496d6", body.replace(b"x--y", b"x--z")))
-    assert fingerprint_of(one) != fingerprint_of(upload(b"d74496d6", body, "text/plain; boundary="))
+    assert default_fingerprint(one) == default_fingerprint(again) == default_fingerprint(quoted)
+    assert default_fingerprint(one) != default_fingerprint(upload(b"d74496d6", body.replace(b"x--y", b"x--z")))
+    assert default_fingerprint(one) != default_fingerprint(upload(b"d74496d6", body, "text/plain; boundary="))
 
 
 def test_a_policy_may_say_what_of_a_body_counts():
@@ -126,8 +131,8 @@ def test_a_policy_may_say_what_of_a_body_counts():
 
     bodies = b'{"a":1,"b":2}', b'{"b": 2, "a": 1}'
     requests = [Request("POST", b"/orders", [], body) for body in bodies]
-    assert len({fingerprint_of(request) for request in requests}) == 2
-    assert len({fingerprint_of(request, without_spaces) for request in requests}) == 1
+    assert len({default_fingerprint(request) for request in requests}) == 2
+    assert len({fingerprint_of(request, without_spaces(request)) for request in requests}) == 1
     assert Policy(fingerprint=without_spaces).fingerprint is without_spaces
     with pytest.raises(PolicyError):
         Policy(fingerprint="body")
