@@ -7,12 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import hiredis
-
-if TYPE_CHECKING:
-    from .redis_link import RedisLink
 
 NOT_YET = object()
 pack: Callable[[Sequence[str | bytes | int]], bytes] = hiredis.pack_command  # type: ignore[assignment]  # needs a tuple
@@ -22,10 +19,15 @@ _NO_PASSWORD = ("without any password configured", "but no password is set")
 
 
 class Connection(asyncio.Protocol):
-    """One socket to Redis.  It parses the incoming bytes and hands whole replies to the link."""
+    """One socket to Redis.  It parses the incoming bytes, and hands on whole replies.
 
-    def __init__(self, link: RedisLink) -> None:
-        self._link = link
+    on_replies  gets the replies that follow the greeting, and returns False if there are more replies than commands
+    on_lost     gets this connection when it ends, and the reason
+    """
+
+    def __init__(self, on_replies: Callable[[list[Any]], bool], on_lost: Callable[[Connection, str], None]) -> None:
+        self._on_replies = on_replies
+        self._on_lost = on_lost
         self._reader = hiredis.Reader(notEnoughData=NOT_YET)
         self._greeting: asyncio.Future[None] | None = None
         self._unanswered = 0  # commands of the greeting, and probes
@@ -66,7 +68,7 @@ class Connection(asyncio.Protocol):
             return
         if self._greeting is not None:
             self._greeted(replies)
-        elif not self._link.answered(replies):
+        elif not self._on_replies(replies):
             self._end("more replies than commands")
 
     def _greeted(self, replies: list[Any]) -> None:
@@ -95,8 +97,8 @@ class Connection(asyncio.Protocol):
         self.connection_lost(ConnectionError(reason))
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Fail an unfinished greeting, and tell the link, which connects again."""
+        """Fail an unfinished greeting, and report the loss."""
         reason = str(error or "the server hung up")
         if self._greeting is not None and not self._greeting.done():
             self._greeting.set_exception(ConnectionError(reason))
-        self._link.lost(self, reason)
+        self._on_lost(self, reason)
