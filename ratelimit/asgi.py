@@ -33,7 +33,8 @@ from .limiter import AsyncStore, Store, awaits, check_functions
 from .matching.callers import Request
 from .matching.client_address import UNIX_SOCKET
 from .matching.paths import if_ambiguous
-from .matching.rules import Policy, Query, RuleSet
+from .matching.policies import Policy
+from .matching.rules import Query, RuleSet
 from .matching.verdicts import Verdict
 from .responses.headers import Field, added
 from .responses.problem import Denial, answer, denial, never

@@ -25,7 +25,8 @@ from serving.taken_ports import check_port
 from .clock import steady_ms
 from .config.reload import RulesFile
 from .config.watched_file import SETTLE_MS
-from .matching.rules import Policy, Query, RuleSet
+from .matching.policies import Policy
+from .matching.rules import Query, RuleSet
 from .matching.verdicts import Verdict
 from .service.busiest import Busiest
 from .service.http_api import HttpApi

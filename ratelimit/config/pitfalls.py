@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from ..matching.paths import PART, Where, normal_path, path_of
-from ..matching.rules import Rule, RuleSet
+from ..matching.policies import Rule
+from ..matching.rules import RuleSet
 
 ADDRESS_HEADERS = frozenset({"x-forwarded-for", "forwarded", "x-real-ip", "cf-connecting-ip", "true-client-ip"})
 """The header fields in which proxies pass on a client's address."""

@@ -19,7 +19,8 @@ from ..matching.allow_list import AllowList
 from ..matching.callers import WhoIsCounted, header_of
 from ..matching.client_address import Prefixes, Proxies
 from ..matching.paths import METHODS, Where
-from ..matching.rules import Policy, Route, Rule, RuleSet
+from ..matching.policies import Policy, Route, Rule
+from ..matching.rules import RuleSet
 from ..responses.headers import HeaderWriter
 from .literal_index import LiteralIndex
 from .pitfalls import (

@@ -1,15 +1,11 @@
 """A verdict: the decisions of all policies about one request, and which of them is the strictest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ..decision import Decision
 from ..stores.failing import Blind
-
-if TYPE_CHECKING:
-    from .rules import Policy
+from .policies import Policy
 
 
 class Verdict(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ..decision import Decision
-from ..matching.rules import Policy, Rule
+from ..matching.policies import Policy, Rule
 from ..matching.verdicts import Verdict
 from ..stores.failing import ON_FAILURE, Blind, Local
 

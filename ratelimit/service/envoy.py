@@ -45,7 +45,8 @@ from ..limiter import AsyncStore
 from ..matching.callers import Request
 from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import NOTHING, Policy, Query, RuleSet, within_capacity
+from ..matching.policies import Policy
+from ..matching.rules import NOTHING, Query, RuleSet, within_capacity
 from ..matching.verdicts import Verdict
 from ..responses import problem
 from ..responses.headers import Field

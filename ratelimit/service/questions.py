@@ -17,7 +17,8 @@ from ..decision import Ask
 from ..matching.callers import Request, hashed, short
 from ..matching.client_address import pack
 from ..matching.paths import if_ambiguous, path_of
-from ..matching.rules import Query, Rule, RuleSet, key_of, within_capacity
+from ..matching.policies import Rule
+from ..matching.rules import Query, RuleSet, key_of, within_capacity
 
 COST_MOST = 1_000_000
 KEY_MOST = 1000
