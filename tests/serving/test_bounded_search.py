@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
-from serving import bounded_search
-from serving.bounded_search import is_quick, searcher
-from serving.patterns import is_found
+from serving.regex import bounded_search
+from serving.regex.bounded_search import is_quick, searcher
+from serving.regex.patterns import is_found
 
 NAMES = ["".join(letters) for length in range(5) for letters in product("abÉ", repeat=length)] + ["éÉ", "aA"]
 SYNTAX = [

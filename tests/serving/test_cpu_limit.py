@@ -4,7 +4,7 @@ import gc
 
 import pytest
 
-from serving.cpu_limit import OutOfTime, within
+from serving.regex.cpu_limit import OutOfTime, within
 
 
 class SlowToCollect:

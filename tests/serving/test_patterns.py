@@ -5,9 +5,9 @@ from itertools import product
 
 import pytest
 
-from serving import bounded_search
-from serving.patterns import compiled, finder, matches
-from serving.position_sets import NotUnderstood, parse
+from serving.regex import bounded_search
+from serving.regex.patterns import compiled, finder, matches
+from serving.regex.position_sets import NotUnderstood, parse
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from serving.position_sets import ENDLESS, NotUnderstood, parse
+from serving.regex.position_sets import ENDLESS, NotUnderstood, parse
 
 ATOMS = st.sampled_from(
     ["a", "b", ".", "[ab]", "[^a]", r"\w", r"\.", "^", "$", r"\b", "(?<=a)", "(?<!b)", "{username}"]

@@ -27,9 +27,9 @@ import re
 from collections.abc import Callable
 from functools import lru_cache
 
-from serving.bounded_search import StepCounter, TooManySteps, is_quick, searcher
 from serving.documents import reason_in
-from serving.position_sets import NotUnderstood, parse
+from serving.regex.bounded_search import StepCounter, TooManySteps, is_quick, searcher
+from serving.regex.position_sets import NotUnderstood, parse
 
 _logger = logging.getLogger("serving")
 

@@ -18,7 +18,7 @@ from itertools import islice
 from re import _compiler, _parser  # type: ignore[attr-defined]
 from typing import Any
 
-from serving.cpu_limit import OutOfTime, can_interrupt, within
+from serving.regex.cpu_limit import OutOfTime, can_interrupt, within
 
 STEPS_MAX = 500_000
 """The steps that one name may take.  They last about a second."""

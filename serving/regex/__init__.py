@@ -1,0 +1,1 @@
+"""Regular expressions that cannot freeze a server.  Read patterns.py first: it chooses how a pattern is matched."""
