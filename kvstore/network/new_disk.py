@@ -22,7 +22,7 @@ from ..cluster.membership import DEAD, Address, Rumour, address_text
 from ..cluster.view import View
 from ..wire.peer import Greeting
 
-POLL_S = 1.0
+SELF_GREETING_TIMEOUT_S = 1.0
 """A node answers its own greeting within this time.  An address that is silent for longer leads elsewhere."""
 NAMESAKE = (
     "A running cluster takes this new node for its member {name}.  If it replaces that member, add --join {seed}.  "
@@ -84,7 +84,7 @@ class NewDisk:
     async def _leads_here(self, address: Address) -> bool:
         """Return whether this very process answers at `address`."""
         try:
-            async with asyncio.timeout(POLL_S):
+            async with asyncio.timeout(SELF_GREETING_TIMEOUT_S):
                 found = await self._look_at(address)
         except TimeoutError:
             return False

@@ -46,8 +46,9 @@ def read_text(path: str) -> str:
 class RulesFile(WatchedFile):
     """The rules of a file as they are now.
 
-    rules     the current rules, which are replaced as a whole
-    loaded    how often rules were loaded;  refused: how often a changed file was refused
+    rules         the current rules, which are replaced as a whole
+    loaded        how often rules were loaded
+    refused       how often a changed file was refused
     reload_error  what is wrong with the file as it is now, or None
     """
 

@@ -21,7 +21,7 @@ Operation = Callable[[], Awaitable[object]]
 
 
 class Backlog:
-    """A queue of operations.  One is given up after its deadline, or if OPERATIONS_MAX are waiting.  Its lease then runs out."""
+    """A queue of operations.  One is given up after its deadline, or if the queue is full.  Its lease then runs out."""
 
     def __init__(self) -> None:
         self._operations: deque[tuple[Operation, float]] = deque()

@@ -71,9 +71,9 @@ async def test_it_works_again_after_it_was_empty():
 @in_virtual_time
 async def test_the_backlog_is_bounded():
     acts, waiting = Operations(), Backlog()
-    for number in range(backlog.ACTS_MAX + 5):
+    for number in range(backlog.OPERATIONS_MAX + 5):
         waiting.add(acts(number), until=100)
-    assert len(waiting) == backlog.ACTS_MAX
+    assert len(waiting) == backlog.OPERATIONS_MAX
 
 
 @in_virtual_time

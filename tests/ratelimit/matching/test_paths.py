@@ -11,10 +11,10 @@ COMPOSED, DECOMPOSED = "/b\u00fccher", "/bu\u0308cher"
 
 @pytest.mark.parametrize("written", [COMPOSED, DECOMPOSED, "/b%C3%BCcher"])
 @pytest.mark.parametrize("asked", [COMPOSED, DECOMPOSED])
-def test_a_path_with_accents_is_found_however_a_file_or_a_client_writes_them(written, query):
+def test_a_path_with_accents_is_found_however_a_file_or_a_client_writes_them(written, asked):
     """UAX #15: macOS writes an accent as a letter of its own."""
     rules = read_rules(f'[[rules]]\nname = "a"\nlimit = "1/s"\npath = "{written}"\n')
-    assert len(rules.asks(Request("GET", query, "1.1.1.1")).asks) == 1
+    assert len(rules.asks(Request("GET", asked, "1.1.1.1")).asks) == 1
 
 
 @pytest.mark.parametrize(
