@@ -63,7 +63,7 @@ BUGS = [
 
     # Quorums
     Bug("ack-before-quorum", "A write is acknowledged before W replicas have it.",
-        Change(Write.begin, "self.ask_holders()", "self.answer(copy)\nself.ask_holders()"),
+        Change(Write.begin, "self.send_to_holders()", "self.respond(copy)\nself.send_to_holders()"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=2),
     Bug("one-vote-is-enough", "If the other replicas do not answer, one vote counts as a quorum.",
         Change(Operation.is_met, "self.votes_needed", "1"),
@@ -162,8 +162,8 @@ BUGS = [
         Change(Changes._receive, "await self._anti_entropy.exchange(name, ring.version)", "pass"),
         verdict="lost Write", needs=under("join", "leave"), seed=10),
     Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
-        Change(Write.ask, "self.peers.call(name, PUT,",
-               "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"
+        Change(Write.send_request, "self.peers.call(name, PUT,",
+               "if name not in self.tally.preference.owners:\n    self.on_reply(name, None)\n"
                "else: self.peers.call(name, PUT,"),
         verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
     Bug("full-disk-forgets-ring", "A node with a full disk keeps a new ring only in memory, so a restart forgets it.",

@@ -58,7 +58,7 @@ class Gossip:
         sent_at = self._peers.now()
         answered = asyncio.get_running_loop().create_future()
 
-        def on_answer(_: str, result: Any) -> None:
+        def on_reply(_: str, result: Any) -> None:
             """Merge the member's reply, even if it is late, and end the wait for it."""
             round_trip = self._peers.now() - sent_at
             if round_trip > self._peers.silence_max:
@@ -77,7 +77,7 @@ class Gossip:
             answered.set_result(True)
 
         # With ANY_RING, the member answers even if its version of the ring differs from ours.
-        self._peers.call(name, PING, ANY_RING, (self._membership.table, self._view.fingerprint), on_answer)
+        self._peers.call(name, PING, ANY_RING, (self._membership.table, self._view.fingerprint), on_reply)
         await asyncio.wait([answered], timeout=max(seconds, extended_seconds))
         has_answered = answered.done() and bool(answered.result())
         logger.debug("%s pings %s, and gets %s reply", self._view.name, name, "a" if has_answered else "no")

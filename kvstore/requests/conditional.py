@@ -34,8 +34,8 @@ from .write import Write
 class FencedWrite(Write):
     """A write whose quorum counts only under the ring with which it began."""
 
-    def begin_again(self, preference: Preference) -> None:
-        self.answer(NoQuorum("the ring has changed; the write may still appear"))
+    def restart(self, preference: Preference) -> None:
+        self.respond(NoQuorum("the ring has changed; the write may still appear"))
 
 
 class ConditionalWrites:

@@ -262,11 +262,11 @@ class Coordinator:
                 fallbacks_up = len(without(write.tally.fallbacks, down))
                 possible_votes = (owners_up + fallbacks_up, owners_up)
                 if not write.is_met(possible_votes):
-                    raise Unavailable(f"{write.unsatisfied('W', possible_votes)}; nothing was written")
+                    raise Unavailable(f"{write.unsatisfied_text('W', possible_votes)}; nothing was written")
             is_only_owner = preference.owners == (self.peers.name,)
             copy, made_from = self.replica.make_version(write.key, change, self._clock.now_us(), is_only_owner)
         except KvError as error:
-            write.answer(error)
+            write.respond(error)
         else:
             write.begin(change, copy, made_from, is_stored_here=True)
 

@@ -31,7 +31,7 @@ class Read(Operation):
 
     __slots__ = ("_arguments", "_copies", "_hinted", "_merged", "_own")
 
-    counts_of = attrgetter("r", "pr")
+    required_votes = attrgetter("r", "pr")
 
     def begin(self) -> None:
         """Read this node's own copy, and ask the others.  Those whose copy has the same digest need not send it."""
@@ -39,21 +39,21 @@ class Read(Operation):
         is_holder = self.peers.name in self.tally.holders
         try:
             self._own = self.coordinator.replica.read(self.key) if is_holder else b""
-        except Unreadable:  # `ask` tries again, and the failure then counts like that of any other node
+        except Unreadable:  # `send_request` tries again, and the failure then counts like that of any other node
             self._own = b""
         self._merged = b""
         own_digest = digest_of(self.key, self._own) if self._own else NO_DIGEST
         self._arguments = (self.key, own_digest)
         self._hinted = b""
-        self.ask_holders()
+        self.send_to_holders()
 
-    def ask(self, name: str) -> None:
+    def send_request(self, name: str) -> None:
         """Ask the node `name` for its copy.  If this node has read its own already, that counts as its reply."""
         if name == self.peers.name and self._own:
             result = (None, self.peers.view.refilling)  # None means "the same copy as yours"
-            self.coordinator.when_readable(self.key, self.on_answer, name, result)
+            self.coordinator.when_readable(self.key, self.on_reply, name, result)
         else:
-            self.peers.call(name, GET, self.version, self._arguments, self.on_answer)
+            self.peers.call(name, GET, self.ring_version, self._arguments, self.on_reply)
 
     def record_reply(self, name: str, result: Any) -> None:
         """Merge the copy of the node `name` into the result.  An owner that has lost nothing also gets a vote."""
@@ -73,7 +73,7 @@ class Read(Operation):
         """Answer the client if R replicas have answered.  If no more will, try to gain the votes of empty fallbacks."""
         votes = self._votes()
         if self.is_met(votes):
-            self.answer(self._merged)
+            self.respond(self._merged)
             return
         if self.tally.expects_more or self._hinted:
             return
@@ -122,7 +122,7 @@ class Read(Operation):
         empty = [name for name, copy in self._copies.items() if not copy and name not in self.acked]
         self.tally.waiting.update(empty)
         for name in empty:
-            self.peers.call(name, PUT, self.version, (self.key, self._hinted, NO_DIGEST), self.on_answer)
+            self.peers.call(name, PUT, self.ring_version, (self.key, self._hinted, NO_DIGEST), self.on_reply)
 
     def finish(self) -> None:
         """Send the merge to every owner that has answered with something else.  This is read repair."""
@@ -130,7 +130,7 @@ class Read(Operation):
             # No copy is sent after the deadline, since the removal of tombstones relies on that limit to its age.
             if copy != self._merged and name in self.tally.holders and self.peers.now() < self.deadline:
                 self._count_repair(name)
-                self.peers.call(name, PUT, self.version, (self.key, self._merged, NO_DIGEST), ignore)
+                self.peers.call(name, PUT, self.ring_version, (self.key, self._merged, NO_DIGEST), ignore)
 
     def _count_repair(self, name: str) -> None:
         """Count a read repair for the statistics and for the log."""
@@ -138,8 +138,8 @@ class Read(Operation):
         sentence = "{node} repaired {count} stale replica{s} on {owners} after reading"
         self.coordinator.replica.summaries.note("read repair", sentence, self.key, owners=[name])
 
-    def shortfall(self) -> str:
-        return self.unsatisfied("R", self._votes())
+    def failure_text(self) -> str:
+        return self.unsatisfied_text("R", self._votes())
 
-    def begin_again(self, preference: Preference) -> None:
-        Read(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline).begin()
+    def restart(self, preference: Preference) -> None:
+        Read(self.coordinator, self.key, self.quorum, preference, self.on_result, self.deadline).begin()

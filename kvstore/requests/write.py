@@ -24,21 +24,21 @@ class Write(Operation):
 
     __slots__ = ("_arguments", "_is_stored_here", "change")
 
-    counts_of = attrgetter("w", "pw")
+    required_votes = attrgetter("w", "pw")
 
     def begin(self, change: Change, copy: bytes, made_from: int, is_stored_here: bool) -> None:
         """Send `copy`, which `change` has led to, to the replicas.  `made_from` is the digest of our copy before it."""
         self.change = change
         self._arguments = (self.key, copy, made_from)
         self._is_stored_here = is_stored_here
-        self.ask_holders()
+        self.send_to_holders()
 
-    def ask(self, name: str) -> None:
+    def send_request(self, name: str) -> None:
         """Send the new copy to the node `name`.  If this node has stored it already, that counts as its reply."""
         if name == self.peers.name and self._is_stored_here:
-            self.coordinator.when_written(partial(self.on_answer, name, None))
+            self.coordinator.when_written(partial(self.on_reply, name, None))
         else:
-            self.peers.call(name, PUT, self.version, self._arguments, self.on_answer)
+            self.peers.call(name, PUT, self.ring_version, self._arguments, self.on_reply)
 
     def record_reply(self, name: str, result: Any) -> None:
         """Count the vote of the node `name`, which has stored the copy."""
@@ -52,7 +52,7 @@ class Write(Operation):
     def on_quorum(self) -> None:
         """Give the client the new copy."""
         _, copy, _ = self._arguments
-        self.answer(copy)
+        self.respond(copy)
 
     def finish(self) -> None:
         """Count the write for the log if fallbacks have taken it."""
@@ -64,12 +64,12 @@ class Write(Operation):
             owners = self.tally.given_up.intersection(self.tally.holders)
             self.coordinator.replica.summaries.note("hint kept", sentence, self.key, fallbacks=fallbacks, owners=owners)
 
-    def shortfall(self) -> str:
-        missing = self.unsatisfied("W", self.tally.votes(self.acked))
+    def failure_text(self) -> str:
+        missing = self.unsatisfied_text("W", self.tally.votes(self.acked))
         return f"{missing}; the write may still appear"
 
-    def begin_again(self, preference: Preference) -> None:
-        again = type(self)(self.coordinator, self.key, self.quorum, preference, self.reply, self.deadline)
+    def restart(self, preference: Preference) -> None:
+        again = type(self)(self.coordinator, self.key, self.quorum, preference, self.on_result, self.deadline)
         _, copy, made_from = self._arguments
         again.begin(self.change, copy, made_from, is_stored_here=False)
 
@@ -103,13 +103,13 @@ class Overwrite(Write):
 
     def on_quorum(self) -> None:
         """Answer the client, or let a repetition of the write do that."""
-        if self._repetition is None or self.reply is None:
+        if self._repetition is None or self.on_result is None:
             super().on_quorum()
         elif self.peers.now() >= self.deadline:  # this node was frozen, and would replace what was written meanwhile
-            self.answer(NoQuorum(STILL_HIDDEN))
+            self.respond(NoQuorum(STILL_HIDDEN))
         else:
-            reply = partial(_on_repeated, self.reply)
-            self.reply = None
+            reply = partial(_on_repeated, self.on_result)
+            self.on_result = None
             preference = self.coordinator.preference(self.key, self.quorum)
             write = Write(self.coordinator, self.key, self.quorum, preference, reply, self.deadline)
             self.coordinator.begin_write(write, self._repetition)

@@ -29,11 +29,11 @@ class Harness:
 
     def answer(self, names, copy=b"copy"):
         for name in names:
-            self.read.on_answer(name, (copy, False))
+            self.read.on_reply(name, (copy, False))
 
     def fail(self, names):
         for name in names:
-            self.read.on_answer(name, NoAnswer(f"{name} is down"))
+            self.read.on_reply(name, NoAnswer(f"{name} is down"))
 
     def asked(self):
         return "".join(call.args[0] for call in self.peers.call.call_args_list)
@@ -123,7 +123,7 @@ def test_an_empty_fallback_votes_once_it_has_stored_the_copy_of_an_owner():
     harness.answer("ab")
     harness.answer("d", copy=b"")
     assert (harness.replies, harness.sent_a_copy()) == ([], "d")
-    harness.read.on_answer("d", None)
+    harness.read.on_reply("d", None)
     assert harness.replies == [b"copy"]
 
 
@@ -131,7 +131,7 @@ def test_a_read_ends_only_once_if_a_fallback_confirms_its_copy_at_once():
     harness = Harness(r=3)
     harness.fail("c")
     harness.answer("ab")
-    harness.peers.call.side_effect = lambda name, *_: harness.read.on_answer(name, None)
+    harness.peers.call.side_effect = lambda name, *_: harness.read.on_reply(name, None)
     harness.answer("d", copy=b"")
     assert (harness.replies, harness.coordinator.operations) == ([b"copy"], {})
 
@@ -161,7 +161,7 @@ def test_a_request_that_begins_again_keeps_its_deadline():
     harness = Harness()
     harness.peers.now = lambda: TIMEOUT_S - 1
     harness.coordinator.view.ring.version = 2
-    harness.read.on_answer("a", StaleRing("the ring has changed"))
+    harness.read.on_reply("a", StaleRing("the ring has changed"))
     [again] = harness.coordinator.operations
     assert again.deadline == TIMEOUT_S
 
@@ -170,7 +170,7 @@ def test_a_request_that_begins_again_keeps_its_deadline():
 def test_a_refused_request_begins_again_only_under_a_newer_ring(version, asked):
     harness = Harness()
     harness.coordinator.view.ring.version = version
-    harness.read.on_answer("a", StaleRing("the ring has changed"))
+    harness.read.on_reply("a", StaleRing("the ring has changed"))
     assert (harness.asked(), len(harness.coordinator.operations)) == (asked, 1)
 
 
