@@ -79,7 +79,7 @@ NO_REDIAL = Change(
 BUGS = [
     # The algorithms in Python, which the memory store runs
     Bug("token-not-taken", "The token bucket admits a request without taking a token.",
-        Change(TokenBucket.take, "credit_left = credit - cost * per", "credit_left = credit"),
+        Change(TokenBucket.take, "credit_left = credit - cost * credit_per_token", "credit_left = credit"),
         verdict=TOO_MANY, needs=in_memory("token_bucket"), seed=1),
     Bug("refill-not-capped", "The token bucket is refilled beyond its capacity, so a caller that rests saves up tokens.",
         Change(TokenBucket.take, "if credit > full:", "if False:"),
@@ -94,7 +94,7 @@ BUGS = [
         Change(FixedWindow.take, "return state + cost,", "return state,"),
         verdict=TOO_MANY, needs=in_memory("fixed_window"), seed=1),
     Bug("log-expires-early", "The sliding window log looks back only half a period.",
-        Change(SlidingWindowLog.take, "window_start = now_ms - per", "window_start = now_ms - per // 2"),
+        Change(SlidingWindowLog.take, "window_start = now_ms - period_ms", "window_start = now_ms - period_ms // 2"),
         verdict=TOO_MANY, needs=in_memory("sliding_window_log"), seed=1),
     Bug("hit-not-counted", "The sliding window counter admits a request without counting it.",
         Change(SlidingWindowCounter.take, "current += cost", "pass"),

@@ -1,6 +1,6 @@
 """The textbook's algorithms, and what they have in common.
 
-Read plain.py: it has each rule in a few lines.  The stores run these fast twins of them, which you may skip:
+Read plain.py: it has each rule in a few lines.  The stores run these fast versions of them, which you may skip:
 
     gcra                    one timestamp per key: when the token bucket would be full again
     token_bucket            tokens come in at a steady rate, a hit takes one
@@ -11,7 +11,7 @@ Read plain.py: it has each rule in a few lines.  The stores run these fast twins
 
 The first three, given the same R, P and B, admit exactly the same hits: three ways to look at one thing.
 
-A fast twin is a pure function of a key's state, the time, and the hit's cost.  The state is one integer, packed with
+A fast version is a pure function of a key's state, the time, and the hit's cost.  The state is one integer, packed with
 shifts.  That takes a third of the memory of a tuple, and the garbage collector need not visit it.  Only the log uses an
 array.  The state of an unknown key is None.  A denied hit changes nothing, unless the algorithm's module says so.
 `make(Decision, (...))` is a faster way to write `Decision(...)`, and `-(-a // b)` divides and rounds up.

@@ -1,6 +1,6 @@
 """GCRA, the generic cell rate algorithm: a whole bucket in one moment of time.
 
-This is the fast twin of `GCRA` in plain.py.  Read the rule there; you may skip this file.
+This is the fast version of `GCRA` in plain.py.  Read the rule there; you may skip this file.
 R, P and B are its `rate`, `per_ms` and `burst`.
 
 GCRA counts no tokens.  It remembers when the bucket would be full again if no more hits came.  That moment is the

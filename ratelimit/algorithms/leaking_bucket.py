@@ -1,6 +1,6 @@
 """The leaking bucket: hits pour in, R per P leak out, and what would spill over is denied.
 
-This is the fast twin of `LeakingBucket` in plain.py.  Read the rule there; you may skip this file.
+This is the fast version of `LeakingBucket` in plain.py.  Read the rule there; you may skip this file.
 R, P and B are its `rate`, `per_ms` and `burst`, and T = P/R is the time in which one hit leaks out.
 
 Two algorithms share the name:

@@ -1,6 +1,6 @@
 """The sliding window counter: two fixed windows, the older one fading away.
 
-This is the fast twin of `SlidingWindowCounter` in plain.py.  Read the rule there; you may skip this file.
+This is the fast version of `SlidingWindowCounter` in plain.py.  Read the rule there; you may skip this file.
 R and P are its `rate` and `per_ms`.
 
 A part of the last P lies in the previous window.  The hits in that part are estimated as prev·(1 − f), as if they had

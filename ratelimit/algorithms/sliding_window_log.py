@@ -1,7 +1,7 @@
 """The sliding window log: remember the moment of every hit, admit while fewer than R lie in the last P.
 
-This is the fast twin of `SlidingWindowLog` in plain.py, and the memory store runs it.  Read the rule there first.
-R and P are its `rate` and `per_ms`.
+This is the fast version of `SlidingWindowLog` in plain.py, and the memory store runs it.  Read the rule there first.
+The limit is R hits in a period of P milliseconds.
 
 Only this algorithm is exact: it never admits more than R in any window of P, wherever that begins.  The price is R
 timestamps per key, 8 bytes each.
@@ -22,7 +22,7 @@ from ..limit import Limit
 from .base import Algorithm
 
 make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
-SMALL = 16
+EXPIRED_KEPT_MAX = 16
 """Up to this many expired entries are not worth cutting off."""
 
 
@@ -32,7 +32,7 @@ class SlidingWindowLog(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.rate
-        self._per = limit.per_ms
+        self._period_ms = limit.per_ms
         self._log_denied = limit.log_denied
         self.keeps_denied = limit.log_denied
         self.horizon_ms = limit.per_ms
@@ -40,25 +40,27 @@ class SlidingWindowLog(Algorithm):
     def take(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> "tuple[array[int] | None, Decision]":
         """Log a hit if the last period has room for `cost`.  Return the log and the decision."""
         capacity = self.capacity
-        per = self._per
+        period_ms = self._period_ms
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
         log = array("q") if state is None else state  # "q" means integers of 8 bytes
 
         # A clock that went back is held at the newest entry.  After a jump of more than a period, the log is forgotten.
         if log and now_ms < log[-1]:
-            if log[-1] - now_ms > per:
+            if log[-1] - now_ms > period_ms:
                 del log[:]
             else:
                 now_ms = log[-1]
 
         # Entries that have left the window no longer count.
         free = capacity - len(log)
-        window_start = now_ms - per
+        window_start = now_ms - period_ms
         if log and log[0] <= window_start:
             expired = bisect_right(log, window_start)
             free += expired
-            if expired > SMALL and 2 * expired > len(log):  # cutting moves the other entries, so it is done rarely
+            if expired > EXPIRED_KEPT_MAX and 2 * expired > len(
+                log
+            ):  # cutting moves the other entries, so it is done rarely
                 del log[:expired]
 
         if cost <= free:
@@ -66,7 +68,7 @@ class SlidingWindowLog(Algorithm):
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
             remaining = free - cost
-            return log, make(Decision, (True, remaining, 0, per, 0))
+            return log, make(Decision, (True, remaining, 0, period_ms, 0))
 
         # The hit is denied.
         if self._log_denied:
@@ -88,7 +90,7 @@ class SlidingWindowLog(Algorithm):
     def overdraw(self, state: "array[int] | None", now_ms: int, cost: int) -> "array[int]":
         """Return the log with `cost` entries added.  Only the newest R are kept, since no older one can matter."""
         log = array("q")
-        if state and state[-1] - now_ms <= self._per:
+        if state and state[-1] - now_ms <= self._period_ms:
             log = state
             now_ms = max(now_ms, log[-1])  # a clock that went back is held, as in `take`
         log.extend([now_ms] * min(cost, self.capacity))
@@ -102,4 +104,4 @@ class SlidingWindowLog(Algorithm):
 
     def expires_ms(self, state: "array[int]") -> int:
         """Return the moment at which the newest entry leaves the window, and the log may be forgotten."""
-        return state[-1] + self._per
+        return state[-1] + self._period_ms

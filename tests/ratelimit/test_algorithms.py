@@ -7,7 +7,7 @@ import pytest
 
 from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.algorithms import ALGORITHMS, algorithm, plain
-from ratelimit.algorithms.sliding_window_log import SMALL
+from ratelimit.algorithms.sliding_window_log import EXPIRED_KEPT_MAX
 from ratelimit.limit import BUCKETS, REMEMBERED_MS
 from tests.effort import THOROUGH
 from tests.ratelimit.oracle import ORACLES
@@ -215,7 +215,7 @@ def test_a_log_never_holds_more_than_twice_its_rate(log_denied):
         assert len(state) <= 100
 
 
-@pytest.mark.parametrize(("expired", "counting", "kept"), [(SMALL, 1, SMALL + 1), (20, 30, 50), (30, 20, 20)])
+@pytest.mark.parametrize(("expired", "counting", "kept"), [(EXPIRED_KEPT_MAX, 1, EXPIRED_KEPT_MAX + 1), (20, 30, 50), (30, 20, 20)])
 def test_expired_entries_are_cut_off_only_if_they_are_many_and_most_of_the_log(expired, counting, kept):
     log = algorithm(Limit(100, 1000, algorithm="sliding_window_log"))
     state, _ = log.take(None, NOW, expired)

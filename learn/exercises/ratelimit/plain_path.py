@@ -1,4 +1,4 @@
-"""Lets the memory store run the rules of ratelimit/algorithms/plain.py, in the place of their fast twins.
+"""Lets the memory store run the rules of ratelimit/algorithms/plain.py, in the place of their fast versions.
 
 A state is kept for a day after its last hit.  The twins drop it as soon as it means the same as none, and that would hide
 a rule that goes wrong after a long pause.  The figures for the headers are computed here, and not by the rule.
