@@ -34,13 +34,13 @@ def status_of(node: Node) -> dict[str, Any]:
     roots: dict[Names, dict[int, int]] = defaultdict(lambda: defaultdict(int))
     hints: Counter[Names] = Counter()
     for (partition, n), tree in node.replica.trees.items():
-        if not tree.keys:
+        if not tree.key_count:
             continue
         holders = view.preference(partition, n).holders
         if view.name in holders:
             roots[holders][partition] ^= tree.root
         else:
-            hints[holders] += tree.keys
+            hints[holders] += tree.key_count
 
     # A hint waits for its unreachable owners.  If there are none, it is about to go to all owners.
     hints_for: Counter[str] = Counter()

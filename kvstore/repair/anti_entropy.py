@@ -196,7 +196,7 @@ class AntiEntropy:
         """Return the trees of the ranges that both this node and `name` must hold."""
         shared = {}
         for key_range, tree in self._replica.trees.items():
-            if tree.keys:
+            if tree.key_count:
                 holders = self._view.preference(*key_range).holders
                 if name in holders and self._view.name in holders:
                     shared[key_range] = tree

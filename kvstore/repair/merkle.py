@@ -52,11 +52,11 @@ Range = tuple[int, int]
 class Tree:
     """The subtree of one range: its hashes, and the number of its keys."""
 
-    __slots__ = ("keys", "leaves", "root")
+    __slots__ = ("key_count", "leaves", "root")
 
     def __init__(self) -> None:
         self.root = 0  # the hash at depth 2, which is the XOR of these leaves
-        self.keys = 0  # a count; the subtree does not hold the keys themselves
+        self.key_count = 0
         self.leaves = array("Q", [0]) * LEAVES  # "Q" is an unsigned number of 64 bits
 
     def replace(self, position: int, old: int, new: int) -> None:
@@ -67,27 +67,27 @@ class Tree:
         self.leaves[leaf] ^= change
         self.root ^= change
         if not old:  # the key is added
-            self.keys += 1
+            self.key_count += 1
         if not new:  # the key is removed
-            self.keys -= 1
+            self.key_count -= 1
 
     def add_all(self, copies: Iterable[tuple[int, int]]) -> None:
         """Do what `replace` does for many new keys, each given by its position and digest.  This speeds up a start."""
         leaves = self.leaves.tolist()
-        count = self.keys
+        count = self.key_count
         for position, digest in copies:
             leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
             count += 1
         self.leaves = array("Q", leaves)
         self.root = reduce(xor, leaves)
-        self.keys = count
+        self.key_count = count
 
     def remove_all(self, copies: Iterable[tuple[int, int]]) -> None:
         """Remove many keys, each given by its position and digest."""
         for position, digest in copies:
             leaf = (position >> LEAF_SHIFT) % LEAVES
             self.leaves[leaf] ^= digest  # a second XOR with the same digest undoes the first
-            self.keys -= 1
+            self.key_count -= 1
         self.root = reduce(xor, self.leaves)
 
 

@@ -29,7 +29,7 @@ def trees_of(copies):
 
 
 def state_of(tree):
-    return tree.root, tree.keys, tree.leaves
+    return tree.root, tree.key_count, tree.leaves
 
 
 def test_a_tree_depends_on_its_present_copies_and_not_on_their_history():

@@ -19,7 +19,11 @@ def started(disk):
 
 
 def state_of(replica):
-    trees = {key_range: (tree.root, tree.keys, tree.leaves) for key_range, tree in replica.trees.items() if tree.keys}
+    trees = {
+        key_range: (tree.root, tree.key_count, tree.leaves)
+        for key_range, tree in replica.trees.items()
+        if tree.key_count
+    }
     return trees, replica.tombstones, replica.store.live_bytes
 
 
