@@ -14,7 +14,8 @@ from chaos.planted import ROOT, Bug, Change
 from chaos.ratelimit.planted_bugs import NO_REDIAL
 from chaos.redis.host import miniredis
 from ratelimit.idempotency import field, redis_store
-from ratelimit.idempotency.handler import Execution, Handler
+from ratelimit.idempotency.execution import Execution
+from ratelimit.idempotency.handler import Handler
 from simulation.world import World
 
 SCRIPT = ROOT / "ratelimit/idempotency/record.lua"
@@ -68,10 +69,10 @@ BUGS = [
         Change(Execution.complete, " in self._handler.policy.released", ""),
         verdict="and there was no fault", needs=NO_FAULTS, seed=2),
     Bug("stop-forgets-responses", "A worker that is shut down gracefully exits before its responses are stored.",
-        Change(Handler.finish, "len(self._unrecorded) + len(self.backlog)", "0"),
+        Change(Handler.finish, "len(self.in_flight) + len(self.backlog)", "0"),
         verdict="and there was no fault", needs=partial(NO_FAULTS, stops="all"), seed=7),
     Bug("response-not-replayed", "A retry is told to wait, although the response is stored.",
-        Change(Handler.duplicate, "if outcome.verdict == Verdict.CONSUMED:", "if False:"),
+        Change(Handler.response_to_duplicate, "if outcome.verdict == Verdict.CONSUMED:", "if False:"),
         verdict="have no answer", needs=partial(four_workers, timeout_s=20.0), seed=1),
     Bug("order-not-executed", "The shop confirms an order without executing it.",
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),
@@ -82,7 +83,7 @@ BUGS = [
 
     # Without the store
     Bug("never-fails-open", "Without its store, a worker refuses orders although the policy says to execute them.",
-        Change(Handler.acquire, "if self.policy.fail_open:", "if False:"),
+        Change(Handler._decide_without_store, "if self.policy.fail_open:", "if False:"),
         verdict="no progress during kill store", seed=1,
         needs=partial(four_workers, fail_open=True, faults=("kill store",), rounds=1, shoppers=0, demands_progress=True)),
     Bug("no-second-connect", "If the store is down at the start, a worker never tries to connect again.",

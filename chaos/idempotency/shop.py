@@ -18,7 +18,7 @@ from chaos.frame import Note, quiet
 from chaos.idempotency.scenario import LedgerEntry
 from ratelimit.idempotency.answer import Answer
 from ratelimit.idempotency.asgi import SCOPE_KEY, Application, Message, Receive, Scope, Send, once, say
-from ratelimit.idempotency.handler import Execution
+from ratelimit.idempotency.execution import Execution
 
 HEAD_BYTES_MAX = 8192
 

@@ -26,7 +26,7 @@ from chaos.redis.host import miniredis
 from chaos.restarts import draw_stops, groups_of, restart_in_order
 from chaos.simulated import STORE, Workers, meet_all, stop_request
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, field, header
-from ratelimit.idempotency.handler import RENEWALS_PER_LEASE
+from ratelimit.idempotency.execution import RENEWALS_PER_LEASE
 from ratelimit.idempotency.record import Claim, Outcome
 from ratelimit.idempotency.store import StoreUnavailable
 from ratelimit.stores.redis_link import RedisLink

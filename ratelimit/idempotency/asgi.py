@@ -23,10 +23,12 @@ from random import Random
 from typing import Any
 
 from ..late_start import fail_the_start, in_a_loop
-from .answer import RAISED, Answer, problem
+from .answer import Answer
+from .execution import Execution
 from .field import Request, Who
-from .handler import Execution, Handler
+from .handler import Handler
 from .policy import Policy
+from .problems import RAISED, problem
 from .store import Store
 
 Scope = MutableMapping[str, Any]

@@ -4,8 +4,8 @@ import logging
 import re
 from dataclasses import dataclass, field
 
-from ..matching.paths import METHODS
-from .field import Content, content_of
+from ..matching.paths import METHODS, if_ambiguous, path_of, readings
+from .field import Content, Request, content_of
 
 RELEASE = "401 407 408 411 417 421 425 426 428 429 431 503"
 STATUSES = re.compile(r"[1-5](?:\d\d|xx)")
@@ -89,6 +89,16 @@ class Policy:
         """Return whether a retry gets a stored response with this status, and does not only learn of it."""
         # Clients retry a server error, and would get it forever.  An own `release` says that the other statuses are final.
         return status < 500 or self.released != frozenset(statuses(RELEASE))
+
+    def requires_key(self, request: Request) -> bool:
+        """Return whether `request` must bring a key.
+
+        Servers disagree about which page a target such as `/a/%2e%2e/b` means, and a page has several spellings.  A key is
+        required if any of them requires one.
+        """
+        target = request.target.decode("latin-1")
+        pages = readings(path_of(target), request.root, if_ambiguous(target))
+        return any(self.requires(path) for spellings in pages for path in spellings)
 
     def requires(self, path: str) -> bool:
         """Return whether a request for `path` must bring a key."""

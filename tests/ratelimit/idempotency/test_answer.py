@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from ratelimit.idempotency.answer import IN_PROGRESS, Answer, problem
+from ratelimit.idempotency.answer import Answer
+from ratelimit.idempotency.problems import IN_PROGRESS, problem
 
 CREATED = Answer(201, [(b"content-type", b"text/plain"), (b"set-cookie", b"a"), (b"set-cookie", b"b")], b"order 7")
 

@@ -7,8 +7,9 @@ from random import Random
 import pytest
 
 from ratelimit.idempotency.answer import Answer
+from ratelimit.idempotency.execution import Execution
 from ratelimit.idempotency.field import Request, anyone, header
-from ratelimit.idempotency.handler import Execution, Handler
+from ratelimit.idempotency.handler import Handler
 from ratelimit.idempotency.policy import Policy
 from ratelimit.idempotency.redis_store import RedisStore
 from ratelimit.idempotency.store import StoreUnavailable, unavailable_error
