@@ -70,12 +70,12 @@ class History:
 class Timeline:
     """The times of the events that decide which writes a read must reflect.
 
-    settled      the replicas had converged: all Merkle trees were equal, and no hint was left
-    destroyed    one node lost data: by a wiped disk, a removal, or a power failure before its fsync
-    unnoticed    a node lost data and could not notice that, so it went on voting as if it had everything
+    convergences  the replicas had converged: all Merkle trees were equal, and no hint was left
+    destroyed     one node lost data: by a wiped disk, a removal, or a power failure before its fsync
+    unnoticed     a node lost data and could not notice that, so it went on voting as if it had everything
     """
 
-    settled: list[float] = field(default_factory=list)
+    convergences: list[float] = field(default_factory=list)
     destroyed: list[float] = field(default_factory=list)
     unnoticed: list[float] = field(default_factory=list)
 
@@ -83,12 +83,12 @@ class Timeline:
         """Return whether `read` must reflect `write`."""
         if write.outcome != ACKNOWLEDGED or write.ended >= read.began:
             return False
-        converged = next((moment for moment in self.settled if moment >= write.ended), inf)
+        converged = next((moment for moment in self.convergences if moment >= write.ended), inf)
         # A write with W=1 may have had only one copy, which a loss before the convergence has destroyed.
         if write.quorum == WEAK and any(write.began <= moment < converged for moment in self.destroyed):
             return False
         if converged <= read.began:  # all owners have had the write, but one may have lost it again before its fsync
-            repaired = max(moment for moment in self.settled if moment <= read.began)
+            repaired = max(moment for moment in self.convergences if moment <= read.began)
             return read.quorum != WEAK or not any(repaired <= moment <= read.ended for moment in self.unnoticed)
         # Two strict quorums share an owner.  That is enough, unless this owner has lost the write without noticing.
         return write.quorum == STRICT and not any(write.began <= moment <= read.ended for moment in self.unnoticed)
@@ -154,7 +154,7 @@ def violations_of(history: History, timeline: Timeline, key: str = "") -> Iterat
 def anomalies_of(history: History, timeline: Timeline) -> Iterator[Anomaly]:
     """Yield each broken guarantee in the history of one key."""
     by_value = {write.value: write for write in history.writes if write.value is not None}
-    is_constant = len(history.writes) == 1 and history.writes[0].ended <= timeline.settled[0]
+    is_constant = len(history.writes) == 1 and history.writes[0].ended <= timeline.convergences[0]
     for read in history.reads:
         if len(set(read.values)) < len(read.values):
             yield Anomaly(Severity.DUPLICATED, "one write has become two siblings", read)
@@ -186,7 +186,7 @@ def lost_values(history: History, timeline: Timeline) -> list[bytes]:
     last = next((read for read in reversed(history.reads) if read.quorum == STRICT), None)
     if last is None:
         return []
-    converged = max((moment for moment in timeline.settled if moment <= last.began), default=-inf)
+    converged = max((moment for moment in timeline.convergences if moment <= last.began), default=-inf)
     by_value = {write.value: write for write in history.writes if write.value is not None}
     not_lost = _not_lost(last, history.writes, by_value)
     owed = [value for value, write in by_value.items() if write.outcome == ACKNOWLEDGED and write.ended <= converged]

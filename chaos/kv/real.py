@@ -94,7 +94,7 @@ class ShortRun(RealRun):
     def _end_if_violated(self) -> None:
         """Raise Decided if a guarantee has been violated."""
         events = self._nemesis.timeline
-        if not events.settled:
+        if not events.convergences:
             return
         histories = self._workload.histories.values()
         if self._report.violations or any(any(violations_of(each, events)) for each in histories):

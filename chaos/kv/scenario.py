@@ -104,7 +104,7 @@ class Report(frame.Report):
     histories: list[History] = field(default_factory=list)
     failed_reads: int = 0
     stall_s: float = 0.0
-    settling_s: float = 0.0
+    convergence_s: float = 0.0
     hints_delivered: int = 0
     happened: set[str] = field(default_factory=set)
     lost: int = 0
@@ -143,7 +143,7 @@ class Report(frame.Report):
             "reads failed": f"{self.failed_reads:,}",
             "longest stall of reads or writes": f"{self.stall_s:.2f} s",
             "hints delivered by the running nodes": f"{self.hints_delivered:,}",
-            "longest wait for equal trees": f"{self.settling_s:.1f} s",
+            "longest wait for equal trees": f"{self.convergence_s:.1f} s",
             "violations": len(self.violations),
         }
 
@@ -218,7 +218,7 @@ class Run:
         finally:
             await workload.close()
         report.histories, report.failed_reads = list(workload.histories.values()), workload.failed_reads
-        if not self._nemesis.timeline.settled:
+        if not self._nemesis.timeline.convergences:
             return report
         for key, history in workload.histories.items():
             for anomaly in anomalies_of(history, self._nemesis.timeline):
@@ -277,11 +277,11 @@ class Run:
             report.stall_s = max(report.stall_s, *(later - earlier for earlier, later in pairwise(moments)))
         await self._converge()
         timeline.reaction("no hint is left, and the Merkle trees of all replicas are equal")
-        report.settling_s = max(report.settling_s, self._now() - ended)
+        report.convergence_s = max(report.convergence_s, self._now() - ended)
 
     async def _converge(self) -> None:
         await self._until_converged()
-        self._nemesis.timeline.settled.append(self._now())
+        self._nemesis.timeline.convergences.append(self._now())
         self._note("the trees are equal")
 
     async def _until_converged(self, without_tombstones: bool = False) -> None:
