@@ -50,7 +50,7 @@ class SimulatedCluster(Harness):
         self.seeds = list(names)
         self.options = options
         self._on_start = on_start
-        self._random = world.random("harness")
+        self._random = world.random("stage")  # another name would give every seed another run
         self.nodes: dict[str, Node] = {}  # the newest Node of each host, even if it is dead
         self.exit_codes: dict[str, int] = {}
         self._serving: set[str] = set()
