@@ -215,7 +215,9 @@ def test_a_log_never_holds_more_than_twice_its_rate(log_denied):
         assert len(state) <= 100
 
 
-@pytest.mark.parametrize(("expired", "counting", "kept"), [(EXPIRED_KEPT_MAX, 1, EXPIRED_KEPT_MAX + 1), (20, 30, 50), (30, 20, 20)])
+@pytest.mark.parametrize(
+    ("expired", "counting", "kept"), [(EXPIRED_KEPT_MAX, 1, EXPIRED_KEPT_MAX + 1), (20, 30, 50), (30, 20, 20)]
+)
 def test_expired_entries_are_cut_off_only_if_they_are_many_and_most_of_the_log(expired, counting, kept):
     log = algorithm(Limit(100, 1000, algorithm="sliding_window_log"))
     state, _ = log.take(None, NOW, expired)
