@@ -19,7 +19,7 @@ from typing import Any
 
 from lab.logins import Login
 from lab.servers import NODES_MAX, PORT_MAX, Program, Server
-from ratelimit.config.toml_reading import Place, Reading, anything, meant, number, one_or_more, text
+from ratelimit.config.toml_reading import KeyPath, Reading, anything, meant, number, one_or_more, text
 from serving.encodings import read_text
 from serving.references import LOCAL_PORT, filled_in, reference_to, references_in, stand_ins, without_comments
 from tooling.processes.lb import accepts
@@ -128,7 +128,7 @@ def with_needs(reading: Reading, server: Server, servers: Mapping[str, Server], 
     return replace(server, beside=tuple(name for name in dict.fromkeys(needed) if name != server.name))
 
 
-def _refuse_fixed_ports(reading: Reading, place: Place, content: str, servers: Collection[Server]) -> None:
+def _refuse_fixed_ports(reading: Reading, place: KeyPath, content: str, servers: Collection[Server]) -> None:
     """Note each address that has the usual port of one of `servers`.  In a second lab, it would lead to the first one."""
     references = {
         first + step * (server.ports_each if port_name == "port" else 1): reference_to(node, port_name)

@@ -26,7 +26,7 @@ from lab.named import KINDS, Named
 from lab.servers import ALL_SERVERS, NODES_MAX, PORT_MAX, SERVERS, Server, with_dependencies
 from mini_infra.servers import FIXTURES
 from ratelimit.config.toml_reading import (
-    Place,
+    KeyPath,
     Reader,
     Reading,
     anything,
@@ -149,7 +149,7 @@ def read_project(path: Path, for_up: bool = True) -> Project:
 
 
 def project_of(
-    document: Mapping[str, Any], path: Path, lines: Mapping[Place, int] | None = None, for_up: bool = False
+    document: Mapping[str, Any], path: Path, lines: Mapping[KeyPath, int] | None = None, for_up: bool = False
 ) -> Project:
     """Return the project that a parsed mini.toml describes.  `path` is where it comes from.  Raises ProjectError."""
     reading = _Reading(str(path), lines or {}, for_up=for_up)
@@ -279,7 +279,7 @@ def _take_for_lb_toml(reading: _Reading, settings: dict[str, list[str]], has_con
     return taken
 
 
-def _forming(reading: _Reading, place: Place, names: Sequence[str], replicas: int | None) -> Callable[..., str]:
+def _forming(reading: _Reading, place: KeyPath, names: Sequence[str], replicas: int | None) -> Callable[..., str]:
     """Return the function that forms a Redis Cluster of these nodes."""
     if not redis_cluster.masters_among(len(names), replicas):
         reading.error((*place, "replicas"), f"a master and its replicas need more nodes than {len(names)}")
@@ -493,7 +493,7 @@ def _checked(
     return name, _with_path(reading, place, option.name, words, workplace if reading.for_up and not is_named else None)
 
 
-def _with_path(reading: _Reading, place: Place, setting: str, words: list[str], workplace: Path | None) -> list[str]:
+def _with_path(reading: _Reading, place: KeyPath, setting: str, words: list[str], workplace: Path | None) -> list[str]:
     """Return the words of a setting.  If they name a file, its path begins in the folder of mini.toml.
 
     workplace   the folder in which the server works, if a path that leads somewhere from there must keep its meaning
@@ -511,7 +511,7 @@ def _with_path(reading: _Reading, place: Place, setting: str, words: list[str], 
     return [path]
 
 
-def _read_entry(reading: Reading, place: Place, entry: Any, keys: dict[str, Reader]) -> dict[str, Any]:
+def _read_entry(reading: Reading, place: KeyPath, entry: Any, keys: dict[str, Reader]) -> dict[str, Any]:
     """Return the keys of a topic or a queue.  TOML makes a nested table of a name with dots, which is a mistake here."""
     if isinstance(entry, dict):
         for key, value in list(entry.items()):

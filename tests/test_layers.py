@@ -111,11 +111,11 @@ CONNECTIONS = {
 }
 HTTP_SITES = {"minirabbit/management/site.py", "ratelimit/service/http_api.py"}
 HANDED_DOWN = {"serving.clock", "serving.config", "serving.background", "serving.encodings", "serving.kinds"}
-HANDED_DOWN |= {"serving.advancing", "serving.patterns", "serving.position_sets"}
+HANDED_DOWN |= {"serving.advancing", "serving.regex.patterns", "serving.regex.position_sets"}
 HANDED_DOWN |= {"serving.documents", "serving.garbage", "serving.resolver", "serving.shrinking"}
 HANDED_DOWN |= {
-    "serving.bounded_search",
-    "serving.cpu_limit",
+    "serving.regex.bounded_search",
+    "serving.regex.cpu_limit",
     "serving.reserved_files",
     "ratelimit.matching.credentials",
 }
@@ -146,7 +146,7 @@ MEETS_THE_MACHINE = {
     "ratelimit/idempotency/memory_store.py",  # the same
     "ratelimit/lines.py",  # the same
     "ratelimit/config/watched_file.py",  # the file of rules
-    "serving/cpu_limit.py",  # only a signal can interrupt `re`
+    "serving/regex/cpu_limit.py",  # only a signal can interrupt `re`
     "serving/clock.py",  # the Clock of production
     "serving/listener.py",  # certificates, permissions of a Unix socket
     "serving/log_handlers.py",  # the log file

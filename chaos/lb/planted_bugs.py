@@ -22,7 +22,7 @@ from lb.legs.leg import Leg
 from lb.pool import Pool
 from lb.retries import is_repeatable
 from lb.server import Server
-from ratelimit.idempotency.handler import Execution
+from ratelimit.idempotency.execution import Execution
 from simulation.world import Scenario, World
 
 USUAL: dict[str, Any] = {"rounds": 1, "rate": 30}

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Any
 
-from ratelimit.config.toml_reading import Place, meant
+from ratelimit.config.toml_reading import KeyPath, meant
 
 from ..balancing import ALGORITHMS
 from ..forward_proxy.destinations import kind_of
@@ -19,7 +19,7 @@ from .listeners import ForwardProxy, Handling, ListenerSettings, Route
 from .pools import BACKENDS_MAX, Check, PoolSettings
 from .values import KeySource, UnixAddress
 
-Mistakes = Iterator[tuple[Place, str]]
+Mistakes = Iterator[tuple[KeyPath, str]]
 """The key path and the reason of each mistake.  A key path such as ("listeners", 0, "pool") leads to a line of the file."""
 Pools = Mapping[str, PoolSettings]
 POOL_NAME = r"[A-Za-z0-9_-]{1,64}"
@@ -86,7 +86,7 @@ def _with_fallbacks(name: str | None, pools: Pools) -> list[str]:
     return chain
 
 
-def _listener_errors(key_path: Place, listener: ListenerSettings, pools: Pools) -> Mistakes:
+def _listener_errors(key_path: KeyPath, listener: ListenerSettings, pools: Pools) -> Mistakes:
     """Yield the mistakes of a listener and of its routes."""
     yield from _without_effect(key_path, listener, {listener.mode})
     yield from _handling_errors(key_path, listener, pools, needed=not listener.routes and not listener.forward_proxy)
@@ -112,7 +112,7 @@ def _listener_errors(key_path: Place, listener: ListenerSettings, pools: Pools) 
         yield (*key_path, "socket_mode"), "only a Unix socket has permissions"
 
 
-def _forward_proxy_errors(key_path: Place, listener: ListenerSettings, proxy: ForwardProxy) -> Mistakes:
+def _forward_proxy_errors(key_path: KeyPath, listener: ListenerSettings, proxy: ForwardProxy) -> Mistakes:
     """Yield the mistakes of a listener that is a forward proxy."""
     for name in NOT_IN_A_FORWARD_PROXY:
         if getattr(listener, name):
@@ -128,7 +128,7 @@ def _forward_proxy_errors(key_path: Place, listener: ListenerSettings, proxy: Fo
             yield (*key_path, "forward_proxy"), reason
 
 
-def _handling_errors(key_path: Place, handling: Handling, pools: Pools, needed: bool) -> Mistakes:
+def _handling_errors(key_path: KeyPath, handling: Handling, pools: Pools, needed: bool) -> Mistakes:
     """Yield the mistakes in the keys that listeners and routes share.  `needed` says that there must be an action."""
     actions = [each for each in (handling.pool, handling.redirect, handling.answer) if each is not None]
     if len(actions) > 1 or (needed and not actions):
@@ -154,7 +154,7 @@ def _handling_errors(key_path: Place, handling: Handling, pools: Pools, needed: 
                 yield (*key_path, name), "this has no effect in a route without a pool"
 
 
-def _unknown_pool(key_path: Place, name: str | None, pools: Pools) -> Mistakes:
+def _unknown_pool(key_path: KeyPath, name: str | None, pools: Pools) -> Mistakes:
     if name is not None and name not in pools:
         hint = meant(name, pools) if len(pools) <= POOLS_COMPARED_MAX else ""
         yield key_path, f"there is no [pools.{name}]{hint}"
@@ -202,7 +202,7 @@ def _pool_errors(name: str, pools: Pools, users: Sequence[ListenerSettings]) -> 
         yield (*key_path, "fallback_answer"), "give either fallback_pool or fallback_answer"
 
 
-def _check_errors(key_path: Place, check: Check, pool: PoolSettings) -> Mistakes:
+def _check_errors(key_path: KeyPath, check: Check, pool: PoolSettings) -> Mistakes:
     """Yield the mistakes of a pool's active health check."""
     has_expectations = check.body or check.status != Check().status
     if not check.grpc:
@@ -216,7 +216,7 @@ def _check_errors(key_path: Place, check: Check, pool: PoolSettings) -> Mistakes
         yield (*key_path, "grpc"), 'inside TLS this needs http2 = true, or in mode tcp alpn = "h2"'
 
 
-def _http2_errors(key_path: Place, pool: PoolSettings, pools: Pools) -> Mistakes:
+def _http2_errors(key_path: KeyPath, pool: PoolSettings, pools: Pools) -> Mistakes:
     """Yield the keys of a pool that do not fit its version of HTTP."""
     fallback = pools.get(pool.fallback_pool or "")
     if fallback is not None and fallback.http2 != pool.http2:
@@ -230,7 +230,7 @@ def _http2_errors(key_path: Place, pool: PoolSettings, pools: Pools) -> Mistakes
         yield (*key_path, "tls", "alpn"), "a pool with http2 asks for h2"
 
 
-def _transport_errors(key_path: Place, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Mistakes:
+def _transport_errors(key_path: KeyPath, pool: PoolSettings, users: Sequence[ListenerSettings]) -> Mistakes:
     """Yield the keys of a pool that do not fit its Unix sockets or its TLS."""
     tls = pool.tls
     has_udp = any(user.mode == "udp" for user in users)
@@ -259,7 +259,7 @@ def _transport_errors(key_path: Place, pool: PoolSettings, users: Sequence[Liste
             yield (*key_path, "check", "path"), reason
 
 
-def _without_effect(key_path: Place, table: Any, modes: set[str]) -> Mistakes:
+def _without_effect(key_path: KeyPath, table: Any, modes: set[str]) -> Mistakes:
     """Yield the keys of `table` and of the tables inside it that were set, but mean nothing in any of the `modes`."""
     defaults = {each.name: each.default for each in fields(table)}
     for name, key in keys_of(type(table)).items():

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 
-from ratelimit.matching.rules import Rule
+from ratelimit.matching.policies import Rule
 
 from .configuration import ListenerConfig
 from .listeners import ListenerSettings

@@ -15,8 +15,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ratelimit.idempotency.answer import Answer
+from ratelimit.idempotency.execution import Execution
 from ratelimit.idempotency.field import Request
-from ratelimit.idempotency.handler import Execution
 
 from ..cache.bypass import Bypass
 from ..config.listeners import Idempotency

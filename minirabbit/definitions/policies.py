@@ -28,7 +28,7 @@ from typing import Any
 from minirabbit.queues.arguments import WITH_EFFECT
 from minirabbit.versions import Version
 from minirabbit.wire.erlang_terms import term
-from serving.patterns import compiled, finder
+from serving.regex.patterns import compiled, finder
 
 logger = logging.getLogger("minirabbit")
 

@@ -16,7 +16,7 @@ from minirabbit.management.call import Call, Refused
 from minirabbit.management.node import Unhealthy, health, quorum_queues
 from minirabbit.management.slow_patterns import check_compiling, check_matching
 from minirabbit.management.views import View, online_of
-from serving.patterns import finder
+from serving.regex.patterns import finder
 
 if TYPE_CHECKING:
     from minirabbit.server import Server

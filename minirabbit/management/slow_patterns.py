@@ -12,9 +12,9 @@ from itertools import chain
 from minirabbit.definitions.document import Item
 from minirabbit.definitions.policies import OPERATOR_POLICY
 from minirabbit.management.call import Call, bad_request
-from serving.bounded_search import is_quick
-from serving.cpu_limit import OutOfTime, can_interrupt, within
-from serving.patterns import compiled, finder
+from serving.regex.bounded_search import is_quick
+from serving.regex.cpu_limit import OutOfTime, can_interrupt, within
+from serving.regex.patterns import compiled, finder
 
 COMPILING_S = 1.0
 MATCHING_US = 2_000_000

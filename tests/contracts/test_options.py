@@ -91,7 +91,7 @@ PLANTED_BUGS = [
     ("ALLOW.method, unknown", Change(rules_file._Reading.paths_and_methods, "where.methods - METHODS", "()")),
     ("RULE.who, content type", Change(wsgi.request_of, "get(prefix", 'get("HTTP_"')),
     ("LIMIT.log_denied", Change(memory._hit_all_or_none, "table.algorithm.keeps_denied", "False")),
-    ("idempotency.Policy.replay_status, redirect", Change(Handler._ask_store, 'execution.name += "+"', "break")),
+    ("idempotency.Policy.replay_status, redirect", Change(Handler._claim_after_redirects, 'execution.name += "+"', "break")),
     ("MemoryStore.max_keys, full", Change(shards.Cleaner._evict, "self._reserved", "0")),
     ("RateLimitMiddleware.charge, higher", Change(asgi.RateLimitMiddleware._take_up_to, "cost > 0", "False")),
 ]

@@ -16,8 +16,8 @@ import re
 import sys
 from unicodedata import category
 
-from serving.patterns import POSIX_CLASSES
-from serving.position_sets import NotUnderstood
+from serving.regex.patterns import POSIX_CLASSES
+from serving.regex.position_sets import NotUnderstood
 
 REPEATS_MAX = 1000
 ALPHABET = "".join(map(chr, range(0x20, 0x7F)))

@@ -1,7 +1,7 @@
 """The patterns that members subscribe to.  A pattern must match the whole name of a topic.
 
 Any client may send one, so it must not be able to stall the broker.  Kafka uses RE2/J for that reason.  We match without
-backtracking too (serving/position_sets.py), and count the steps.
+backtracking too (serving/regex/position_sets.py), and count the steps.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from functools import lru_cache
 
 from minikafka.groups.consumer_protocol.re2_dialect import translated
 from minikafka.wire.errors import ErrorCode, KafkaError
-from serving.position_sets import NotUnderstood, parse
+from serving.regex.position_sets import NotUnderstood, parse
 
 logger = logging.getLogger("minikafka.groups")
 

@@ -73,7 +73,7 @@ PLANTED_BUGS = {
     ),
     "a mistake is never forgotten": (
         "the rules file has a mistake",
-        Change(RulesFile.reload, "self.trouble = None", "pass"),
+        Change(RulesFile.reload, "self.reload_error = None", "pass"),
         "after the repair, ratelimit_rules_bad of n1 is 1",
     ),
 }

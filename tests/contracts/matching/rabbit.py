@@ -6,7 +6,7 @@ Policies and permissions are a user's regular expressions, and so exempt.  Their
 from chaos.planted import Change
 from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.expiration import parse_expiration
-from serving import patterns
+from serving.regex import patterns
 from tests.contracts.matching.cases import Matcher, filled
 from tests.minirabbit.routing.test_topic_tree import matching, tree_of
 

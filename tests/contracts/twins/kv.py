@@ -109,7 +109,9 @@ class OneNode(Twin):
         replica, view = self.node.replica, self.node.view
         found = {key: (replica.read(key), replica.digest(key), replica.tombstones.get(key)) for key in KEYS}
         found |= {bucket: view.properties(bucket) for bucket in BUCKETS}
-        found |= {("tree", *place): (tree.keys, tree.root) for place, tree in replica.trees.items() if tree.keys}
+        found |= {
+            ("tree", *place): (tree.key_count, tree.root) for place, tree in replica.trees.items() if tree.key_count
+        }
         return found | {"ring": (view.ring.version, view.refilling)}
 
     def bookkeeping(self):

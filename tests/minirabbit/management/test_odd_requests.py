@@ -208,8 +208,8 @@ async def test_an_invalid_pattern_gets_400_wherever_it_is_sent(pattern):
 
 
 async def test_a_search_that_takes_too_many_steps_gets_400(monkeypatch):
-    monkeypatch.setattr("serving.bounded_search.STEPS_MAX", 100)
-    monkeypatch.setattr("serving.bounded_search.LAST_TRY_S", 0.01)
+    monkeypatch.setattr("serving.regex.bounded_search.STEPS_MAX", 100)
+    monkeypatch.setattr("serving.regex.bounded_search.LAST_TRY_S", 0.01)
     async with site() as (_, ask, _):
         status, answer = await ask("GET", f"/exchanges?page=1&use_regex=true&name={quote('(((.+)+)+)+!')}")
     assert (status, answer["reason"]) == (400, "name is a regular expression that takes too many steps")

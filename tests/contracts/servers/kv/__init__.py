@@ -1,7 +1,7 @@
 """The key-value store as the subject of the contracts."""
 
 from chaos.planted import Change
-from kvstore.network.peer_link import Answering
+from kvstore.network.peer_link import ServerChannel
 from kvstore.node import Node
 from kvstore.requests.read import Read
 from kvstore.server import Server
@@ -31,7 +31,7 @@ MEMORY_LIMIT = Exempt("as in Riak's Bitcask, all keys are in memory, and no sett
 
 PLANTED_BUGS = {
     "FOLDERS": ("one node", Change(inventory.differences, "listed and listed.head_crc", "False and listed.head_crc")),
-    "LOST_DISK": ("three nodes", Change(Read.take, "not is_refilling and ", "")),
+    "LOST_DISK": ("three nodes", Change(Read.record_reply, "not is_refilling and ", "")),
     "POWER": ("merge", Change(Node._merge_file, "await self.anti_entropy.until_durable()", "pass")),
     "FAIRNESS": ("merge of small files", Change(merge.move_live_records, "yield  # or", "pass  # or")),
     "FULL_DISK": (
@@ -39,7 +39,7 @@ PLANTED_BUGS = {
         Change(Reserve.release, "if self._file.shrink_to(", "if False and self._file.shrink_to("),
     ),
     "STOPS": ("one node", Change(Bitcask.sync_for_stop, "self._appender.sync_now()", "pass")),
-    "CLOCKS": ("a late copy", Change(Answering.frame_received, "uptime_s()", "self.loop.time()")),
+    "CLOCKS": ("a late copy", Change(ServerChannel.frame_received, "uptime_s()", "self.loop.time()")),
     "NAMES": ("three nodes", Change(Resolver._ended, "name not in self._failing", "False")),
     "READY": ("three nodes", Change(Server._why_not_ready, "lacking > 0", "False")),
 }

@@ -125,7 +125,7 @@ async def until_reaped(subject):
 async def change_n_val(subject):
     await subject.on("n1", lambda node: node.set_properties(BUCKET, {"n_val": 2}, 3))
     await subject.until(lambda: not subject.node().replica.is_regrouping)
-    assert sum(tree.keys for (_, n), tree in subject.node().replica.trees.items() if n == 2) == 40_000
+    assert sum(tree.key_count for (_, n), tree in subject.node().replica.trees.items() if n == 2) == 40_000
 
 
 async def differ_in_each_partition(subject):
