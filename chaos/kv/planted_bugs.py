@@ -5,7 +5,7 @@ from typing import Any
 
 from chaos.kv import scenes
 from chaos.kv.checker import SLOPPY, STRICT, WEAK
-from chaos.kv.clients import ASKED
+from chaos.kv.clients import QUORUM_OPTIONS
 from chaos.kv.simulated import drawn_plan, kv_run
 from chaos.planted import Bug, Change
 from hashring import ring
@@ -63,7 +63,7 @@ BUGS = [
 
     # Quorums
     Bug("ack-before-quorum", "A write is acknowledged before W replicas have it.",
-        Change(Write.begin, "self.ask_holders()", "self.answer(copy)\nself.ask_holders()"),
+        Change(Write.begin, "self.send_to_holders()", "self.respond(copy)\nself.send_to_holders()"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=2),
     Bug("one-vote-is-enough", "If the other replicas do not answer, one vote counts as a quorum.",
         Change(Operation.is_met, "self.votes_needed", "1"),
@@ -119,9 +119,9 @@ BUGS = [
         Change(versions.write, "covers(context, sibling)", "covers(vector, sibling)"),
         verdict="lost Write", needs=under("clock_jump"), seed=1),
     Bug("clock-decides-later-set", "A SET loses to an earlier one that its node has missed, if that node's clock is behind.",
-        Change(Overwrite.take, "result is not None", "False"),
+        Change(Overwrite.record_reply, "result is not None", "False"),
         verdict="GET returns b.* after the SET of", seed=2,
-        needs=under("partition", sets=True, sync="always", usual=(ASKED[STRICT], ASKED[STRICT]))),
+        needs=under("partition", sets=True, sync="always", usual=(QUORUM_OPTIONS[STRICT], QUORUM_OPTIONS[STRICT]))),
     Bug("condition-checked-anywhere", "Each node checks the condition of a write by itself, so two clients can both pass it.",
         Change(ConditionalWrites._ask_first, "for name in owners:", "for name in ():"),
         verdict="have both created", needs=scenes.two_new_carts, seed=1),
@@ -162,8 +162,8 @@ BUGS = [
         Change(Changes._receive, "await self._anti_entropy.exchange(name, ring.version)", "pass"),
         verdict="lost Write", needs=under("join", "leave"), seed=10),
     Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
-        Change(Write.ask, "self.peers.call(name, PUT,",
-               "if name not in self.tally.preference.owners:\n    self.on_answer(name, None)\n"
+        Change(Write.send_request, "self.peers.call(name, PUT,",
+               "if name not in self.tally.preference.owners:\n    self.on_reply(name, None)\n"
                "else: self.peers.call(name, PUT,"),
         verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
     Bug("full-disk-forgets-ring", "A node with a full disk keeps a new ring only in memory, so a restart forgets it.",

@@ -22,7 +22,7 @@ from chaos import frame, recording, timeline
 from chaos.frame import Layout, Note, Violated
 from chaos.kv import overwrites
 from chaos.kv.checker import ACKNOWLEDGED, OPEN, REFUSED, STRICT, History, Read, anomalies_of, lost_values
-from chaos.kv.clients import USUAL, Asked, Workload
+from chaos.kv.clients import USUAL, QuorumOptions, Workload
 from chaos.kv.nemesis import Harness, Nemesis
 from chaos.kv.outage import Outage, OwnersOf
 from chaos.losses import Anomaly, Losses
@@ -33,7 +33,7 @@ from tooling.plurals import listed
 NODES = ("n1", "n2", "n3", "n4", "n5")
 N = 3
 CONVERGE_S = 90.0
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class Plan:
     request_timeout: float = 3.0
     nodes: int = len(NODES)
     n_val: int = N
-    usual: tuple[Asked, Asked] = (Asked(), Asked())
+    usual: tuple[QuorumOptions, QuorumOptions] = (QuorumOptions(), QuorumOptions())
     file_size: str = "32mb"
     new_n_val: int = 0
     outage: str = ""
@@ -104,7 +104,7 @@ class Report(frame.Report):
     histories: list[History] = field(default_factory=list)
     failed_reads: int = 0
     stall_s: float = 0.0
-    settling_s: float = 0.0
+    convergence_s: float = 0.0
     hints_delivered: int = 0
     happened: set[str] = field(default_factory=set)
     lost: int = 0
@@ -143,7 +143,7 @@ class Report(frame.Report):
             "reads failed": f"{self.failed_reads:,}",
             "longest stall of reads or writes": f"{self.stall_s:.2f} s",
             "hints delivered by the running nodes": f"{self.hints_delivered:,}",
-            "longest wait for equal trees": f"{self.settling_s:.1f} s",
+            "longest wait for equal trees": f"{self.convergence_s:.1f} s",
             "violations": len(self.violations),
         }
 
@@ -218,7 +218,7 @@ class Run:
         finally:
             await workload.close()
         report.histories, report.failed_reads = list(workload.histories.values()), workload.failed_reads
-        if not self._nemesis.timeline.settled:
+        if not self._nemesis.timeline.convergences:
             return report
         for key, history in workload.histories.items():
             for anomaly in anomalies_of(history, self._nemesis.timeline):
@@ -277,11 +277,11 @@ class Run:
             report.stall_s = max(report.stall_s, *(later - earlier for earlier, later in pairwise(moments)))
         await self._converge()
         timeline.reaction("no hint is left, and the Merkle trees of all replicas are equal")
-        report.settling_s = max(report.settling_s, self._now() - ended)
+        report.convergence_s = max(report.convergence_s, self._now() - ended)
 
     async def _converge(self) -> None:
         await self._until_converged()
-        self._nemesis.timeline.settled.append(self._now())
+        self._nemesis.timeline.convergences.append(self._now())
         self._note("the trees are equal")
 
     async def _until_converged(self, without_tombstones: bool = False) -> None:
@@ -293,7 +293,7 @@ class Run:
                 title = f"The nodes have not converged within {CONVERGE_S:.0f} s."
                 found = reason.sentence if isinstance(reason, Violation) else reason
                 raise Violated(found_now(text, Severity.ERROR, title, found))
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def _why_not_converged(self, without_tombstones: bool) -> str | None:
         """Return one reason why the cluster has not converged, or None."""

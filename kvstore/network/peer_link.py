@@ -85,7 +85,7 @@ class Channel(Connection):
         super().drain()
 
 
-class Asking(Channel):
+class ClientChannel(Channel):
     """The end that has connected.  Every request gets exactly one call of its callback.
 
     silent_since    when the wait for the next frame began, or None if no request is open
@@ -151,7 +151,7 @@ class Asking(Channel):
         self.expire(inf, "was cut off before it answered")
 
 
-class Answering(Channel):
+class ServerChannel(Channel):
     """The end that has accepted.  It serves a node that has greeted, belongs to this cluster, and is still a member."""
 
     _sender: Greeting | None = None
@@ -197,5 +197,5 @@ class Answering(Channel):
         if not isinstance(result, KvError):
             self.queue((number, None, result))
         else:
-            detail = self.peers.view.news() if isinstance(result, StaleRing) else str(result)
+            detail = self.peers.view.cluster_state() if isinstance(result, StaleRing) else str(result)
             self.queue((number, name_of(result), detail))

@@ -1,6 +1,6 @@
 """GCRA, the generic cell rate algorithm: a whole bucket in one moment of time.
 
-This is the fast twin of `GCRA` in plain.py.  Read the rule there; you may skip this file.
+This is the fast version of `GCRA` in plain.py.  Read the rule there; you may skip this file.
 R, P and B are its `rate`, `per_ms` and `burst`.
 
 GCRA counts no tokens.  It remembers when the bucket would be full again if no more hits came.  That moment is the
@@ -36,7 +36,7 @@ class GCRA(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
-        self._rate, self._per = limit.pace
+        self._rate, self._per = limit.reduced_rate
         self._burst_span = limit.capacity * self._per  # B·T: how far TAT may be ahead of now
         self._forgotten_beyond = self._burst_span + self._per * self._rate  # one period more
         self._initially_spent = 0 if limit.start_full else self._burst_span

@@ -1,6 +1,6 @@
 """The leaking bucket: hits pour in, R per P leak out, and what would spill over is denied.
 
-This is the fast twin of `LeakingBucket` in plain.py.  Read the rule there; you may skip this file.
+This is the fast version of `LeakingBucket` in plain.py.  Read the rule there; you may skip this file.
 R, P and B are its `rate`, `per_ms` and `burst`, and T = P/R is the time in which one hit leaks out.
 
 Two algorithms share the name:
@@ -30,7 +30,7 @@ class LeakingBucket(Algorithm):
     def __init__(self, limit: Limit) -> None:
         self.limit = limit
         self.capacity = limit.capacity
-        self._rate, self._per = limit.pace
+        self._rate, self._per = limit.reduced_rate
         self._full = limit.capacity * self._per
         self._initial_level = 0 if limit.start_full else self._full  # a full allowance is an empty bucket
         self._queue = limit.queue
