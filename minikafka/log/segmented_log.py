@@ -36,7 +36,7 @@ from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import Batch, Buffer
 
-PLACES_MAX = 4096  # how many positions of the newest batches are cached
+BATCH_POSITIONS_MAX = 4096  # how many positions of the newest batches are cached
 SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
 
 
@@ -80,7 +80,9 @@ class SegmentedLog:
         self.name_changes = 0  # how often the names in the directory have changed
         self._durable_name_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
-        self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
+        self.batch_positions: dict[
+            int, int
+        ] = {}  # base offset -> position in the active segment, of its newest batches
         self._random = random
         self._jitter_ms = 0  # a random time by which this log rolls early, so that not all logs roll at once
         self._truncations = 0
@@ -131,7 +133,7 @@ class SegmentedLog:
         self.segments.append(segment)
         self.active = segment
         self.name_changes += 1
-        self.places.clear()
+        self.batch_positions.clear()
         jitter = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
         self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
 
@@ -213,7 +215,7 @@ class SegmentedLog:
     def _position(self, segment: Segment, offset: int) -> int:
         """Return the position of the first batch that ends at or after `offset`."""
         if segment is self.active:
-            position = self.places.get(offset)
+            position = self.batch_positions.get(offset)
             if position is not None:
                 return position
         return segment.locate(offset)
@@ -269,7 +271,7 @@ class SegmentedLog:
         if self.names_changed:
             self.fsync_folder()
         self.active = self.segments[-1]
-        self.places.clear()
+        self.batch_positions.clear()
         self.log_end_offset = self.active.truncate_to(offset)
         self._after_truncation()
 

@@ -132,11 +132,11 @@ def test_a_marker_for_an_older_epoch_of_its_producer_is_refused():
 
 
 def test_the_cache_of_positions_is_bounded(monkeypatch):
-    monkeypatch.setattr(partition_log, "PLACES_MAX", 2)
+    monkeypatch.setattr(partition_log, "BATCH_POSITIONS_MAX", 2)
     log = open_log(disk(), LARGE)
     for _ in range(5):
         append(log, "x")
-    assert len(log.places) <= 2
+    assert len(log.batch_positions) <= 2
     assert offsets(log, 1) == [1, 2, 3, 4]
 
 
