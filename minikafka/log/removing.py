@@ -136,7 +136,7 @@ class Remover:
         now_ms = self.logs.clock.now_ms()
         for log in list(self.logs.log_dir_of):
             try:
-                while log in self.logs.log_dir_of and log.offline is None and log.remove_doomed(now_ms, count_max=1):
+                while log in self.logs.log_dir_of and log.offline is None and log.delete_renamed(now_ms, count_max=1):
                     yield
             except OSError as error:
                 logger.warning("A deleted segment of %s cannot be removed: %s", log.name, error)
@@ -199,7 +199,7 @@ class Remover:
             try:
                 log.roll_if_due(now_ms)
                 deleted = log.delete_due_segments(now_ms, SEGMENTS_IN_A_STEP, needs_room)
-                removed = log.remove_doomed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
+                removed = log.delete_renamed(FOREVER if needs_room else now_ms, SEGMENTS_IN_A_STEP)
                 may_have_more = SEGMENTS_IN_A_STEP in (deleted, removed)  # one of the two has reached its limit
             except KafkaError as error:
                 self._failed(log, error)

@@ -9,7 +9,7 @@ epochs, and who may write it.  Methods raise OSError, and the subclass decides w
 
 When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced
 by the cleaner, and newer ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their
-readers can finish.  In between, they are *doomed*.
+readers can finish.
 
 An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
 created, renamed or removed files (`name_changes`), and syncs the directory only if there are new changes.
@@ -357,7 +357,7 @@ class SegmentedLog:
         """Bytes in the segments that are deleted, but not yet removed from the disk."""
         return sum(size for _, _, size in self._to_remove)
 
-    def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
+    def delete_renamed(self, now_ms: int, count_max: int = FOREVER) -> int:
         """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
         if not self._to_remove:
             return 0

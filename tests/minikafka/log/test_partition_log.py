@@ -409,7 +409,7 @@ def test_old_segments_are_renamed_and_removed_later():
     assert delete_old_segments(log, NOW + 104) == 1
     assert (log.log_start_offset, bases(log)[0]) == (first_of_second, first_of_second)
     assert sum(name.endswith(".deleted") for name in on.listdir(FOLDER)) >= 3
-    assert [log.remove_doomed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
+    assert [log.delete_renamed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
     assert [name for name in on.listdir(FOLDER) if name.endswith(".deleted")] == []
 
 
