@@ -16,7 +16,7 @@ from typing import NamedTuple
 from minikafka.log.settings import LogSettings
 
 
-class SegmentFacts(NamedTuple):
+class SegmentSummary(NamedTuple):
     """What retention needs to know of a segment."""
 
     size: int  # bytes
@@ -27,7 +27,7 @@ class SegmentFacts(NamedTuple):
 
 
 def deletable(
-    segments: Sequence[SegmentFacts],
+    segments: Sequence[SegmentSummary],
     settings: LogSettings,
     log_start_offset: int,
     high_watermark: int,
@@ -51,7 +51,7 @@ def deletable(
     return count
 
 
-def _by_size(segments: Sequence[SegmentFacts], surplus: int) -> int:
+def _by_size(segments: Sequence[SegmentSummary], surplus: int) -> int:
     """Return how many of the oldest segments fit whole into `surplus` bytes."""
     count = 0
     for segment in segments:
@@ -62,7 +62,7 @@ def _by_size(segments: Sequence[SegmentFacts], surplus: int) -> int:
     return count
 
 
-def _count_while(segments: Sequence[SegmentFacts], may_go: Callable[[SegmentFacts], bool]) -> int:
+def _count_while(segments: Sequence[SegmentSummary], may_go: Callable[[SegmentSummary], bool]) -> int:
     """Count the segments before the first one that must stay."""
     count = 0
     for segment in segments:

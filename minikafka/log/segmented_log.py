@@ -31,7 +31,7 @@ from durable.disk import Disk
 from durable.folder_names import fsync_dir_soon
 from durable.real_disk import is_real
 from minikafka.log.open_files import OpenFiles
-from minikafka.log.retention import SegmentFacts
+from minikafka.log.retention import SegmentSummary
 from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file_name
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import Batch, Buffer
@@ -300,16 +300,16 @@ class SegmentedLog:
 
     # -- deleting at the front -----------------------------------------------------------------------------------
 
-    def facts(self, count_max: int = FOREVER) -> list[SegmentFacts]:
+    def segment_summaries(self, count_max: int = FOREVER) -> list[SegmentSummary]:
         """Return what retention needs to know of the oldest `count_max` segments."""
         successors = self.segments[1:][:count_max]  # a segment ends where the next one begins
         ends = [segment.base_offset for segment in successors] + [self.log_end_offset]
-        facts = []
+        summaries = []
         for segment, end in zip(self.segments[:count_max], ends, strict=False):
             is_active = segment is self.active
             is_checked = segment.unchecked_from is None
-            facts.append(SegmentFacts(segment.size, segment.newest_ms, end, is_active, is_checked))
-        return facts
+            summaries.append(SegmentSummary(segment.size, segment.newest_ms, end, is_active, is_checked))
+        return summaries
 
     def delete_oldest(self, count: int, when_ms: int) -> None:
         """Rename the files of the `count` oldest segments; they are removed at `when_ms`.

@@ -2,16 +2,16 @@ from dataclasses import replace
 
 import pytest
 
-from minikafka.log.retention import SegmentFacts, deletable
+from minikafka.log.retention import SegmentSummary, deletable
 from minikafka.log.settings import LogSettings
 
 KEEP = LogSettings(retention_ms=-1, retention_bytes=-1)
 NOW = 10_000
 SEGMENTS = [
-    SegmentFacts(100, 1_000, 10, False),
-    SegmentFacts(100, 3_000, 20, False),
-    SegmentFacts(100, 2_000, 30, False),
-    SegmentFacts(50, 9_000, 35, True),
+    SegmentSummary(100, 1_000, 10, False),
+    SegmentSummary(100, 3_000, 20, False),
+    SegmentSummary(100, 2_000, 30, False),
+    SegmentSummary(50, 9_000, 35, True),
 ]
 
 
@@ -47,4 +47,4 @@ def test_what_lies_below_the_start_goes_even_on_compacted_topics(start, expected
 
 
 def test_an_empty_active_segment_stays():
-    assert deletable([SegmentFacts(0, 0, 0, True)], replace(KEEP, retention_ms=0), 0, 0, NOW) == 0
+    assert deletable([SegmentSummary(0, 0, 0, True)], replace(KEEP, retention_ms=0), 0, 0, NOW) == 0
