@@ -34,5 +34,5 @@ def salvage(files: OpenFiles, folder: str, closed: ClosedLog) -> None:
             if disk.exists(segment.index.path):
                 disk.unlink(segment.index.path)  # so that the indexes are rebuilt
             disk.fsync_dir(folder)
-            segment.cut(good_bytes)
+            segment.truncate_file(good_bytes)
         segment.let_go()

@@ -378,7 +378,7 @@ class Segment:
         end_offset = offset
         if position < self.size:
             end_offset = min(offset, read_header(self._read(HEADER_SIZE, position)).base_offset)
-            self.cut(position)
+            self.truncate_file(position)
             self.index.truncate_to(offset)
             self.time_index.truncate_to(offset)
             self.transactions.truncate_to(offset)
@@ -395,7 +395,7 @@ class Segment:
         self.activate()
         return end_offset
 
-    def cut(self, size: int) -> None:
+    def truncate_file(self, size: int) -> None:
         """Truncate the file to `size` bytes.  Existing views of it stay valid.
 
         The change is durable at once.  Otherwise a power failure could mix the removed bytes with later appends.
@@ -456,14 +456,14 @@ class Segment:
             good_bytes += batch.size
             next_offset = batch.last_offset + 1
 
-        cut = self.size - good_bytes
-        if cut:
+        truncated_bytes = self.size - good_bytes
+        if truncated_bytes:
             self._check_format(good_bytes)
             if end_offset not in (None, next_offset):
                 raise BadBatch(f"{self.path} cannot be read from position {good_bytes} on")
-            self.cut(good_bytes)
+            self.truncate_file(good_bytes)
         self.transactions.clear()
-        return cut
+        return truncated_bytes
 
     def _check_format(self, position: int) -> None:
         """Raise OldFormat if the unreadable bytes at `position` are a valid message set of an earlier format."""

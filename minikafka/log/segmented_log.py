@@ -264,7 +264,7 @@ class SegmentedLog:
 
     # -- truncating at the end -----------------------------------------------------------------------------------
 
-    def cut(self, offset: int) -> None:
+    def truncate_files(self, offset: int) -> None:
         """Truncate at `offset`, or before the batch that contains it.  It must be above the first base offset."""
         while self.segments[-1].base_offset >= offset:
             self.drop(self.segments.pop())
@@ -275,7 +275,7 @@ class SegmentedLog:
         self.log_end_offset = self.active.truncate_to(offset)
         self._after_truncation()
 
-    def cut_all(self, offset: int) -> None:
+    def reset_files(self, offset: int) -> None:
         """Remove all segments, and start an empty log at `offset`."""
         while self.segments:
             self.drop(self.segments.pop())
