@@ -193,7 +193,7 @@ class Segment:
             for position, batch in self.batches():
                 if not self._may_follow(batch, next_offset):
                     raise BadBatch(f"{self.path} has the offset {batch.base_offset} at position {position}")
-                self.note(position, batch.size, batch.last_offset, batch.max_timestamp)
+                self.index_batch(position, batch.size, batch.last_offset, batch.max_timestamp)
                 next_offset = batch.last_offset + 1
         self.index.resume()
         self.time_index.resume()
@@ -263,7 +263,7 @@ class Segment:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def append(self, data: Buffer) -> None:
-        """Write whole batches at the end.  The caller must then call `note` for each of them.
+        """Write whole batches at the end.  The caller must then call `index_batch` for each of them.
 
         Raises NoRoom or another OSError.  A partial write is truncated, unless that fails too.
         """
@@ -280,7 +280,7 @@ class Segment:
             raise NoRoom(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
         self.size += size
 
-    def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
+    def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the timestamps for the batch at `position`, and add index entries if they are due."""
         if max_timestamp > self.max_timestamp:
             self.max_timestamp = max_timestamp
@@ -451,7 +451,7 @@ class Segment:
         good_bytes = 0
         next_offset = self.base_offset
         for batch, data in self.good_batches():
-            self.note(good_bytes, batch.size, batch.last_offset, batch.max_timestamp)
+            self.index_batch(good_bytes, batch.size, batch.last_offset, batch.max_timestamp)
             on_batch(batch, data)
             good_bytes += batch.size
             next_offset = batch.last_offset + 1
