@@ -88,7 +88,7 @@ class Remover:
         log_dir = self.logs.forget(log)
         path = renamed(log.folder, self.folder_set.random.randbytes(16), suffix)
         try:
-            log.let_go()
+            log.close_files()
             self.disk.rename(log.folder, path)
         except OSError as error:
             self.folder_set.take_offline(log_dir, error)

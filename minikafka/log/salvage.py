@@ -35,4 +35,4 @@ def salvage(files: OpenFiles, folder: str, closed: ClosedLog) -> None:
                 disk.unlink(segment.index.path)  # so that the indexes are rebuilt
             disk.fsync_dir(folder)
             segment.truncate_file(good_bytes)
-        segment.let_go()
+        segment.close_files()

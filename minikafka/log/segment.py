@@ -217,7 +217,7 @@ class Segment:
         """Return whether the offsets of `batch` are possible from `next_offset` on.  No checksum covers a base offset."""
         return next_offset <= batch.base_offset <= batch.last_offset <= self.base_offset + RELATIVE_MAX
 
-    def let_go(self) -> None:
+    def close_files(self) -> None:
         """Close the segment's open files."""
         for path in self.names():
             self.files.close(path)
@@ -233,7 +233,7 @@ class Segment:
 
     def flushed(self) -> None:
         """Note that this full segment is durable.  Raises OSError."""
-        self.let_go()
+        self.close_files()
         if self.disk.exists(self.unflushed_path):
             self.disk.unlink(self.unflushed_path)
 

@@ -293,7 +293,7 @@ class SegmentedLog:
 
     def drop(self, segment: Segment) -> None:
         """Remove a segment's files now.  Views of them stay valid."""
-        segment.let_go()
+        segment.close_files()
         for path in segment.names():
             self.disk.unlink(path)
         self.name_changes += 1
@@ -346,11 +346,11 @@ class SegmentedLog:
         self._to_remove.append((when_ms, renamed, segment.size))
         self.name_changes += 1
 
-    def let_go(self) -> None:
+    def close_files(self) -> None:
         """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
         self._truncations += 1  # this ends a running sync, whose paths may soon belong to a new log
         for segment in self.segments:
-            segment.let_go()
+            segment.close_files()
 
     @property
     def deleted_bytes(self) -> int:

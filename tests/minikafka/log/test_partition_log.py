@@ -637,7 +637,7 @@ def test_a_log_may_be_deleted_during_the_fsync_of_its_topic_id():
     async def flush_and_delete() -> None:
         flushing = asyncio.ensure_future(log.flush())
         await asyncio.sleep(0)
-        log.let_go()
+        log.close_files()
         log.disk.rename(FOLDER, f"{FOLDER}-delete")
         await flushing
 
@@ -670,7 +670,7 @@ def test_a_name_that_changes_during_the_fsync_of_the_folder_stays_in_doubt():
 
 
 def test_a_log_may_be_deleted_during_the_fsync_of_its_folder():
-    log = while_the_folder_is_synced(lambda log: (log.let_go(), log.disk.rename(FOLDER, f"{FOLDER}-delete")))
+    log = while_the_folder_is_synced(lambda log: (log.close_files(), log.disk.rename(FOLDER, f"{FOLDER}-delete")))
     assert (log.recovery_point, log.disk.exists(FOLDER)) == (0, False)
 
 
