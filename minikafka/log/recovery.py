@@ -335,7 +335,7 @@ def load_producers(log: PartitionLog) -> None:
                 if batch.producer_id >= 0:
                     records = segment.batch_bytes(position) if batch.is_control else b""
                     indexed = segment.base_offset not in log.recovered
-                    log.take_producer(segment, batch, batch.base_offset, records, indexed)
+                    log.update_producer(segment, batch, batch.base_offset, records, indexed)
     log.producers.end_offset = end_offset
 
 

@@ -115,7 +115,9 @@ class Segment:
         self.max_timestamp = -1  # ms, of all batches
         self.max_timestamp_offset = base_offset  # the last offset of the first batch that has it
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
-        self.unchecked_from: int | None = 0  # from this position on, headers may be wrong: see timestamp_check.py
+        self.timestamps_unchecked_from: int | None = (
+            0  # from this position on, headers may be wrong: see timestamp_check.py
+        )
         self.hidden: list[tuple[int, int]] = []  # ascending: a timestamp that a header hides, and a position before it
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
@@ -153,7 +155,7 @@ class Segment:
         self.index.start_afresh()
         self.time_index.start_afresh()
         self.active = True
-        self.unchecked_from = None
+        self.timestamps_unchecked_from = None
 
     def load(self) -> None:
         """Load a full segment.  Raises OSError, and BadIndex for a bad or missing index; call `recover` then."""
@@ -413,7 +415,7 @@ class Segment:
             file.truncate(size)
             file.fsync_now()
         self.size = size
-        self.unchecked_from = 0
+        self.timestamps_unchecked_from = 0
         self.hidden = []
 
     def copy_to(self, path: str, start: int, end: int) -> None:

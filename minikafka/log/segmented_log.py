@@ -12,7 +12,7 @@ by the cleaner, and newer ones are dropped at a truncation.  Deleted files are r
 readers can finish.
 
 An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
-created, renamed or removed files (`name_changes`), and syncs the directory only if there are new changes.
+created, renamed or removed files (`directory_changes`), and syncs the directory only if there are new changes.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """
@@ -77,8 +77,8 @@ class SegmentedLog:
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.name_changes = 0  # how often the names in the directory have changed
-        self._durable_name_changes = 0
+        self.directory_changes = 0  # how often the names in the directory have changed
+        self._durable_directory_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
         self.batch_positions: dict[
             int, int
@@ -108,9 +108,9 @@ class SegmentedLog:
         return bool(self.unsynced)
 
     @property
-    def names_changed(self) -> bool:
+    def directory_changed(self) -> bool:
         """Whether the names in the directory may not be durable."""
-        return self._durable_name_changes < self.name_changes
+        return self._durable_directory_changes < self.directory_changes
 
     # -- at the end: the next segment ----------------------------------------------------------------------------
 
@@ -132,7 +132,7 @@ class SegmentedLog:
         segment.create()
         self.segments.append(segment)
         self.active = segment
-        self.name_changes += 1
+        self.directory_changes += 1
         self.batch_positions.clear()
         jitter = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
         self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
@@ -180,8 +180,8 @@ class SegmentedLog:
         # tail that a crash has lost for records that the cleaner has removed.
         if self.settings.compact or self.first_dirty_offset:
             self.disk.open(self.active.unflushed_path, "w").close()
-            self.name_changes += 1
-        if self.names_changed:
+            self.directory_changes += 1
+        if self.directory_changed:
             self.fsync_folder()
         self.active.retire()
         self.unsynced.append(self.active)
@@ -268,7 +268,7 @@ class SegmentedLog:
         """Truncate at `offset`, or before the batch that contains it.  It must be above the first base offset."""
         while self.segments[-1].base_offset >= offset:
             self.drop(self.segments.pop())
-        if self.names_changed:
+        if self.directory_changed:
             self.fsync_folder()
         self.active = self.segments[-1]
         self.batch_positions.clear()
@@ -296,7 +296,7 @@ class SegmentedLog:
         segment.close_files()
         for path in segment.names():
             self.disk.unlink(path)
-        self.name_changes += 1
+        self.directory_changes += 1
 
     # -- deleting at the front -----------------------------------------------------------------------------------
 
@@ -307,7 +307,7 @@ class SegmentedLog:
         summaries = []
         for segment, end in zip(self.segments[:count_max], ends, strict=False):
             is_active = segment is self.active
-            is_checked = segment.unchecked_from is None
+            is_checked = segment.timestamps_unchecked_from is None
             summaries.append(SegmentSummary(segment.size, segment.newest_ms, end, is_active, is_checked))
         return summaries
 
@@ -318,7 +318,7 @@ class SegmentedLog:
         find a hole behind it, and would remove the rest of the log.
         """
         for segment in self.segments[:count]:
-            if self.names_changed:
+            if self.directory_changed:
                 self.fsync_folder()
             self._schedule_deletion(segment, when_ms)
         del self.segments[:count]
@@ -344,7 +344,7 @@ class SegmentedLog:
             self.disk.rename(path, path + DELETED)
             renamed.append(path + DELETED)
         self._to_remove.append((when_ms, renamed, segment.size))
-        self.name_changes += 1
+        self.directory_changes += 1
 
     def close_files(self) -> None:
         """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
@@ -390,7 +390,7 @@ class SegmentedLog:
         While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
         """
         target, active, truncations = mark
-        if self.names_changed:
+        if self.directory_changed:
             await self._fsync_folder_soon()
 
         # Sync the full segments.
@@ -425,9 +425,9 @@ class SegmentedLog:
         for segment in self.unsynced:
             segment.flushed()
         self.unsynced.clear()
-        if self.names_changed:
+        if self.directory_changed:
             self.fsync_folder()
-            self._durable_name_changes = self.name_changes
+            self._durable_directory_changes = self.directory_changes
         self.recovery_point = self.log_end_offset
 
     def fsync_folder(self) -> None:
@@ -439,7 +439,7 @@ class SegmentedLog:
 
     async def _fsync_folder_soon(self) -> None:
         """Do what `fsync_folder` does, but let other tasks run.  Names that they change meanwhile stay in doubt."""
-        changes = self.name_changes
+        changes = self.directory_changes
         truncations = self._truncations
         try:
             await _fsync_dir(self.disk, self.folder)
@@ -450,7 +450,7 @@ class SegmentedLog:
         if self.folder_made:
             await _fsync_dir(self.disk, dirname(self.folder) or ".")
             self.folder_made = False
-        self._durable_name_changes = max(self._durable_name_changes, changes)
+        self._durable_directory_changes = max(self._durable_directory_changes, changes)
 
 
 async def _fsync_dir(disk: Disk, path: str) -> None:

@@ -41,8 +41,8 @@ def check_step(segments: Iterable[Segment], until_ms: int) -> bool:
     for segment in segments:
         if segment.newest_ms > until_ms:
             break
-        if segment.unchecked_from is not None:
-            segment.unchecked_from = _check_from(segment, segment.unchecked_from)
+        if segment.timestamps_unchecked_from is not None:
+            segment.timestamps_unchecked_from = _check_from(segment, segment.timestamps_unchecked_from)
             return True
     return False
 
@@ -52,7 +52,7 @@ def check_step_below(segments: Sequence[Segment], offset: int) -> bool:
     segment = _unchecked_below(segments, offset)
     if segment is None:
         return False
-    segment.unchecked_from = _check_from(segment, segment.unchecked_from or 0)
+    segment.timestamps_unchecked_from = _check_from(segment, segment.timestamps_unchecked_from or 0)
     return _unchecked_below(segments, offset) is not None
 
 
@@ -61,7 +61,9 @@ def _unchecked_below(segments: Iterable[Segment], offset: int) -> Segment | None
     for segment in segments:
         if segment.base_offset > offset:
             break
-        if segment.unchecked_from is not None and segment.unchecked_from <= segment.locate(offset):
+        if segment.timestamps_unchecked_from is not None and segment.timestamps_unchecked_from <= segment.locate(
+            offset
+        ):
             return segment
     return None
 

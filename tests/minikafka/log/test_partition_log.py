@@ -654,7 +654,7 @@ def while_the_folder_is_synced(change) -> PartitionLog:
     async def sync_and_change() -> None:
         sync = asyncio.ensure_future(log.sync(log.mark()))
         await asyncio.sleep(0)
-        assert log.names_changed
+        assert log.directory_changed
         change(log)
         await sync
 
@@ -665,8 +665,8 @@ def while_the_folder_is_synced(change) -> PartitionLog:
 
 
 def test_a_name_that_changes_during_the_fsync_of_the_folder_stays_in_doubt():
-    assert not while_the_folder_is_synced(lambda log: None).names_changed
-    assert while_the_folder_is_synced(lambda log: log.roll(NOW)).names_changed
+    assert not while_the_folder_is_synced(lambda log: None).directory_changed
+    assert while_the_folder_is_synced(lambda log: log.roll(NOW)).directory_changed
 
 
 def test_a_log_may_be_deleted_during_the_fsync_of_its_folder():

@@ -118,7 +118,7 @@ def test_an_unchecked_segment_is_deleted_by_size_but_not_by_age():
     assert log.delete_due_segments(NOW + 5000, 4, needs_room=False) == 0
     log.settings = replace(SETTINGS, retention_bytes=0)
     assert log.delete_due_segments(NOW + 5000, 4, needs_room=False) == 1
-    assert segment.unchecked_from == 0
+    assert segment.timestamps_unchecked_from == 0
 
 
 def test_a_batch_that_arrives_after_a_check_is_checked_too():
