@@ -302,8 +302,8 @@ BUGS = [
 
     # Moves
     Bug("move-completes-early", "A reassignment is completed although the new replicas are not in sync yet.",
-        Change(elections.completed, "if partition.moving and set(partition.target) <= set(partition.isr):",
-               "if partition.moving:\n    partition = partition._replace(isr=partition.target)"),
+        Change(elections.completed, "if partition.is_reassigning and set(partition.target) <= set(partition.isr):",
+               "if partition.is_reassigning:\n    partition = partition._replace(isr=partition.target)"),
         verdict="in sync: broker", needs=while_moving(*KILLS), seed=3),
     Bug("move-drops-wrong-replicas", "A completed move drops the new replicas instead of the old ones.",
         Change(elections.completed, "dropped=partition.removing", "dropped=partition.adding"),

@@ -141,7 +141,7 @@ class SimulatedCluster(Nodes):
     def moving(self) -> list[tuple[str, int]]:
         image = newest_image(self.running_nodes)
         assert image is not None
-        return [(topic.name, index) for topic, index, partition in image.partitions() if partition.moving]
+        return [(topic.name, index) for topic, index, partition in image.partitions() if partition.is_reassigning]
 
     def add_broker(self) -> bool:
         if not self.shape.spare:

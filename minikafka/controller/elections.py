@@ -98,7 +98,7 @@ def eligible_after(
     return tuple(replica for replica in candidates if replica not in excluded)
 
 
-def end_move(partition: PartitionRegistration, dropped: Collection[int]) -> PartitionRegistration:
+def end_reassignment(partition: PartitionRegistration, dropped: Collection[int]) -> PartitionRegistration:
     """Return `partition` with no reassignment in progress, and without the replicas `dropped` in any of its lists."""
 
     def kept(replicas: tuple[int, ...]) -> tuple[int, ...]:
@@ -118,8 +118,8 @@ def end_move(partition: PartitionRegistration, dropped: Collection[int]) -> Part
 
 def completed(partition: PartitionRegistration) -> PartitionRegistration:
     """Return `partition` after the end of its reassignment if the whole target is in sync, and otherwise unchanged."""
-    if partition.moving and set(partition.target) <= set(partition.isr):
-        return end_move(partition, dropped=partition.removing)
+    if partition.is_reassigning and set(partition.target) <= set(partition.isr):
+        return end_reassignment(partition, dropped=partition.removing)
     return partition
 
 

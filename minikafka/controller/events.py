@@ -27,7 +27,7 @@ DECIDED_BY = {
     "out of sync": elections.change,
     "in sync": elections.change,
     "move began": elections.change,
-    "move ended": elections.end_move,
+    "move ended": elections.end_reassignment,
 }
 """For each kind of event, the function that decides it.  The lab's page links to that function."""
 
@@ -64,9 +64,9 @@ def tell(delta: Delta, image: MetadataImage) -> None:
             elected[new.leader].append(f"{name} (epoch {new.leader_epoch})")
             if _may_lose_records(old, new):
                 unclean.append(name)
-        if new.moving and new.target != old.target:
+        if new.is_reassigning and new.target != old.target:
             began.append(f"{name} (to {list(new.target)})")
-        elif not new.moving and (old.moving or new.replicas != old.replicas):
+        elif not new.is_reassigning and (old.is_reassigning or new.replicas != old.replicas):
             ended.append(f"{name} (on {list(new.replicas)})")
         for broker in new.replicas:
             if broker in old.isr and broker not in new.isr:

@@ -165,7 +165,7 @@ class PartitionRegistration(NamedTuple):
         return self.replicas[0]
 
     @property
-    def moving(self) -> bool:
+    def is_reassigning(self) -> bool:
         """Whether a reassignment is under way."""
         return bool(self.adding or self.removing)
 

@@ -19,7 +19,7 @@ Next: replication/throttle.py limits the speed of the copying.
 from collections.abc import Callable, Sequence
 
 from minikafka.controller.assignments import check_assignment, default_directory
-from minikafka.controller.elections import end_move
+from minikafka.controller.elections import end_reassignment
 from minikafka.controller.features import MINIKAFKA_VERSION, require_feature
 from minikafka.controller.image import MetadataImage, PartitionRegistration, Topic
 from minikafka.controller.partitions import change_partition, unclean_allowed
@@ -86,9 +86,9 @@ def cancelled(state: ControllerState, topic: Topic, index: int) -> PartitionRegi
     Raises NO_REASSIGNMENT_IN_PROGRESS, or INVALID_REPLICA_ASSIGNMENT if no other replica is in sync.
     """
     partition = topic.partitions[index]
-    if not partition.moving:
+    if not partition.is_reassigning:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
-    reverted = end_move(partition, dropped=partition.adding)
+    reverted = end_reassignment(partition, dropped=partition.adding)
     if not reverted.isr and not unclean_allowed(state, topic.name):
         raise KafkaError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
@@ -144,7 +144,7 @@ def list_reassignments(state: ControllerState, request: ListPartitionReassignmen
         moving = []
         for index in indexes:
             partition = image.partition(topic.id, index)
-            if partition is not None and partition.moving:
+            if partition is not None and partition.is_reassigning:
                 moving.append(
                     Listed.Partition(
                         partition_index=index,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minikafka.controller.elections import Elected, Election, can_lead, change, elect, end_move
+from minikafka.controller.elections import Elected, Election, can_lead, change, elect, end_reassignment
 from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, MetadataImage, PartitionRegistration
 from minikafka.records.metadata import PartitionChangeRecord
 
@@ -166,7 +166,9 @@ def test_an_election_that_brings_the_whole_target_into_the_isr_ends_the_reassign
 @pytest.mark.parametrize("role", [{"leader": 3}, {"isr": (3,)}, {"elr": (3,)}, {"last_known_elr": (3,)}], ids=str)
 def test_a_replica_that_a_reassignment_drops_keeps_no_role(role):
     moving = partition(isr=(), leader=-1, adding=(3,))._replace(**role)
-    assert end_move(moving, dropped=(3,)) == partition(replicas=(1, 2), directories=(bytes(16),) * 2, isr=(), leader=-1)
+    assert end_reassignment(moving, dropped=(3,)) == partition(
+        replicas=(1, 2), directories=(bytes(16),) * 2, isr=(), leader=-1
+    )
 
 
 def test_the_removal_of_a_replica_raises_the_leader_epoch_although_the_leader_stays():
