@@ -254,7 +254,7 @@ def fence(state: ControllerState, broker: Broker) -> list[MetadataRecord]:
 def unfence(state: ControllerState, broker: Broker) -> list[MetadataRecord]:
     """Return the records that unfence a broker, and elect leaders for partitions that have none."""
     unfenced = BrokerRegistrationChangeRecord(broker_id=broker.id, broker_epoch=broker.epoch, fenced=UNFENCE)
-    return [unfenced, *elect_leaderless(state, coming=broker.id)]
+    return [unfenced, *elect_leaderless(state, unfencing=broker.id)]
 
 
 def fence_silent(state: ControllerState, now_ms: int) -> list[MetadataRecord]:

@@ -223,17 +223,17 @@ def changes_nothing(record: PartitionChangeRecord) -> bool:
 
 
 def can_lead(
-    image: MetadataImage, partition: PartitionRegistration, coming: int | None = None
+    image: MetadataImage, partition: PartitionRegistration, unfencing: int | None = None
 ) -> Callable[[int], bool]:
     """Return a function that says whether a replica of `partition` may lead.
 
-    Its broker must be active, or be `coming`, which is about to be active; and its log directory must work.
+    Its broker must be active, or be `unfencing`, which is about to be active; and its log directory must work.
     """
 
     def may_lead(replica: int) -> bool:
         """Return whether the replica's broker is active, and its log directory works."""
         broker = image.brokers.get(replica)
-        if broker is None or not (broker.active or replica == coming):
+        if broker is None or not (broker.active or replica == unfencing):
             return False
         return broker.has_online(partition.directory_of(replica))
 

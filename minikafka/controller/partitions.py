@@ -75,7 +75,7 @@ def change_partition(
     *,
     isr: Iterable[int] | None = None,
     leaving: int | None = None,
-    coming: int | None = None,
+    unfencing: int | None = None,
     unclean_stopped: Iterable[int] = (),
     election: Election | None = None,
     leader_recovery_state: int | None = None,
@@ -101,13 +101,13 @@ def change_partition(
     # If only a replica without a log is left, it gets a log directory in which its broker creates an empty one.
     if election is Election.UNCLEAN and partition.leader == NO_LEADER:
         before = reassigned or partition
-        empty = empty_replica(state, before, coming, is_requested)
+        empty = empty_replica(state, before, unfencing, is_requested)
         if empty is not None:
             reassigned = before.with_directory(empty.id, default_directory(empty))
             unclean_stopped = (*unclean_stopped, empty.id)
 
-    # The image does not show this decision yet, so correct it for `coming` and `leaving`.
-    in_image = can_lead(state.image, reassigned or partition, coming)
+    # The image does not show this decision yet, so correct it for `unfencing` and `leaving`.
+    in_image = can_lead(state.image, reassigned or partition, unfencing)
 
     def may_lead(replica: int) -> bool:
         """Return whether a replica may lead once this decision is applied."""
@@ -128,7 +128,7 @@ def change_partition(
 
 
 def empty_replica(
-    state: ControllerState, partition: PartitionRegistration, coming: int | None, is_requested: bool
+    state: ControllerState, partition: PartitionRegistration, unfencing: int | None, is_requested: bool
 ) -> Broker | None:
     """Return the broker that may lead with a new, empty log because no running replica has its log, or None.
 
@@ -136,7 +136,7 @@ def empty_replica(
     election, it waits for any broker that is down and may still have them.
     """
     brokers = [state.image.brokers[replica] for replica in partition.replicas if replica in state.image.brokers]
-    running = [broker for broker in brokers if broker.active or broker.id == coming]
+    running = [broker for broker in brokers if broker.active or broker.id == unfencing]
     awaited = running if is_requested else brokers
     for broker in awaited:
         if broker.has_online(partition.directory_of(broker.id)):
@@ -210,10 +210,10 @@ def _selected(
                 yield topic, index, rules
 
 
-def elect_leaderless(state: ControllerState, coming: int | None = None) -> list[PartitionChangeRecord]:
-    """Return the records that elect leaders for partitions without one.  The broker `coming` counts as active."""
+def elect_leaderless(state: ControllerState, unfencing: int | None = None) -> list[PartitionChangeRecord]:
+    """Return the records that elect leaders for partitions without one.  The broker `unfencing` counts as active."""
     changes = (
-        change_partition(state, topic, index, coming=coming, rules=rules)
+        change_partition(state, topic, index, unfencing=unfencing, rules=rules)
         for topic, index, rules in _selected(state, lambda partition: partition.leader == NO_LEADER)
     )
     return [record for record in changes if record is not None]
