@@ -93,7 +93,7 @@ class Batch:
 
     due: float  # the loop time at which the batch is sent, full or not
     expires: float
-    settled: asyncio.Future[None]  # done when all futures of the batch are done
+    done: asyncio.Future[None]  # done when all futures of the batch are done
     records: list[Record] = field(default_factory=list)
     promises: list[Promise] = field(default_factory=list)
     size: int = 0
@@ -219,7 +219,7 @@ class Producer:
         self._flushing += 1
         self._wake.set()
         try:
-            batches = [batch.settled for queue in self._queues.values() for batch in queue.batches]
+            batches = [batch.done for queue in self._queues.values() for batch in queue.batches]
             if batches:
                 await asyncio.wait(batches)
         finally:
@@ -384,7 +384,7 @@ class Producer:
                 offset = response.base_offset + delta if response.base_offset >= 0 else -1
                 stamp = record.timestamp_ms if response.log_append_time_ms < 0 else response.log_append_time_ms
                 future.set_result(Delivered(*partition, offset, stamp))
-        batch.settled.set_result(None)
+        batch.done.set_result(None)
 
     async def _retry_or_fail(self, failed: dict[TopicPartition, KafkaError]) -> None:
         """Retry the first batch of each failed partition after a pause, or give it up."""
@@ -425,7 +425,7 @@ class Producer:
             if not future.done():
                 future.set_exception(kind(error.code, str(error)))
                 future.exception()  # marks it as retrieved, so asyncio does not warn if nobody awaits the future
-        batch.settled.set_result(None)
+        batch.done.set_result(None)
 
     async def _init_producer_id(self, due: Iterable[TopicPartition]) -> bool:
         """Get a producer id, and return whether that worked.  No batch is sent without one."""

@@ -199,11 +199,11 @@ class GroupCoordinator:
         self.offsets.commit(request, version, exists, reply, transaction)
 
     def end_transaction(
-        self, producer_id: int, producer_epoch: int, marker: Marker, now: Moment, settled: OnOutcome
+        self, producer_id: int, producer_epoch: int, marker: Marker, now: Moment, on_result: OnOutcome
     ) -> None:
-        """Write the marker of a transaction that has committed offsets here, and call `settled` with the outcome."""
+        """Write the marker of a transaction that has committed offsets here, and call `on_result` with the outcome."""
         self.membership.now = now
-        self.offsets.end_transaction(producer_id, producer_epoch, marker, settled)
+        self.offsets.end_transaction(producer_id, producer_epoch, marker, on_result)
 
     def fetch_offsets(
         self, asked: OffsetFetchRequest.Group, require_stable: bool, now: Moment, reply: Callable[[FetchedGroup], None]

@@ -122,9 +122,11 @@ class Membership:
         for timer in ("join", "sync"):
             self.timers.cancel((timer, group.group_id))
 
-    def write_group(self, group: Group, assignments: Mapping[str, bytes], settled: Callable[[ErrorCode], None]) -> None:
-        """Write the group's generation and assignments to the log, and call `settled` with the outcome."""
-        self.writes.add([group_record(group, assignments)], self.now.now_ms, settled)
+    def write_group(
+        self, group: Group, assignments: Mapping[str, bytes], on_result: Callable[[ErrorCode], None]
+    ) -> None:
+        """Write the group's generation and assignments to the log, and call `on_result` with the outcome."""
+        self.writes.add([group_record(group, assignments)], self.now.now_ms, on_result)
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
 

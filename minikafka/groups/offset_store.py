@@ -4,7 +4,7 @@
 
 An offset stays encoded, because a consumer reads it back only once, and a million short byte strings are cheap.  An
 offset is added or removed only when its record or its tombstone, a record without a value, is committed.  So each change
-is passed to writes.py with two callbacks: `ended` changes the memory, and `settled` answers the request.
+is passed to writes.py with two callbacks: `ended` changes the memory, and `on_result` answers the request.
 
 An offset that was committed in a transaction is *pending* until that transaction ends (pending_offsets.py).
 
@@ -96,7 +96,7 @@ class OffsetStore:
             self.membership.groups[group_id] = Group(group_id, self.membership.now.wall_ms)
 
     def _write_tombstones(
-        self, group_id: str, partitions: list[TopicPartition], settled: Callable[[ErrorCode], None]
+        self, group_id: str, partitions: list[TopicPartition], on_result: Callable[[ErrorCode], None]
     ) -> None:
         """Write the tombstones for some offsets of a group, and remove the offsets when those are committed."""
 
@@ -105,7 +105,7 @@ class OffsetStore:
                 self.drop(group_id, partitions)
 
         records = [offset_tombstone(group_id, *partition) for partition in partitions]
-        self.membership.writes.add(records, self.membership.now.now_ms, settled, ended)
+        self.membership.writes.add(records, self.membership.now.now_ms, on_result, ended)
 
     def tombstones(self, group_id: str) -> list[Record]:
         """Return the tombstones for all offsets of a group, and for the group itself."""
@@ -229,7 +229,7 @@ class OffsetStore:
             return wall_ms >= offset.expire_timestamp
         return wall_ms - since_ms >= self.membership.settings.offsets_retention_ms
 
-    def delete_group(self, group: Group | ConsumerGroup, settled: Callable[[ErrorCode], None]) -> None:
+    def delete_group(self, group: Group | ConsumerGroup, on_result: Callable[[ErrorCode], None]) -> None:
         """Write the tombstones of a group and its offsets, and remove the group when they are committed.
 
         If a member joins before that, or is given an id to join with, the group remains but loses its offsets.
@@ -253,4 +253,4 @@ class OffsetStore:
             if unused and is_same_group and group_id not in self.by_group:
                 self.membership.remove_group(classic)
 
-        self.membership.writes.add(self.tombstones(group_id), self.membership.now.now_ms, settled, ended)
+        self.membership.writes.add(self.tombstones(group_id), self.membership.now.now_ms, on_result, ended)

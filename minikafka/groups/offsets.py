@@ -197,10 +197,10 @@ class Offsets(OffsetStore):
                 if topic == deletion.topic:
                     committed_again.add((group_id, (topic, index)))
 
-    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, settled: OnOutcome) -> None:
+    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, on_result: OnOutcome) -> None:
         """Write the marker of a transaction.  COMMIT makes the producer's pending offsets visible, and ABORT drops them.
 
-        settled   is called with the outcome of the write, to answer the request
+        on_result  is called with the outcome of the write, to answer the request
         """
 
         def apply(replicated: bool) -> None:
@@ -211,7 +211,7 @@ class Offsets(OffsetStore):
                     self._ensure_group(group_id)
 
         transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
-        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, apply, transaction)
+        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, on_result, apply, transaction)
 
     # -- fetch --------------------------------------------------------------------------------------------------------
 

@@ -52,16 +52,16 @@ class InTransaction(NamedTuple):
 class Write:
     """One change: its records and its two callbacks.
 
-    settled(error)    answers the request: NONE if the change is committed, or an error, perhaps before the outcome is known
-    ended(committed)  called when the outcome is final, just before `settled` unless that has timed out
+    on_result(error)  answers the request: NONE if the change is committed, or an error, perhaps before the outcome is known
+    ended(committed)  called when the outcome is final, just before `on_result` unless that has timed out
     """
 
-    __slots__ = ("deadline_ms", "end_offset", "ended", "records", "settled", "size", "transaction")
+    __slots__ = ("deadline_ms", "end_offset", "ended", "on_result", "records", "size", "transaction")
 
-    def __init__(self, records: Sequence[Record], ended: Ended, settled: OnOutcome, deadline_ms: int) -> None:
+    def __init__(self, records: Sequence[Record], ended: Ended, on_result: OnOutcome, deadline_ms: int) -> None:
         self.records = records
         self.ended = ended
-        self.settled: OnOutcome | None = settled
+        self.on_result: OnOutcome | None = on_result
         self.deadline_ms = deadline_ms
         self.end_offset = -1
         self.transaction: InTransaction | None = None
@@ -74,10 +74,10 @@ class Write:
 
     def answer(self, error: ErrorCode) -> None:
         """Answer the request that waits for this write, unless it has its answer already."""
-        settled = self.settled
-        self.settled = None
-        if settled is not None:
-            settled(error)
+        on_result = self.on_result
+        self.on_result = None
+        if on_result is not None:
+            on_result(error)
 
 
 class Writes:
@@ -110,12 +110,12 @@ class Writes:
         self,
         records: Sequence[Record],
         now_ms: int,
-        settled: OnOutcome,
+        on_result: OnOutcome,
         ended: Ended = nothing,
         transaction: InTransaction | None = None,
     ) -> None:
         """Queue a change.  A change without records only waits for all earlier changes."""
-        write = Write(records, ended, settled, now_ms + self.timeout_ms)
+        write = Write(records, ended, on_result, now_ms + self.timeout_ms)
         write.transaction = transaction
         if not records and not self._to_append and not self._taken:
             if not self._uncommitted:
@@ -172,7 +172,7 @@ class Writes:
     def next_ms(self) -> int | None:
         """The time when the next change times out."""
         waiting = self._by_deadline
-        while waiting and waiting[0].settled is None:
+        while waiting and waiting[0].on_result is None:
             waiting.popleft()
         return waiting[0].deadline_ms if waiting else None
 

@@ -107,15 +107,17 @@ class Delivery:
             self.broker.deadlines.add(self.broker.now_ms() + RETRY_MS, self.send)
 
 
-def write_marker(broker: Broker, place: TopicPartition, producer: Identity, marker: Marker, settled: OnOutcome) -> None:
-    """Append a marker to a partition that `broker` leads.  Call `settled` when it is committed, or with the error."""
+def write_marker(
+    broker: Broker, place: TopicPartition, producer: Identity, marker: Marker, on_result: OnOutcome
+) -> None:
+    """Append a marker to a partition that `broker` leads.  Call `on_result` when it is committed, or with the error."""
     try:
         partition = broker.partition_named(*place)
     except KafkaError as error:
-        settled(error.code)
+        on_result(error.code)
         return
     if partition.topic == GROUP_OFFSETS:
-        write_offsets_marker(broker, partition.index, producer, marker, settled)
+        write_offsets_marker(broker, partition.index, producer, marker, on_result)
         return
 
     now_ms = broker.now_ms()
@@ -125,24 +127,24 @@ def write_marker(broker: Broker, place: TopicPartition, producer: Identity, mark
         appended = partition.append(batch, ALL_REPLICAS, now_ms, wall_ms, Origin.COORDINATOR)
     except KafkaError as error:
         broker.log_failed(partition, error)
-        settled(error.code)
+        on_result(error.code)
         return
     if partition.flush_asked:
         broker.flush_soon(partition)
 
     # Wait for the followers, as a produce with acks=all does.
-    waiting = WaitingProduce(broker.deadlines, lambda _, error: settled(error), lambda: None)
+    waiting = WaitingProduce(broker.deadlines, lambda _, error: on_result(error), lambda: None)
     if waiting.wait_for(place, partition, appended.last_offset + 1):
         waiting.begin(now_ms, broker.settings.request_timeout_ms)
     else:
-        settled(ErrorCode.NONE)
+        on_result(ErrorCode.NONE)
 
 
-def write_offsets_marker(broker: Broker, index: int, producer: Identity, marker: Marker, settled: OnOutcome) -> None:
+def write_offsets_marker(broker: Broker, index: int, producer: Identity, marker: Marker, on_result: OnOutcome) -> None:
     """Have a marker for __consumer_offsets written by the group coordinator, which must apply the pending offsets."""
     log = broker.coordination.led.get(index) if broker.coordination is not None else None
     if log is None or not log.current or log.coordinator.phase is not Phase.ACTIVE:
-        settled(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        on_result(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return
-    log.coordinator.end_transaction(*producer, marker, log.moment(), settled)
+    log.coordinator.end_transaction(*producer, marker, log.moment(), on_result)
     log.append_records()

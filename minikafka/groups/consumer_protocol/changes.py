@@ -21,7 +21,7 @@ from minikafka.records.consumer_groups import ConsumerGroupMetadataValue
 
 
 def ignore(error: object) -> None:
-    """Do nothing.  This is the `settled` callback of a change for which no request waits."""
+    """Do nothing.  This is the `on_result` callback of a change for which no request waits."""
 
 
 class Change:
@@ -51,8 +51,8 @@ class Change:
         for kind in (CURRENT, TARGET, MEMBER):
             self.put(kind, member_id, None)
 
-    def write(self, settled: OnOutcome = ignore, successor: Group | None = None) -> None:
-        """Write the change.  Call `settled` when it and all earlier changes are committed, or with an error.
+    def write(self, on_result: OnOutcome = ignore, successor: Group | None = None) -> None:
+        """Write the change.  Call `on_result` when it and all earlier changes are committed, or with an error.
 
         successor   the classic group that has the group's id from now on
         """
@@ -79,15 +79,15 @@ class Change:
             else:
                 membership.groups[group.group_id] = before
 
-        membership.writes.add(records, membership.now.now_ms, settled, ended)
+        membership.writes.add(records, membership.now.now_ms, on_result, ended)
 
 
-def make_classic(membership: Membership, group: ConsumerGroup, settled: OnOutcome = ignore) -> Group:
+def make_classic(membership: Membership, group: ConsumerGroup, on_result: OnOutcome = ignore) -> Group:
     """Delete the records of an empty group, and return the classic group that keeps its offsets."""
     change = Change(membership, group)
     successor = Group(group.group_id, membership.now.wall_ms)
     for kind, entries in group.entries.items():
         for name in list(entries):
             change.put(kind, name, None)
-    change.write(settled, successor)
+    change.write(on_result, successor)
     return successor

@@ -133,12 +133,12 @@ def waiting_members_expire(patch):
 def acknowledged_offsets_are_not_written(patch):
     add = Writes.add
 
-    def lazy(self, records, now_ms, settled, ended=None, transaction=None):
+    def lazy(self, records, now_ms, on_result, ended=None, transaction=None):
         if len(records) == 1 and records[0].key[:2] == b"\0\1" and ended is not None:
             ended(True)
-            settled(ErrorCode.NONE)
+            on_result(ErrorCode.NONE)
         else:
-            add(self, records, now_ms, settled, *([ended] if ended else []))
+            add(self, records, now_ms, on_result, *([ended] if ended else []))
 
     patch.setattr(Writes, "add", lazy)
 
