@@ -140,7 +140,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
                 continue
             coordinator.appended(appended.last_offset + 1, now)
             coordinator.committed(partition.log.high_watermark, now)
-            if partition.flush_asked:
+            if partition.flush_requested:
                 self.broker.flush_soon(partition)
         self._wake_when_due()
 

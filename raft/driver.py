@@ -136,7 +136,7 @@ class Driver:
 
         # The callers that wait: proposals by their index, and reads in three stages.
         self._proposals: dict[int, tuple[int, asyncio.Future[Any]]] = {}  # each has its term
-        self._asked: list[asyncio.Future[None]] = []
+        self._new_reads: list[asyncio.Future[None]] = []
         """Stage 1: the reads that begin in this turn, and will share one round of heartbeats."""
         self._reads: dict[bytes, tuple[int, list[asyncio.Future[None]]]] = {}
         """Stage 2: for the context of each unconfirmed round, the tick at which it began, and its reads."""
@@ -203,7 +203,7 @@ class Driver:
         if self.node.leader is None:
             raise NotLeader(None)
         future: asyncio.Future[None] = self._loop.create_future()
-        self._asked.append(future)
+        self._new_reads.append(future)
         self._schedule_turn()
         return future
 
@@ -278,10 +278,10 @@ class Driver:
 
     def _begin_reads(self) -> None:
         """Ask the node for one read index, which serves all reads that have been requested since the last turn."""
-        if not self._asked or self.stopped:
+        if not self._new_reads or self.stopped:
             return
-        waiting = self._asked
-        self._asked = []
+        waiting = self._new_reads
+        self._new_reads = []
 
         # The first number is random, so that a late reply to a read from before a restart matches no read of this run.
         if not self._rounds:
@@ -509,13 +509,13 @@ class Driver:
                 task.cancel()
         unknown = OutcomeUnknown("this node has stopped")
         fail([future for _, future in self._proposals.values()], unknown)
-        fail(self._asked, unknown)
+        fail(self._new_reads, unknown)
         for _, waiting in self._reads.values():
             fail(waiting, unknown)
         for _, waiting in self._due:
             fail(waiting, unknown)
         self._proposals = {}
-        self._asked = []
+        self._new_reads = []
         self._reads = {}
         self._due = []
 

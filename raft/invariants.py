@@ -163,7 +163,7 @@ class Invariants:
         check(snapshot.index >= server.applied, f"server {id} goes back from {server.applied} to {snapshot.index}")
         server.applied = snapshot.index
 
-    def read_asked(self, context: bytes) -> None:
+    def read_requested(self, context: bytes) -> None:
         self.reads[context] = self.committed.last_index
 
     def read_answered(self, context: bytes, index: int) -> None:

@@ -38,7 +38,7 @@ class Refill:
         self._majority_ticks = 0
         self._context = node.random.randbytes(16)  # a reply to an earlier run does not match
         self._read_index: int | None = None
-        self._has_asked = False  # for the read index, since the last tick
+        self._has_requested = False  # for the read index, since the last tick
 
     def admits(self, message: Message) -> bool:
         """Learn from a peer's message, and return whether the node may handle it."""
@@ -47,16 +47,16 @@ class Refill:
         elif isinstance(message, ReadIndexReply) and message.context == self._context:
             self._read_index = message.index
         elif isinstance(message, FROM_A_LEADER) and message.term != NO_TERM and self._read_index is None:
-            if not self._has_asked:  # each request causes a heartbeat, which would cause the next request
+            if not self._has_requested:  # each request causes a heartbeat, which would cause the next request
                 self._send(ReadIndex(self._node.id, message.sender, message.term, self._context))
-            self._has_asked = True
+            self._has_requested = True
             return False
         return True
 
     def tick(self, tick_s: float) -> None:
         """Ask the other voters for their terms, until one of them has a history."""
         node = self._node
-        self._has_asked = False
+        self._has_requested = False
         if node.term == 0:
             for voter in node.other_voters():
                 self._send(Heartbeat(node.id, voter, NO_TERM, 0, 0))

@@ -268,8 +268,8 @@ def varint(value: int) -> bytes:
 
 def fetch_request(topic: str, partition: int, epoch: int, offset: int, wait_ms: int, max_bytes: int) -> bytes:
     head = struct.pack(">iiiibii", -1, wait_ms, 1, max_bytes, 0, 0, -1)
-    asked = struct.pack(">iiiqqi", 1, partition, epoch, offset, -1, max_bytes)
-    return head + struct.pack(">i", 1) + string(topic) + asked + struct.pack(">i", 0) + string("")
+    requested = struct.pack(">iiiqqi", 1, partition, epoch, offset, -1, max_bytes)
+    return head + struct.pack(">i", 1) + string(topic) + requested + struct.pack(">i", 0) + string("")
 
 
 @dataclass(frozen=True)

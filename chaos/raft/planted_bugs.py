@@ -122,7 +122,7 @@ BUGS = [
         Change(Driver._report_leadership, "proposals = self._proposals\n        self._proposals = {}", "proposals = {}"),
         verdict="no order explains", needs=any_faults, seed=3),
     Bug("read-without-quorum", "A leader serves a read without asking whether it still leads.",
-        Change(Driver.read, "self._asked.append(future)",
+        Change(Driver.read, "self._new_reads.append(future)",
                "if self.node.role is not Role.LEADER:\n    raise OutcomeUnknown\nfuture.set_result(None)\nreturn future"),
         verdict="no order explains", needs=under("pause", "cut_off", "clock_rate"), seed=89),
     Bug("read-before-apply", "A read does not wait until all committed entries are applied.",

@@ -517,11 +517,11 @@ class Broker:
         controller = Peer(self.ports[0])
         while True:
             proposals = self.isr_proposals()
-            asked_at = monotonic()
+            sent_at = monotonic()
             cluster = await controller.call(process=self.process, topics=self.wanted_topics, proposals=proposals)
             if cluster:  # without a reply, every replica keeps its role
                 self.update(cluster, tasks)
-                self.confirmed_at = asked_at
+                self.confirmed_at = sent_at
                 wake_waiters()
             for group in self.coordinator.groups.values():
                 group.remove_silent_members()

@@ -105,7 +105,7 @@ async def available_offsets(
                 except KafkaError as error:
                     errors[partition] = error
         await asyncio.gather(*(ask(leader, timestamps) for leader, timestamps in by_leader.items()))
-        failed = [partition for asked in by_leader.values() for partition in asked if partition in errors]
+        failed = [partition for requested in by_leader.values() for partition in requested if partition in errors]
         return any(errors[partition].code.retriable for partition in failed)
 
     # Ask all leaders at once, so that a silent one holds up no other.  Repeat that while a failover may be under way.

@@ -113,10 +113,10 @@ class MovedLogs:
 
     async def _fetch_last_batch(self, leader: int, moved: MovedLog) -> FetchResponse.Topic.Partition | None:
         """Fetch one batch as a consumer, which gets only committed records.  Return None if there is no answer."""
-        asked = FetchRequest.Topic.Partition(
+        requested = FetchRequest.Topic.Partition(
             partition=moved.partition, fetch_offset=moved.last_offset, partition_max_bytes=1
         )
-        request = FetchRequest(topics=[FetchRequest.Topic(topic_id=moved.topic_id, partitions=[asked])])
+        request = FetchRequest(topics=[FetchRequest.Topic(topic_id=moved.topic_id, partitions=[requested])])
         response: FetchResponse | None = await _call(self._fetches, leader, request)
         if response is None or not response.responses:
             return None
@@ -127,8 +127,8 @@ class MovedLogs:
         topic = self.broker.image.topics.get(moved.topic_id)
         if topic is None:
             return None
-        asked = ListOffsetsRequest.Topic.Partition(partition_index=moved.partition, timestamp=EARLIEST)
-        topics = [ListOffsetsRequest.Topic(name=topic.name, partitions=[asked])]
+        requested = ListOffsetsRequest.Topic.Partition(partition_index=moved.partition, timestamp=EARLIEST)
+        topics = [ListOffsetsRequest.Topic(name=topic.name, partitions=[requested])]
         request = ListOffsetsRequest(replica_id=CONSUMER, topics=topics)
         response: ListOffsetsResponse | None = await _call(self._lookups, leader, request)
         if response is None:

@@ -40,10 +40,10 @@ def describe_quorum(
     waiting   each broker that waits for the next record, and the last offset it has read
     """
     response = DescribeQuorumResponse(error_message="", topics=[], nodes=[])
-    for asked in request.topics:
-        topic = Topic(topic_name=asked.topic_name, partitions=[])
-        for each in asked.partitions:
-            if asked.topic_name == METADATA_TOPIC and each.partition_index == 0:
+    for requested in request.topics:
+        topic = Topic(topic_name=requested.topic_name, partitions=[])
+        for each in requested.partitions:
+            if requested.topic_name == METADATA_TOPIC and each.partition_index == 0:
                 topic.partitions.append(metadata_log(quorum, dict(waiting)))
                 response.nodes = controllers(quorum)
             else:

@@ -108,21 +108,21 @@ def answer_each(
     While the cluster may have nodes that cannot move partitions, each partition gets UNSUPPORTED_VERSION instead.
     """
 
-    def result(name: str, asked: AlterPartitionReassignmentsRequest.Topic.Partition) -> Altered.Partition:
+    def result(name: str, requested: AlterPartitionReassignmentsRequest.Topic.Partition) -> Altered.Partition:
         try:
             require_feature(image, MINIKAFKA_VERSION, "Moving a partition")
-            alter(name, asked.partition_index, asked.replicas)
+            alter(name, requested.partition_index, requested.replicas)
         except KafkaError as error:
             return Altered.Partition(
-                partition_index=asked.partition_index, error_code=error.code, error_message=str(error)
+                partition_index=requested.partition_index, error_code=error.code, error_message=str(error)
             )
-        return Altered.Partition(partition_index=asked.partition_index, error_message=None)
+        return Altered.Partition(partition_index=requested.partition_index, error_message=None)
 
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=request.allow_replication_factor_change,
         error_message=None,
         responses=[
-            Altered(name=topic.name, partitions=[result(topic.name, asked) for asked in topic.partitions])
+            Altered(name=topic.name, partitions=[result(topic.name, requested) for requested in topic.partitions])
             for topic in request.topics
         ],
     )

@@ -206,7 +206,11 @@ class GroupCoordinator:
         self.offsets.end_transaction(producer_id, producer_epoch, marker, on_result)
 
     def fetch_offsets(
-        self, asked: OffsetFetchRequest.Group, require_stable: bool, now: Moment, reply: Callable[[FetchedGroup], None]
+        self,
+        requested: OffsetFetchRequest.Group,
+        require_stable: bool,
+        now: Moment,
+        reply: Callable[[FetchedGroup], None],
     ) -> None:
         """Answer with the committed offsets of one group: for the topics asked, or for all topics if `topics` is None.
 
@@ -223,13 +227,13 @@ class GroupCoordinator:
 
         try:
             self.check()
-            group = self.groups.get(asked.group_id)
+            group = self.groups.get(requested.group_id)
             if isinstance(group, ConsumerGroup):
-                group.check_fetch(asked.member_id, asked.member_epoch)
+                group.check_fetch(requested.member_id, requested.member_epoch)
         except KafkaError as error:
-            reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
+            reply(FetchedGroup(group_id=requested.group_id, error_code=error.code))
             return
-        self.offsets.fetch(asked, require_stable, respond)
+        self.offsets.fetch(requested, require_stable, respond)
 
     def delete_offsets(
         self,

@@ -216,7 +216,7 @@ class Offsets(OffsetStore):
     # -- fetch --------------------------------------------------------------------------------------------------------
 
     def fetch(
-        self, asked: OffsetFetchRequest.Group, require_stable: bool, reply: Callable[[FetchedGroup], None]
+        self, requested: OffsetFetchRequest.Group, require_stable: bool, reply: Callable[[FetchedGroup], None]
     ) -> None:
         """Answer with the committed offsets, and with -1 for a partition that has none.
 
@@ -224,15 +224,15 @@ class Offsets(OffsetStore):
                          A partition with a pending offset is answered with UNSTABLE_OFFSET_COMMIT.
         """
         if not require_stable:
-            reply(self._fetched(asked))
+            reply(self._fetched(requested))
             return
 
         def answer(error: ErrorCode) -> None:
             """Reply with the offsets as they are now, or with the error."""
             if error is ErrorCode.NONE:
-                reply(self._fetched(asked, self.pending.places(asked.group_id)))
+                reply(self._fetched(requested, self.pending.places(requested.group_id)))
             else:
-                reply(FetchedGroup(group_id=asked.group_id, error_code=answer_for(error)))
+                reply(FetchedGroup(group_id=requested.group_id, error_code=answer_for(error)))
 
         # A write without records ends when all earlier writes have ended.
         self.membership.writes.add([], self.membership.now.now_ms, answer)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from minikafka.controller.features import FEATURES
 from minikafka.controller.image import MetadataImage
-from minikafka.handlers.metadata import CLUSTER_OPERATIONS, NOT_ASKED
+from minikafka.handlers.metadata import CLUSTER_OPERATIONS, NOT_REQUESTED
 from minikafka.wire.apis import APIS
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import ApiVersionsRequest, ApiVersionsResponse
@@ -107,7 +107,7 @@ def describe_cluster(
                     broker_id=each.id, host=endpoint.host, port=endpoint.port, rack=each.rack, is_fenced=each.fenced
                 )
             )
-    operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_ASKED
+    operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_REQUESTED
     reply(
         DescribeClusterResponse(
             error_message=None,

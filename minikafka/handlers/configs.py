@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 Result = DescribeConfigsResponse.Resource
 Config = DescribeConfigsResponse.Resource.Config
-Asked = DescribeConfigsRequest.Resource
+Resource = DescribeConfigsRequest.Resource
 
 
 def describe_configs(
@@ -52,12 +52,12 @@ def describe_configs(
 ) -> None:
     """Answer with the settings of each resource: all of them, or only those that the request names."""
     results = []
-    for asked in request.resources:
+    for requested in request.resources:
         result = Result(
-            resource_type=asked.resource_type, resource_name=asked.resource_name, error_message="", configs=[]
+            resource_type=requested.resource_type, resource_name=requested.resource_name, error_message="", configs=[]
         )
         try:
-            result.configs = list(configs_of(broker, asked, request))
+            result.configs = list(configs_of(broker, requested, request))
         except KafkaError as error:
             result.error_code = error.code
             result.error_message = str(error)
@@ -65,24 +65,24 @@ def describe_configs(
     reply(DescribeConfigsResponse(results=results))
 
 
-def configs_of(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
+def configs_of(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Return the settings of one resource.  Raises KafkaError if the resource is unknown or invalid."""
-    if asked.resource_type == ResourceType.TOPIC:
-        check_name(asked.resource_name)
-        if asked.resource_name not in broker.image.topic_ids:
+    if requested.resource_type == ResourceType.TOPIC:
+        check_name(requested.resource_name)
+        if requested.resource_name not in broker.image.topic_ids:
             raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-        return topic_configs(broker, asked, request)
-    if asked.resource_type == ResourceType.GROUP:
-        if not asked.resource_name:
+        return topic_configs(broker, requested, request)
+    if requested.resource_type == ResourceType.GROUP:
+        if not requested.resource_name:
             raise KafkaError(ErrorCode.INVALID_REQUEST, "Group name must not be empty")
-        return group_configs(broker, asked, request)
-    if asked.resource_type == ResourceType.BROKER:
-        check_asked_itself(broker.me, asked.resource_name, " or empty string")
-        return broker_configs(broker, asked, request)
-    raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {asked.resource_type}")
+        return group_configs(broker, requested, request)
+    if requested.resource_type == ResourceType.BROKER:
+        check_names_this_broker(broker.me, requested.resource_name, " or empty string")
+        return broker_configs(broker, requested, request)
+    raise KafkaError(ErrorCode.INVALID_REQUEST, f"Unsupported resource type: {requested.resource_type}")
 
 
-def check_asked_itself(me: int, name: str, or_else: str = "") -> None:
+def check_names_this_broker(me: int, name: str, or_else: str = "") -> None:
     """Raise INVALID_REQUEST unless `name` is this broker's id, or is empty, which means all brokers."""
     if name and not name.removeprefix("-").isdecimal():
         raise KafkaError(ErrorCode.INVALID_REQUEST, f"Broker id must be an integer, but it is: {name}")
@@ -92,48 +92,48 @@ def check_asked_itself(me: int, name: str, or_else: str = "") -> None:
         )
 
 
-def wanted(asked: Asked, names: Iterable[str]) -> Iterable[str]:
+def wanted(requested: Resource, names: Iterable[str]) -> Iterable[str]:
     """Return the `names` that the request asks for.  A request without names asks for all."""
-    return (name for name in names if not asked.configuration_keys or name in asked.configuration_keys)
+    return (name for name in names if not requested.configuration_keys or name in requested.configuration_keys)
 
 
-def topic_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
+def topic_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Yield the settings of a topic."""
     effective = broker.effective()
-    for name in wanted(asked, TOPIC_OPTIONS.options):
+    for name in wanted(requested, TOPIC_OPTIONS.options):
         option = TOPIC_OPTIONS.options[name]
-        value = option.normal(effective.of_topic(asked.resource_name, option).value)
-        synonyms = effective.told_of_topic(asked.resource_name, option)
+        value = option.normal(effective.of_topic(requested.resource_name, option).value)
+        synonyms = effective.told_of_topic(requested.resource_name, option)
         yield config(request, name, value, synonyms, option.type, option.doc)
 
 
-def group_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
+def group_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Yield the settings of a group.  The group need not exist."""
     effective = broker.effective()
-    for name in wanted(asked, GROUP_OPTIONS.options):
+    for name in wanted(requested, GROUP_OPTIONS.options):
         option = GROUP_OPTIONS.options[name]
-        in_effect = effective.of_group(asked.resource_name, option)
+        in_effect = effective.of_group(requested.resource_name, option)
         yield config(request, name, in_effect.value, [in_effect], option.type, option.doc)
 
 
-def broker_configs(broker: Broker, asked: Asked, request: DescribeConfigsRequest) -> Iterable[Config]:
+def broker_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Yield all settings of this broker.  For the empty name, yield only those that were set for all brokers."""
     effective = broker.effective()
     table = broker.settings.table
-    dynamic = effective.set_while_running(asked.resource_name)
+    dynamic = effective.set_while_running(requested.resource_name)
     names = dict.fromkeys(dynamic)
-    if asked.resource_name:  # add the settings that Kafka lists, so none that only minikafka has
+    if requested.resource_name:  # add the settings that Kafka lists, so none that only minikafka has
         names |= dict.fromkeys(option.name for option in table.options if not option.ours and not option.hidden)
 
-    for name in wanted(asked, names):
+    for name in wanted(requested, names):
         option = base_option(table, name)
         if option is None or (option.secret and name in dynamic):
             yield unknown(request, name, dynamic[name])
             continue
         synonyms = effective.told_of_broker(name)
-        if not asked.resource_name:
+        if not requested.resource_name:
             synonyms = [each for each in synonyms if each.source is Source.ALL_BROKERS]
-        if asked.resource_name and name == option.name:  # the two differ if `name` has a listener's prefix
+        if requested.resource_name and name == option.name:  # the two differ if `name` has a listener's prefix
             value = effective.of_broker(name)
         else:
             value = synonyms[0].value
@@ -211,7 +211,7 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
     for resource in request.resources:
         try:
             if resource.resource_type == ResourceType.BROKER:
-                check_asked_itself(broker.me, resource.resource_name)
+                check_names_this_broker(broker.me, resource.resource_name)
                 check_change(broker.effective(), resource.resource_name, after(broker, resource))
             elif resource.resource_type == ResourceType.GROUP:
                 check_limits(broker.settings, after(broker, resource))

@@ -46,14 +46,14 @@ def delete_records(
     """Move the start of each log, and answer when every replica that is alive has done so."""
     response = DeleteRecordsResponse(topics=[])
     waiting: list[tuple[Partition, Answer, int]] = []  # each with the log start that its replicas must reach
-    for asked in request.topics:
-        topic = Topic(name=asked.name, partitions=[])
+    for requested in request.topics:
+        topic = Topic(name=requested.name, partitions=[])
         response.topics.append(topic)
-        for each in asked.partitions:
+        for each in requested.partitions:
             partition_response = Answer(partition_index=each.partition_index, low_watermark=-1)
             topic.partitions.append(partition_response)
             try:
-                partition = leader_of(broker, asked.name, each.partition_index)
+                partition = leader_of(broker, requested.name, each.partition_index)
                 start = move_start(partition, each.offset)
             except KafkaError as error:
                 partition_response.error_code = error.code

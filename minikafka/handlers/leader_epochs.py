@@ -31,14 +31,14 @@ def offset_for_leader_epoch(
     topics = []
     for topic in request.topics:
         responses = []
-        for asked in topic.partitions:
-            response = Answer(error_code=ErrorCode.NONE, partition=asked.partition, leader_epoch=-1, end_offset=-1)
+        for requested in topic.partitions:
+            response = Answer(error_code=ErrorCode.NONE, partition=requested.partition, leader_epoch=-1, end_offset=-1)
             try:
-                partition = broker.partition_named(topic.topic, asked.partition)
-                partition.check_leader(asked.current_leader_epoch)
+                partition = broker.partition_named(topic.topic, requested.partition)
+                partition.check_leader(requested.current_leader_epoch)
                 log = partition.log
                 response.leader_epoch, response.end_offset = log.epochs.end_offset_for(
-                    asked.leader_epoch, log.log_end_offset
+                    requested.leader_epoch, log.log_end_offset
                 )
             except KafkaError as error:
                 response.error_code = error.code

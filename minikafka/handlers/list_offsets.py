@@ -75,14 +75,14 @@ def list_offsets(
 def check_headers(broker: Broker, request: ListOffsetsRequest) -> Iterator[bool]:
     """Look for hidden records before each one that the headers lead to.  Yield True whenever another step is needed."""
     for topic in request.topics:
-        for asked in topic.partitions:
-            if asked.timestamp < 0 and asked.timestamp != MAX_TIMESTAMP:
+        for requested in topic.partitions:
+            if requested.timestamp < 0 and requested.timestamp != MAX_TIMESTAMP:
                 continue
             with suppress(KafkaError, BadBatch, OSError):  # the search itself reports what it cannot read
-                partition = broker.partition_named(topic.name, asked.partition_index)
+                partition = broker.partition_named(topic.name, requested.partition_index)
                 log = partition.log
                 end = log.log_end_offset
-                if asked.timestamp >= 0 and (found := log.offset_for_time(asked.timestamp, end)):
+                if requested.timestamp >= 0 and (found := log.offset_for_time(requested.timestamp, end)):
                     end = found.offset
                 while partition.leading and check_step_below(log.segments, end):  # a deleted replica does not lead
                     yield True
@@ -90,20 +90,22 @@ def check_headers(broker: Broker, request: ListOffsetsRequest) -> Iterator[bool]
 
 def response_to(broker: Broker, request: ListOffsetsRequest, version: int) -> ListOffsetsResponse:
     """Return the response.  A partition that is named twice gets one INVALID_REQUEST."""
-    asked_for = Counter((topic.name, asked.partition_index) for topic in request.topics for asked in topic.partitions)
+    request_counts = Counter(
+        (topic.name, requested.partition_index) for topic in request.topics for requested in topic.partitions
+    )
     topics: dict[str, list[Answer]] = {}
     for topic in request.topics:
         responses = topics.setdefault(topic.name, [])
-        for asked in topic.partitions:
-            times = asked_for.pop((topic.name, asked.partition_index), 0)
+        for requested in topic.partitions:
+            times = request_counts.pop((topic.name, requested.partition_index), 0)
             if not times:  # it was answered at its first occurrence
                 continue
             try:
                 if times > 1:
                     raise KafkaError(ErrorCode.INVALID_REQUEST)
-                responses.append(offset_for(broker, topic.name, asked, request, version))
+                responses.append(offset_for(broker, topic.name, requested, request, version))
             except KafkaError as error:
-                responses.append(answer(asked.partition_index, error.code))
+                responses.append(answer(requested.partition_index, error.code))
     return ListOffsetsResponse(
         topics=[ListOffsetsResponse.Topic(name=name, partitions=answers) for name, answers in topics.items()]
     )
@@ -114,33 +116,33 @@ def answer(index: int, error: ErrorCode, timestamp: int = -1, offset: int = -1, 
 
 
 def offset_for(
-    broker: Broker, topic: str, asked: ListOffsetsRequest.Topic.Partition, request: ListOffsetsRequest, version: int
+    broker: Broker, topic: str, requested: ListOffsetsRequest.Topic.Partition, request: ListOffsetsRequest, version: int
 ) -> Answer:
     """Return the response for one partition.  Raises KafkaError."""
-    if asked.timestamp < LOWEST_OF_VERSION.get(version, EARLIEST):
+    if requested.timestamp < LOWEST_OF_VERSION.get(version, EARLIEST):
         raise KafkaError(ErrorCode.UNSUPPORTED_VERSION)
-    partition = broker.partition_named(topic, asked.partition_index)
+    partition = broker.partition_named(topic, requested.partition_index)
     if request.replica_id != DEBUGGER:
-        partition.check_leader(asked.current_leader_epoch)
+        partition.check_leader(requested.current_leader_epoch)
     log = partition.log
     up_to = visible_end(partition, request)
-    index = asked.partition_index
+    index = requested.partition_index
 
-    if asked.timestamp == LATEST:
+    if requested.timestamp == LATEST:
         check_end_known(partition, request, version)
         return answer(index, ErrorCode.NONE, offset=up_to, epoch=partition.leader_epoch)
-    if asked.timestamp in (EARLIEST, EARLIEST_LOCAL):
+    if requested.timestamp in (EARLIEST, EARLIEST_LOCAL):
         start = log.log_start_offset
         return answer(index, ErrorCode.NONE, offset=start, epoch=log.epochs.epoch_of(start))
-    if asked.timestamp == LATEST_TIERED:
+    if requested.timestamp == LATEST_TIERED:
         return answer(index, ErrorCode.NONE)
 
     # Search for a record by its time.
     found: TimedOffset | None
-    if asked.timestamp == MAX_TIMESTAMP:
+    if requested.timestamp == MAX_TIMESTAMP:
         found = log.offset_of_max_timestamp()
     else:
-        found = log.offset_for_time(asked.timestamp, up_to)
+        found = log.offset_for_time(requested.timestamp, up_to)
     if found is None or found.offset >= up_to:
         check_end_known(partition, request, version)
         return answer(index, ErrorCode.NONE)

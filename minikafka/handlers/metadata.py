@@ -37,7 +37,7 @@ TOPIC_OPERATIONS = 0b1101_1111_1000
 """READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALTER_CONFIGS, from the lowest bit that is set."""
 CLUSTER_OPERATIONS = 0b1_1111_1010_0000
 """CREATE ALTER DESCRIBE CLUSTER_ACTION DESCRIBE_CONFIGS ALTER_CONFIGS IDEMPOTENT_WRITE."""
-NOT_ASKED = -(2**31)  # in place of these bits, if the client has not asked for them
+NOT_REQUESTED = -(2**31)  # in place of these bits, if the client has not asked for them
 
 
 def metadata(
@@ -54,7 +54,7 @@ def metadata(
             brokers.append(
                 MetadataResponse.Broker(node_id=node.id, host=endpoint.host, port=endpoint.port, rack=node.rack)
             )
-    cluster_operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_ASKED
+    cluster_operations = CLUSTER_OPERATIONS if request.include_cluster_authorized_operations else NOT_REQUESTED
     response = MetadataResponse(
         brokers=brokers,
         cluster_id=image.cluster_id,
@@ -62,17 +62,17 @@ def metadata(
         topics=[],
         cluster_authorized_operations=cluster_operations,
     )
-    operations = TOPIC_OPERATIONS if request.include_topic_authorized_operations else NOT_ASKED
-    asked = request.topics
+    operations = TOPIC_OPERATIONS if request.include_topic_authorized_operations else NOT_REQUESTED
+    requested = request.topics
 
     # Null asks for all topics.  In version 0, an empty list does.
-    if asked is None or (context.api_version == 0 and not asked):
+    if requested is None or (context.api_version == 0 and not requested):
         response.topics = [describe(image, topic, context, operations) for topic in image.topics.values()]
         reply(response)
         return
 
     # An ill-formed request is refused as a whole.  That response lists no brokers, as in Kafka.
-    refusal = ill_asked(asked, context.api_version)
+    refusal = request_error(requested, context.api_version)
     if refusal is not None:
         reply(
             MetadataResponse(
@@ -80,15 +80,15 @@ def metadata(
                 cluster_id=None,
                 controller_id=-1,
                 error_code=refusal,
-                topics=[absent(each.name or "", refusal, each.topic_id) for each in asked],
-                cluster_authorized_operations=NOT_ASKED,
+                topics=[absent(each.name or "", refusal, each.topic_id) for each in requested],
+                cluster_authorized_operations=NOT_REQUESTED,
             )
         )
         return
 
     # Describe each topic, and start to create the missing ones if that is allowed.
     missing: list[str] = []
-    for each in asked_once(asked):
+    for each in without_duplicates(requested):
         by_id = each.topic_id != ZERO_UUID
         topic = image.topics.get(each.topic_id) if by_id else image.topic(each.name or "")
         if topic is not None:
@@ -109,23 +109,23 @@ def metadata(
     reply(response)
 
 
-def ill_asked(asked: list[MetadataRequest.Topic], version: int) -> ErrorCode | None:
+def request_error(requested: list[MetadataRequest.Topic], version: int) -> ErrorCode | None:
     """Return the error for a request whose topic ids and names are not valid in `version`, or None."""
     if version < BY_ID_SINCE:
-        uses_ids = any(each.name is None or each.topic_id != ZERO_UUID for each in asked)
+        uses_ids = any(each.name is None or each.topic_id != ZERO_UUID for each in requested)
         return ErrorCode.INVALID_REQUEST if uses_ids else None
-    lacks_a_name = any(each.name is None for each in asked)
-    if lacks_a_name and all(each.topic_id == ZERO_UUID for each in asked):
+    lacks_a_name = any(each.name is None for each in requested)
+    if lacks_a_name and all(each.topic_id == ZERO_UUID for each in requested):
         return ErrorCode.UNKNOWN_SERVER_ERROR  # the mistake is the client's, but this is what Kafka answers
     return None
 
 
-def asked_once(asked: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic]:
+def without_duplicates(requested: list[MetadataRequest.Topic]) -> list[MetadataRequest.Topic]:
     """Return the topics without duplicates.  If any is requested by id, those requested by name are ignored."""
-    by_id = {each.topic_id: each for each in asked if each.topic_id != ZERO_UUID}
+    by_id = {each.topic_id: each for each in requested if each.topic_id != ZERO_UUID}
     if by_id:
         return list(by_id.values())
-    by_name = {each.name: each for each in asked}
+    by_name = {each.name: each for each in requested}
     return list(by_name.values())
 
 
@@ -137,7 +137,7 @@ def absent(name: str | None, error: ErrorCode, topic_id: bytes = ZERO_UUID) -> T
         topic_id=topic_id,
         is_internal=name is not None and is_internal(name),
         partitions=[],
-        topic_authorized_operations=NOT_ASKED,
+        topic_authorized_operations=NOT_REQUESTED,
     )
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 SEVERAL_GROUPS_SINCE = 8
 GROUP_ERROR_SINCE = 2
-AskedGroup = OffsetFetchRequest.Group
+RequestedGroup = OffsetFetchRequest.Group
 FetchedGroup = OffsetFetchResponse.Group
 
 
@@ -83,17 +83,17 @@ def offset_fetch(
         log.append_records()
 
 
-def as_group(request: OffsetFetchRequest) -> AskedGroup:
+def as_group(request: OffsetFetchRequest) -> RequestedGroup:
     """Convert a request older than version 8 to one group of a newer request."""
     topics = None
     if request.topics is not None:
         topics = [
-            AskedGroup.Topic(name=topic.name, partition_indexes=topic.partition_indexes) for topic in request.topics
+            RequestedGroup.Topic(name=topic.name, partition_indexes=topic.partition_indexes) for topic in request.topics
         ]
-    return AskedGroup(group_id=request.group_id, topics=topics)
+    return RequestedGroup(group_id=request.group_id, topics=topics)
 
 
-def as_single(group: FetchedGroup, asked: AskedGroup, version: int) -> OffsetFetchResponse:
+def as_single(group: FetchedGroup, requested: RequestedGroup, version: int) -> OffsetFetchResponse:
     """Convert a group's response to a response older than version 8.  Version 1 has its errors in the partitions."""
     Topic = OffsetFetchResponse.Topic
     error_code = group.error_code
@@ -107,7 +107,7 @@ def as_single(group: FetchedGroup, asked: AskedGroup, version: int) -> OffsetFet
                         for index in topic.partition_indexes
                     ],
                 )
-                for topic in asked.topics or []
+                for topic in requested.topics or []
             ]
         )
     return OffsetFetchResponse(

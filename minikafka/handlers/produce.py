@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 
 from minikafka.controller.features import has_transactions
 from minikafka.handlers.internal_topics import ADMIN_CLIENT, INTERNAL
-from minikafka.handlers.produce_request import ACKS, ACKS_NONE, Asked, find_topic, named_once
+from minikafka.handlers.produce_request import ACKS, ACKS_NONE, RequestedTopic, find_topic, named_once
 from minikafka.handlers.refused_batches import add_current_leaders, refusal, refuse
 from minikafka.handlers.transactional_batches import check_verified, verify
 from minikafka.log.validation import refuse_zstd
@@ -65,7 +65,7 @@ def append_all(
     pending = PendingProduce(broker, context, reply, request.acks, verdicts)
     for topic, parts in named_once(request.topic_data):
         topic_id, name = find_topic(broker.image, topic, context.api_version)
-        answers = [pending.append(topic_id, name, asked) for asked in parts]
+        answers = [pending.append(topic_id, name, requested) for requested in parts]
         pending.response.responses.append(Topic(name=topic.name, topic_id=topic.topic_id, partition_responses=answers))
     pending.respond(request.timeout_ms)
 
@@ -92,23 +92,23 @@ class PendingProduce:
         self.unflushed: list[tuple[Partition, Answer]] = []
         self.any_refused = False
 
-    def append(self, topic_id: bytes | None, topic: str, asked: Asked.Partition) -> Answer:
+    def append(self, topic_id: bytes | None, topic: str, requested: RequestedTopic.Partition) -> Answer:
         """Append the batch for one partition, and return its part of the response.  A refusal affects no other part."""
         broker = self.broker
-        records = asked.records or b""
-        partition = None if topic_id is None else broker.partitions.get((topic_id, asked.index))
+        records = requested.records or b""
+        partition = None if topic_id is None else broker.partitions.get((topic_id, requested.index))
         is_reserved = topic in INTERNAL and self.context.client_id != ADMIN_CLIENT  # the brokers' own topics
         try:
             if partition is None or self.acks not in ACKS or is_reserved:
-                raise refusal(broker, topic_id, topic, asked.index, self.acks)
+                raise refusal(broker, topic_id, topic, requested.index, self.acks)
             self._check_batch(partition, records)
             appended = partition.append(records, self.acks, self.now_ms, self.wall_ms)
         except KafkaError as error:
             self.any_refused = True
-            return refuse(broker, partition, asked, error, self.context.api_version, self.wall_ms)
+            return refuse(broker, partition, requested, error, self.context.api_version, self.wall_ms)
         broker.records_in += appended.record_count
         answer = Answer(
-            index=asked.index,
+            index=requested.index,
             base_offset=appended.base_offset,
             log_append_time_ms=appended.log_append_time_ms,
             log_start_offset=appended.log_start_offset,
@@ -130,7 +130,7 @@ class PendingProduce:
             if self.waiting is None:
                 self.waiting = WaitingProduce(self.broker.deadlines, outcome, self._send)
             self.waiting.wait_for(answer, partition, last_offset + 1)
-        if not partition.flush_asked:
+        if not partition.flush_requested:
             return
         if self.acks == ACKS_ALL or (self.acks != ACKS_NONE and partition.acks_one_awaits_flush):
             self.unflushed.append((partition, answer))

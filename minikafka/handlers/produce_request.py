@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from minikafka.controller.image import MetadataImage
 from minikafka.wire.messages.produce import ProduceRequest
 
-Asked = ProduceRequest.Topic
+RequestedTopic = ProduceRequest.Topic
 ACKS_ALL = -1
 ACKS_LEADER = 1
 ACKS_NONE = 0
@@ -14,11 +14,11 @@ WITH_TOPIC_IDS = 13
 """The first version of Produce that names topics by id."""
 
 
-def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Partition]]]:
+def named_once(topics: list[RequestedTopic]) -> Iterable[tuple[RequestedTopic, Iterable[RequestedTopic.Partition]]]:
     """Return each topic with its partitions.  If a partition occurs twice, its last records count, as in Kafka."""
     if len(topics) == 1 and len(topics[0].partition_data) == 1:  # a shortcut: one partition cannot occur twice
         return ((topics[0], topics[0].partition_data),)
-    once: dict[tuple[str, bytes], tuple[Asked, dict[int, Asked.Partition]]] = {}
+    once: dict[tuple[str, bytes], tuple[RequestedTopic, dict[int, RequestedTopic.Partition]]] = {}
     for topic in topics:
         _, parts = once.setdefault((topic.name, topic.topic_id), (topic, {}))
         for part in topic.partition_data:
@@ -26,7 +26,7 @@ def named_once(topics: list[Asked]) -> Iterable[tuple[Asked, Iterable[Asked.Part
     return [(topic, parts.values()) for topic, parts in once.values()]
 
 
-def find_topic(image: MetadataImage, topic: Asked, version: int) -> tuple[bytes | None, str]:
+def find_topic(image: MetadataImage, topic: RequestedTopic, version: int) -> tuple[bytes | None, str]:
     """Return the id and the name of a topic.  The request has one of them; the other is None or "" for an unknown topic."""
     if version < WITH_TOPIC_IDS:
         return image.topic_ids.get(topic.name), topic.name

@@ -31,10 +31,10 @@ def describe_producers(
         DescribeProducersResponse(
             topics=[
                 Topic(
-                    name=asked.name,
-                    partitions=[describe(broker, asked.name, index) for index in asked.partition_indexes],
+                    name=requested.name,
+                    partitions=[describe(broker, requested.name, index) for index in requested.partition_indexes],
                 )
-                for asked in request.topics
+                for requested in request.topics
             ]
         )
     )

@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from minikafka.handlers.internal_topics import INTERNAL
-from minikafka.handlers.produce_request import ACKS, Asked
+from minikafka.handlers.produce_request import ACKS, RequestedTopic
 from minikafka.log.producer_state import FirstBatch
 from minikafka.log.settings import LogSettings
 from minikafka.log.validation import (
@@ -50,7 +50,7 @@ SENT_AGAIN = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.NOT_ENOUGH_REPLICAS, E
 def refuse(
     broker: Broker,
     partition: Partition | None,
-    asked: Asked.Partition,
+    requested: RequestedTopic.Partition,
     refused: KafkaError,
     version: int,
     wall_ms: int,
@@ -59,15 +59,15 @@ def refuse(
 
     Also report a storage error to the broker, and let the log expect the batch again if the producer will retry it.
     """
-    records = asked.records or b""
+    records = requested.records or b""
     error = first_reason(refused, records, version)
     if partition is None:
-        return failed(asked.index, error, log_start_offset=-1)
+        return failed(requested.index, error, log_start_offset=-1)
     if error.code is ErrorCode.KAFKA_STORAGE_ERROR:
         broker.log_failed(partition, error)
     if error.code in SENT_AGAIN:
         expect_again(partition, records, wall_ms)
-    return failed(asked.index, error, partition.log.log_start_offset if tells_log_start(error) else -1)
+    return failed(requested.index, error, partition.log.log_start_offset if tells_log_start(error) else -1)
 
 
 def refusal(broker: Broker, topic_id: bytes | None, topic: str, index: int, acks: int) -> KafkaError:

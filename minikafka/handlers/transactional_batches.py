@@ -64,9 +64,9 @@ def transactional_batches(broker: Broker, request: ProduceRequest, version: int)
     found = {}
     for topic, parts in named_once(request.topic_data):
         topic_id = topic.topic_id if version >= WITH_TOPIC_IDS else broker.image.topic_ids.get(topic.name, b"")
-        for asked in parts:
-            partition = broker.find(topic_id, asked.index)
-            records = asked.records or b""
+        for requested in parts:
+            partition = broker.find(topic_id, requested.index)
+            records = requested.records or b""
             if partition is not None and partition.leading and is_transactional(records):
                 with suppress(BadBatch):  # `check_verified` refuses it
                     found[partition] = read_header(records)

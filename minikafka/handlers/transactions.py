@@ -238,12 +238,12 @@ def as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest:
     """Return the OffsetCommit with the same group, member and offsets."""
     Topic = OffsetCommitRequest.Topic
 
-    def converted(asked: TxnOffsetCommitRequest.Topic.Partition) -> OffsetCommitRequest.Topic.Partition:
+    def converted(requested: TxnOffsetCommitRequest.Topic.Partition) -> OffsetCommitRequest.Topic.Partition:
         return Topic.Partition(
-            partition_index=asked.partition_index,
-            committed_offset=asked.committed_offset,
-            committed_leader_epoch=asked.committed_leader_epoch,
-            committed_metadata=asked.committed_metadata,
+            partition_index=requested.partition_index,
+            committed_offset=requested.committed_offset,
+            committed_leader_epoch=requested.committed_leader_epoch,
+            committed_metadata=requested.committed_metadata,
         )
 
     return OffsetCommitRequest(
@@ -301,7 +301,7 @@ def write_txn_markers(
     """Write markers into partitions that this broker leads.  Answer when each is committed or refused."""
     Result = WriteTxnMarkersResponse.Marker
     response = WriteTxnMarkersResponse(markers=[])
-    pending = sum(len(topic.partition_indexes) for asked in request.markers for topic in asked.topics)
+    pending = sum(len(topic.partition_indexes) for requested in request.markers for topic in requested.topics)
 
     def written(result: WriteTxnMarkersResponse.Marker.Topic, index: int, error: ErrorCode) -> None:
         nonlocal pending
@@ -313,12 +313,12 @@ def write_txn_markers(
     if not pending:
         reply(response)
         return
-    for asked in request.markers:
-        producer = Identity(asked.producer_id, asked.producer_epoch)
-        marker = Marker(COMMIT if asked.transaction_result else ABORT, asked.coordinator_epoch)
-        results = [Result.Topic(name=topic.name, partitions=[]) for topic in asked.topics]
-        response.markers.append(Result(producer_id=asked.producer_id, topics=results))
-        for topic, result in zip(asked.topics, results, strict=True):
+    for requested in request.markers:
+        producer = Identity(requested.producer_id, requested.producer_epoch)
+        marker = Marker(COMMIT if requested.transaction_result else ABORT, requested.coordinator_epoch)
+        results = [Result.Topic(name=topic.name, partitions=[]) for topic in requested.topics]
+        response.markers.append(Result(producer_id=requested.producer_id, topics=results))
+        for topic, result in zip(requested.topics, results, strict=True):
             for index in topic.partition_indexes:
                 if producer.producer_id < 0 or producer.epoch < 0:
                     written(result, index, ErrorCode.INVALID_REQUEST)

@@ -19,16 +19,16 @@ from minikafka.wire.messages.fetch import FetchRequest
 
 Key = tuple[str | bytes, int]
 """(name or id of the topic, partition).  A session uses either names or ids."""
-Asked = FetchRequest.Topic.Partition
+RequestedPartition = FetchRequest.Topic.Partition
 PARTITIONS_MAX = 100_000
 
 
-def asked_by_key(request: FetchRequest, by_id: bool) -> dict[Key, Asked]:
+def requested_by_key(request: FetchRequest, by_id: bool) -> dict[Key, RequestedPartition]:
     """Return the partitions of a request.  If one occurs twice, it has the first position and the last values."""
     return {
-        (topic.topic_id if by_id else topic.topic, asked.partition): asked
+        (topic.topic_id if by_id else topic.topic, requested.partition): requested
         for topic in request.topics
-        for asked in topic.partitions
+        for requested in topic.partitions
     }
 
 
@@ -47,12 +47,12 @@ class ConsumerSession:
         self.epoch = 1
         self.by_id = by_id
         self.used_ms = 0
-        self.partitions = asked_by_key(request, by_id)
+        self.partitions = requested_by_key(request, by_id)
         self._last_sent: dict[Key, tuple[int, int]] = {}  # high watermark, log start
 
     def take(self, request: FetchRequest) -> None:
         """Add, update and remove partitions as `request` says."""
-        self.partitions |= asked_by_key(request, self.by_id)
+        self.partitions |= requested_by_key(request, self.by_id)
         for forgotten in request.forgotten_topics_data:
             topic = forgotten.topic_id if self.by_id else forgotten.topic
             for index in forgotten.partitions:

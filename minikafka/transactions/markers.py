@@ -129,7 +129,7 @@ def write_marker(
         broker.log_failed(partition, error)
         on_result(error.code)
         return
-    if partition.flush_asked:
+    if partition.flush_requested:
         broker.flush_soon(partition)
 
     # Wait for the followers, as a produce with acks=all does.

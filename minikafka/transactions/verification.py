@@ -95,14 +95,14 @@ class Verification:
         return registration.leader
 
     def _request(self, partitions: list[TopicPartition]) -> AddPartitionsToTxnRequest:
-        asked = AddPartitionsToTxnRequest.Transaction(
+        requested = AddPartitionsToTxnRequest.Transaction(
             transactional_id=self.transactional_id,
             producer_id=self.producer.producer_id,
             producer_epoch=self.producer.epoch,
             verify_only=not self.add,
             topics=[AddPartitionsToTxnRequest.Topic(name=name, partitions=each) for name, each in by_topic(partitions)],
         )
-        return AddPartitionsToTxnRequest(transactions=[asked])
+        return AddPartitionsToTxnRequest(transactions=[requested])
 
     def _decided(self, guard: Guard, errors: Errors) -> None:
         """Pass on the coordinator's verdict.  Ask again if a marker has ended the transaction in the meantime."""

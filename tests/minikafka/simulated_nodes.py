@@ -46,13 +46,13 @@ class Client:
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
-        self.asked = 0
+        self.last_correlation_id = 0
 
     def send(self, request: Any, version: int) -> int:
         """Send `request` and return its correlation id."""
-        self.asked += 1
-        self.writer.write(request_frame(request, version, self.asked))
-        return self.asked
+        self.last_correlation_id += 1
+        self.writer.write(request_frame(request, version, self.last_correlation_id))
+        return self.last_correlation_id
 
     async def frame(self) -> bytes:
         """Return the next answer without its size.  Raises IncompleteReadError if the connection has ended."""
@@ -60,17 +60,17 @@ class Client:
 
     async def ask(self, request: Any, version: int) -> Any:
         """Send `request` and return its answer."""
-        asked = self.send(request, version)
+        sent_id = self.send(request, version)
         frame = await self.frame()
-        assert int.from_bytes(frame[:4], "big") == asked, "answers come in the order of their requests"
+        assert int.from_bytes(frame[:4], "big") == sent_id, "answers come in the order of their requests"
         api = APIS[request.__api_key__]
         return decode(api.response, version, frame, 4 + api.response_header_version(version))[0]
 
     async def produce(self, topic: str, *values: bytes, acks: int = -1, index: int = 0) -> Any:
         """Produce one batch to one partition, and return that partition's answer."""
         records = build_batch([Record(None, value) for value in values], timestamp_ms=1)
-        asked = ProduceRequest.Topic.Partition(index=index, records=records)
-        topics = [ProduceRequest.Topic(name=topic, partition_data=[asked])]
+        sent_id = ProduceRequest.Topic.Partition(index=index, records=records)
+        topics = [ProduceRequest.Topic(name=topic, partition_data=[sent_id])]
         answer = await self.ask(ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=topics), 9)
         return answer.responses[0].partition_responses[0]
 

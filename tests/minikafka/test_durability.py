@@ -245,10 +245,10 @@ def test_a_dynamic_flush_setting_ends_the_default_until_it_is_deleted(setting):
 def test_describe_configs_shows_the_default_that_is_in_effect(of_broker, of_topic, shown):
     async def story(nodes: Nodes) -> list[Any]:
         client = await create(nodes, **of_topic)
-        asked = [(TOPIC, "orders", "flush.messages"), (BROKER, "1", "log.flush.interval.messages")]
+        requested = [(TOPIC, "orders", "flush.messages"), (BROKER, "1", "log.flush.interval.messages")]
         resources = [
             DescribeConfigsRequest.Resource(resource_type=kind, resource_name=resource, configuration_keys=[name])
-            for kind, resource, name in asked
+            for kind, resource, name in requested
         ]
         answer = await client.ask(DescribeConfigsRequest(resources=resources, include_synonyms=True), 4)
         configs = [result.configs[0] for result in answer.results]

@@ -36,7 +36,7 @@ def lone_broker(isr=(1,), replicas=(1,)):
     )
 
 
-def asked(acks=-1, topic="orders", index=0, records=None, **more):
+def produce_request(acks=-1, topic="orders", index=0, records=None, **more):
     part = Part(index=index, records=batch("a", "b") if records is None else records)
     return ProduceRequest(
         acks=acks, timeout_ms=1000, topic_data=[Topic(name=topic, topic_id=TOPIC_ID, partition_data=[part])], **more
@@ -61,7 +61,9 @@ def by_the_declared_messages(broker, request, version):
 def test_both_ways_answer_with_the_same_bytes_and_write_the_same(version, acks):
     short, long = lone_broker(), lone_broker()
     for _ in range(3):
-        assert quick(short, asked(acks), version) == by_the_declared_messages(long, asked(acks), version)
+        assert quick(short, produce_request(acks), version) == by_the_declared_messages(
+            long, produce_request(acks), version
+        )
     logs = [each.partitions[TOPIC_ID, 0].log for each in (short, long)]
     read = [bytes(log.read(0, 1 << 20, log.log_end_offset).records) for log in logs]
     assert read[0] == read[1]
@@ -72,15 +74,15 @@ def test_both_ways_answer_with_the_same_bytes_and_write_the_same(version, acks):
 @pytest.mark.parametrize(
     "request_",
     [
-        asked(acks=0),
-        asked(acks=2),
-        asked(topic="nobody"),
-        asked(topic="__consumer_offsets"),
-        asked(topic="bestellungen-für-alle"),
-        asked(index=1),
-        asked(records=b""),
-        asked(records=b"no batch at all"),
-        asked(transactional_id="t"),
+        produce_request(acks=0),
+        produce_request(acks=2),
+        produce_request(topic="nobody"),
+        produce_request(topic="__consumer_offsets"),
+        produce_request(topic="bestellungen-für-alle"),
+        produce_request(index=1),
+        produce_request(records=b""),
+        produce_request(records=b"no batch at all"),
+        produce_request(transactional_id="t"),
         ProduceRequest(acks=1, topic_data=[]),
         ProduceRequest(acks=1, topic_data=[Topic(name="orders", partition_data=[])]),
         ProduceRequest(acks=1, topic_data=[Topic(name="orders", partition_data=[Part(), Part()])]),
@@ -94,14 +96,14 @@ def test_what_is_unusual_is_left_alone(request_):
 
 def test_what_must_wait_for_replicas_is_left_alone():
     broker = lone_broker(isr=(1, 2), replicas=(1, 2))
-    assert quick(broker, asked(acks=-1)) is None
+    assert quick(broker, produce_request(acks=-1)) is None
     assert broker.partitions[TOPIC_ID, 0].log.log_end_offset == 0
-    assert quick(broker, asked(acks=1)) is not None
+    assert quick(broker, produce_request(acks=1)) is not None
 
 
 def test_a_request_that_is_cut_anywhere_is_left_alone():
     broker = lone_broker()
-    frame = request_frame(asked(), 9, 7, "client")
+    frame = request_frame(produce_request(), 9, 7, "client")
     position = request_header(frame).position
     assert {quick_produce(broker, frame[:cut], position, 7) for cut in range(position, len(frame))} == {None}
     assert broker.partitions[TOPIC_ID, 0].log.log_end_offset == 0
@@ -112,7 +114,7 @@ def test_a_request_of_another_shape_is_left_alone_whatever_its_bytes_are(version
     """With a transactional id, all later fields move.  Read at their usual places, they may be no valid varint."""
     broker, random = lone_broker(), Random(version)
     for _ in range(2000):
-        request = asked(topic="t" * random.randint(1, 249), records=random.randbytes(300))
+        request = produce_request(topic="t" * random.randint(1, 249), records=random.randbytes(300))
         request.topic_data[0].topic_id = random.randbytes(16)
         request.topic_data *= random.randint(1, 2)
         request.transactional_id = random.choice((None, random.choice("aü") * random.randint(1, 40)))
@@ -176,7 +178,7 @@ def responses_and_logs(replicas, **settings):
             stream = stream[size:]
             await asyncio.sleep(0.01)
         await asyncio.sleep(2)
-        cut = request_frame(asked(topic="plain"), 9, 400, "client")[4:-10]
+        cut = request_frame(produce_request(topic="plain"), 9, 400, "client")[4:-10]
         client.writer.write(len(cut).to_bytes(4, "big") + cut)
         received = b""
         with suppress(ConnectionError):

@@ -33,9 +33,9 @@ def test_a_golden_file_says_in_words_what_its_bytes_say(theme):
 @pytest.mark.parametrize("theme", THEMES)
 def test_every_recorded_message_decoded_and_encoded_again_is_the_same_bytes(theme):
     for step in steps(theme):
-        if asked := files.question(step):
+        if requested := files.question(step):
             position = request_header(step.request).position
-            assert encode(*asked) == step.request[position:], step.what
+            assert encode(*requested) == step.request[position:], step.what
         if answered := files.reply(step):
             name, version = step.what.split()[-2:]
             _, position = response_header(step.answer, BY_NAME[name], int(version))

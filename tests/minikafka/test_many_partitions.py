@@ -49,7 +49,7 @@ def counted():
         await write_to_all(nodes)
         watch(patch, SimulatedDisk, "fsync_dir", lambda _, path: is_in_executor() or blocking.append(path))
         watch(patch, SimulatedFile, "fsync_now", lambda file: blocking.append(file.path))
-        watch(patch, Quorum, "request", lambda _, asked, respond: proposals.append(asked))
+        watch(patch, Quorum, "request", lambda _, request, respond: proposals.append(request))
         for _ in range(2):
             await asyncio.gather(*map(nodes.stop, nodes.ids))
             nodes.start()
@@ -65,7 +65,7 @@ def counted():
         watch(patch, fetchers.LeaderLink, "_apply", lambda *_: turn.append(len(turn)))
         watch(patch, PartitionLog, "append_as_follower", lambda *_: appends.update([turn[-1]]))
         in_world(story, nodes=3)
-    sizes = [len(asked.topics[0].partitions) for asked in proposals if isinstance(asked, AlterPartitionRequest)]
+    sizes = [len(request.topics[0].partitions) for request in proposals if isinstance(request, AlterPartitionRequest)]
     return blocking, elections, max(sizes), max(appends.values())
 
 

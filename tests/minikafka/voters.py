@@ -40,7 +40,7 @@ class Voter:
     def __init__(self, world: World, id: int) -> None:
         self.world, self.id = world, id
         self.answer: Callable[[Any], Any] = not_the_controller
-        self.asked: list[Any] = []
+        self.requests: list[Any] = []
         self.connections = 0
         self.unanswered: list[Callable[[Any], None]] = []
         """A function for each request that got SILENCE.  Calling it sends a late answer."""
@@ -68,7 +68,7 @@ class Voter:
                 header = request_header(frame, 0)
                 envelope = decode(EnvelopeRequest, header.api_version, frame, header.position)[0]
                 request = unwrap(envelope)
-                self.asked.append(request)
+                self.requests.append(request)
 
                 def say(response: Any, correlation: int = header.correlation_id) -> None:
                     version = ENVELOPE.newest
@@ -102,9 +102,9 @@ class Voters:
         for id, voter in self.voter.items():
             voter.answer = answer if id == active else not_the_controller
 
-    def asked(self) -> dict[int, int]:
+    def requests(self) -> dict[int, int]:
         """Return how many requests each voter has received."""
-        return {id: len(voter.asked) for id, voter in self.voter.items()}
+        return {id: len(voter.requests) for id, voter in self.voter.items()}
 
 
 def with_voters(story: Callable[[Voters], Awaitable[T]], voters: int = 3) -> T:

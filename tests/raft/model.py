@@ -210,7 +210,7 @@ class Cluster:
                 node = self.random.choice(list(self.nodes.values()))
             self.proposed += 1
             context = b"r%d" % self.proposed
-            self.invariants.read_asked(context)
+            self.invariants.read_requested(context)
             try:
                 node.read_index(context)
             except Refused:

@@ -61,11 +61,9 @@ def told(message: Message) -> str:
     """A message in a few words."""
     match message:
         case RequestPreVote() | RequestVote():
-            asked = "would you vote for me" if isinstance(message, RequestPreVote) else "vote for me"
+            question = "would you vote for me" if isinstance(message, RequestPreVote) else "vote for me"
             transfer = ", by the leader's wish" if isinstance(message, RequestVote) and message.transfer else ""
-            return (
-                f"{asked} in term {message.term}? last entry {message.last_index} of term {message.last_term}{transfer}"
-            )
+            return f"{question} in term {message.term}? last entry {message.last_index} of term {message.last_term}{transfer}"
         case AppendEntries():
             new = " ".join(map(entry_told, message.entries)) or "nothing"
             return f"after {message.previous_index}/{message.previous_term}: {new}; committed {message.commit}"
@@ -191,7 +189,7 @@ class Story:
         self.pump(int(id))
 
     def read(self, id: str, mark: str) -> None:
-        self.invariants.read_asked(mark.encode())
+        self.invariants.read_requested(mark.encode())
         self.nodes[int(id)].read_index(mark.encode())
         self.pump(int(id))
 

@@ -525,9 +525,9 @@ def test_a_restarted_node_cannot_mistake_the_answer_to_an_earlier_read_for_its_o
             cluster.start(follower)
             await asyncio.sleep(5)
             node = cluster.driver(follower).node
-            with patch.object(node, "read_index", wraps=node.read_index) as asked:
+            with patch.object(node, "read_index", wraps=node.read_index) as read_index:
                 await cluster.driver(follower).read()
-            contexts.append(asked.call_args)
+            contexts.append(read_index.call_args)
         assert contexts[0] != contexts[1]
 
     run(scenario)

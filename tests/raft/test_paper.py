@@ -87,8 +87,8 @@ def test_an_election_timeout_starts_a_pre_vote_and_then_an_election():
     """§5.2: "To begin an election, a follower increments its current term and transitions to candidate state." ([T] §9.6:
     but first it asks whether it could win.)"""
     node = server(1, 1, term=1)
-    asked = wait(node, 2 * ELECTION - 1)
-    assert asked == [RequestPreVote(1, 2, 2, 2, 1), RequestPreVote(1, 3, 2, 2, 1)]
+    sent = wait(node, 2 * ELECTION - 1)
+    assert sent == [RequestPreVote(1, 2, 2, 2, 1), RequestPreVote(1, 3, 2, 2, 1)]
     assert (node.role, node.term, node.vote) == (Role.PRE_CANDIDATE, 1, None)
     stood = answer(node, PreVoteReply(2, 1, 2, True))
     assert stood == [RequestVote(1, 2, 2, 2, 1), RequestVote(1, 3, 2, 2, 1)]
@@ -509,8 +509,8 @@ def test_a_transfer_that_does_not_happen_is_given_up_after_an_election_timeout()
 def test_the_successors_election_skips_the_pre_vote_and_the_lease():
     node = server(1, term=1)
     answer(node, Heartbeat(2, 1, 1, 0, 1))
-    asked = answer(node, TimeoutNow(2, 1, 1))
-    assert asked == [RequestVote(1, 2, 2, 1, 1, True), RequestVote(1, 3, 2, 1, 1, True)]
+    sent = answer(node, TimeoutNow(2, 1, 1))
+    assert sent == [RequestVote(1, 2, 2, 1, 1, True), RequestVote(1, 3, 2, 1, 1, True)]
     other = server(1, term=1)
     answer(other, Heartbeat(2, 1, 1, 0, 1))
     assert answer(other, RequestVote(3, 1, 2, 1, 1, True)) == [VoteReply(1, 3, 2, True)]

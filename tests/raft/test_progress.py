@@ -63,8 +63,8 @@ def test_the_last_message_lost_is_noticed_at_a_heartbeat():
     node = in_step()
     proposed(node)
     assert only(Heartbeat, wait(node, 2)) == [Heartbeat(1, 2, 1, 1, 1)]
-    asked = answer(node, HeartbeatReply(2, 1, 1, 1))
-    assert asked == [AppendEntries(1, 2, 1, 2, 1, (), 1)]
+    sent = answer(node, HeartbeatReply(2, 1, 1, 1))
+    assert sent == [AppendEntries(1, 2, 1, 2, 1, (), 1)]
     again = answer(node, AppendReply(2, 1, 1, False, 2, 1, 1))
     assert [(message.previous_index, len(message.entries)) for message in only(AppendEntries, again)] == [(1, 1)]
 

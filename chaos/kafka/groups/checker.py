@@ -67,10 +67,10 @@ class GroupHistory:
         """Return what is known now.  Take the mark before sending a request, and pass it in with the response."""
         return Mark(self._acknowledged, self.generation)
 
-    def _proved(self, broker: int, asked: Mark) -> None:
-        self._proven[broker] = max(self._proven.get(broker, 0), asked.answers)
+    def _proved(self, broker: int, sent_at: Mark) -> None:
+        self._proven[broker] = max(self._proven.get(broker, 0), sent_at.answers)
 
-    def was_given(self, broker: int, asked: Mark, generation: int, member: str, partitions: Iterable[int]) -> None:
+    def was_given(self, broker: int, sent_at: Mark, generation: int, member: str, partitions: Iterable[int]) -> None:
         """Note that `broker` has given `member` its assignment of a generation.  Raises Violated."""
         for partition in partitions:
             owner = self._owners.setdefault((generation, partition), member)
@@ -80,7 +80,7 @@ class GroupHistory:
                 raise Violated(found_now(f"group {self.name}: {found}", Severity.WRONG, title, found))
         if generation > self.generation:  # a known generation is no proof: a replaced coordinator can repeat it
             self.generation = generation
-            self._proved(broker, asked)
+            self._proved(broker, sent_at)
 
     def commits(self, partition: int, generation: int, offset: int) -> Commit:
         """Note that a member sends a commit, and return that commit."""
@@ -89,12 +89,12 @@ class GroupHistory:
             self._commits[partition].append(commit)
         return commit
 
-    def was_committed(self, broker: int, asked: Mark, partition: int, commit: Commit) -> None:
+    def was_committed(self, broker: int, sent_at: Mark, partition: int, commit: Commit) -> None:
         """Note that `broker` has acknowledged a commit.  Raises Violated."""
-        if commit.generation < asked.generation:
+        if commit.generation < sent_at.generation:
             taken = (
                 f"has taken a commit of generation {commit.generation} of partition {partition} "
-                f"after generation {asked.generation} had begun"
+                f"after generation {sent_at.generation} had begun"
             )
             text = f"group {self.name}: broker {broker} {taken}"
             title = "A commit of an old generation is accepted."
@@ -102,7 +102,7 @@ class GroupHistory:
         self._acknowledged += 1
         commit.answered = self._acknowledged
         commit.by = broker
-        self._proved(broker, asked)
+        self._proved(broker, sent_at)
 
     def was_refused(self, partition: int, commit: Commit) -> None:
         """Note that a commit was refused, so it must never take effect."""

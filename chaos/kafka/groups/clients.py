@@ -147,7 +147,7 @@ class Member(Reading):
             return False
         self.me = replace(self.me, generation=joined.generation, member=joined.member)
         assignments = self._assign(joined.members) if joined.members else {}
-        asked = self.group.mark()
+        sent_at = self.group.mark()
         body = group_wire.sync_group_request(self.group.name, self.me, assignments)
         result = await self._ask(wire.SYNC_GROUP, body, waits_s)
         if result is None:
@@ -157,7 +157,7 @@ class Member(Reading):
         if not self._in_step(error, "asks for its share"):
             return False
         self.owned, self.held_as = group_wire.partitions_of(assignment), self.me
-        self.group.was_given(node, asked, self.me.generation, self.name, self.owned)
+        self.group.was_given(node, sent_at, self.me.generation, self.name, self.owned)
         self.joined += 1
         return True
 
@@ -237,7 +237,7 @@ class Member(Reading):
         return await self._commit_as(self.me, partition, self.positions[partition])
 
     async def _commit_as(self, by: Membership, partition: int, offset: int) -> bool:
-        asked = self.group.mark()
+        sent_at = self.group.mark()
         commit = self.group.commits(partition, by.generation, offset)
         body = wire.offset_commit_request(self.group.name, TOPIC, partition, offset, by)
         result = await self._ask(wire.OFFSET_COMMIT, body)
@@ -246,7 +246,7 @@ class Member(Reading):
         node, response = result
         error = wire.offset_commit(response)
         if not error:
-            self.group.was_committed(node, asked, partition, commit)
+            self.group.was_committed(node, sent_at, partition, commit)
         elif error in OUT_OF_STEP:
             self.group.was_refused(partition, commit)
             if by != self.me:

@@ -32,7 +32,9 @@ class ConsumerGroupHistory(GroupHistory):
         """Return the mark of each partition.  Take them before sending a heartbeat."""
         return {partition: each.mark() for partition, each in self.of.items()}
 
-    def holds(self, broker: int, asked: dict[int, Mark], member: str, epoch: int, partitions: Collection[int]) -> None:
+    def holds(
+        self, broker: int, sent_at: dict[int, Mark], member: str, epoch: int, partitions: Collection[int]
+    ) -> None:
         """Note that `broker` has answered a heartbeat, and that `member` now holds `partitions`.  Raises Violated."""
         self.generation = max(self.generation, epoch)
         if member in self._fenced and epoch >= self._fenced[member][0]:
@@ -41,7 +43,7 @@ class ConsumerGroupHistory(GroupHistory):
             )
         for partition in partitions:
             name = member.partition("/")[0]  # a static member keeps its epoch under a new member id
-            self.of[partition].was_given(broker, asked.get(partition, Mark(0, 0)), epoch, name, [partition])
+            self.of[partition].was_given(broker, sent_at.get(partition, Mark(0, 0)), epoch, name, [partition])
             holders = self._holders[partition]
             holders[member] = epoch
             newest = max(holders, key=holders.__getitem__)

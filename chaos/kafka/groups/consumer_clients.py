@@ -97,7 +97,7 @@ class ConsumerMember(Member):
         await self._change_sometimes()
 
         # Send only what has changed.
-        reported, self.reported, asked = self.reported, None, self.group.marks()
+        reported, self.reported, sent_at = self.reported, None, self.group.marks()
         owned = None if reported == self.held else Assignment(self.topic_id, tuple(sorted(self.held)))
         subscription = self.subscription if reported is None else None
         result = await self._call(consumer_wire.heartbeat(self.group.name, self.me, subscription, owned))
@@ -108,7 +108,7 @@ class ConsumerMember(Member):
             self._reset(new_id=False)
         elif self._in_step(error, "sends a heartbeat"):
             self._take(epoch, assignment)
-            self.group.holds(node, asked, self.me.member, epoch, sorted(self.held))
+            self.group.holds(node, sent_at, self.me.member, epoch, sorted(self.held))
         return True
 
     def _take(self, epoch: int, assignment: Assignment | None) -> None:
@@ -171,7 +171,7 @@ class ConsumerMember(Member):
         if by is not self.me and by.generation >= self.me.generation:
             return True
         history = self.group.of[partition]
-        asked = history.mark()
+        sent_at = history.mark()
         commit = history.commits(partition, by.generation, offset)
         result = await self._call(consumer_wire.commit(self.group.name, by, TOPIC, partition, offset))
         if result is not None:
@@ -179,5 +179,5 @@ class ConsumerMember(Member):
             if error in REFUSED_COMMIT:
                 history.was_refused(partition, commit)
             elif self._in_step(error, "commits"):
-                history.was_committed(node, asked, partition, commit)
+                history.was_committed(node, sent_at, partition, commit)
         return True

@@ -20,8 +20,8 @@ def given(group, generation, member, *partitions, by=ONE):
 
 
 def committed(group, generation, offset, by=ONE):
-    asked, commit = group.mark(), group.commits(0, generation, offset)
-    group.was_committed(by, asked, 0, commit)
+    sent_at, commit = group.mark(), group.commits(0, generation, offset)
+    group.was_committed(by, sent_at, 0, commit)
 
 
 def test_a_partition_has_one_owner_in_a_generation(group):
@@ -40,9 +40,9 @@ def test_a_commit_of_an_old_generation_must_be_refused(group):
 
 def test_a_commit_that_was_sent_before_the_next_generation_began_may_be_taken(group):
     given(group, 1, "a", 0)
-    asked, commit = group.mark(), group.commits(0, 1, 5)
+    sent_at, commit = group.mark(), group.commits(0, 1, 5)
     given(group, 2, "b", 0)
-    group.was_committed(ONE, asked, 0, commit)
+    group.was_committed(ONE, sent_at, 0, commit)
     assert group.committed(0) == 5
 
 

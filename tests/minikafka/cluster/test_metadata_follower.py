@@ -33,11 +33,11 @@ class Controller:
         self.snapshot_to: MetadataImage | None = None
         self.absent = 0
         self.error = ErrorCode.NONE
-        self.asked: list[MetadataFetchRequest] = []
+        self.requests: list[MetadataFetchRequest] = []
         self.timeout: list[tuple[float, float | None]] = []
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> Any:
-        self.asked.append(request)
+        self.requests.append(request)
         self.timeout.append((timeout_s, try_s))
         await asyncio.sleep(0.001)
         if self.absent:
@@ -121,7 +121,7 @@ def test_it_asks_for_what_follows_the_last_entry_it_has():
         follower.controller.at_once = 3
         for _ in range(3):
             await follower.follower.fetch_once()
-        return [request.offset for request in follower.controller.asked]
+        return [request.offset for request in follower.controller.requests]
 
     assert in_time(story, cluster) == [-1, 2, 5]
 
@@ -132,10 +132,10 @@ def test_what_it_asks_says_who_it_is_and_how_long_it_waits():
         follower.follower.epoch = 5
         await follower.follower.fetch_once(wait_ms=200)
         offset = follower.follower.image.offset
-        return follower.controller.asked[1], offset, follower.controller.timeout
+        return follower.controller.requests[1], offset, follower.controller.timeout
 
-    asked, offset, timeout = in_time(story)
-    assert asked == MetadataFetchRequest(
+    request, offset, timeout = in_time(story)
+    assert request == MetadataFetchRequest(
         broker_id=9, broker_epoch=5, offset=offset, epoch=TERM, max_wait_ms=200, max_bytes=MAX_BYTES
     )
     assert timeout == [(30, 1.5), (30, 1.2)]  # longer than the controller may wait itself
@@ -195,8 +195,8 @@ def test_an_error_while_applying_metadata_ends_the_follower():
 def test_the_name_of_the_cluster_is_learned_without_reading_its_log():
     async def story(follower: Follower) -> tuple[str, int, int, int]:
         name = await follower.follower.learn_cluster_id()
-        (asked,) = follower.controller.asked
-        return name, follower.follower.image.offset, asked.offset, asked.max_wait_ms
+        (request,) = follower.controller.requests
+        return name, follower.follower.image.offset, request.offset, request.max_wait_ms
 
     assert in_time(story) == (CLUSTER_ID, -1, 2**63 - 1, 0)
 

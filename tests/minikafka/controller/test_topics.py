@@ -21,7 +21,7 @@ from tests.minikafka.controller.cluster import Cluster, directory, shown
 Topic = CreateTopicsRequest.Topic
 
 
-def asked(name="t", partitions=1, replicas=1, assignments=None, configs=None):
+def new_topic(name="t", partitions=1, replicas=1, assignments=None, configs=None):
     return Topic(
         name=name,
         num_partitions=partitions,
@@ -40,7 +40,7 @@ def create(cluster, *topics, validate_only=False):
 def test_a_topic_comes_with_its_partitions_and_settings_in_one_entry():
     cluster = Cluster(2)
     written = len(cluster.log)
-    (answer,) = create(cluster, asked(partitions=2, replicas=2, configs={"retention.ms": "5"}))
+    (answer,) = create(cluster, new_topic(partitions=2, replicas=2, configs={"retention.ms": "5"}))
     assert (answer.name, answer.error_code, answer.error_message) == ("t", 0, None)
     assert (answer.num_partitions, answer.replication_factor) == (2, 2)
     assert cluster.image.topic_ids == {"t": answer.topic_id}
@@ -57,7 +57,7 @@ def test_a_topic_comes_with_its_partitions_and_settings_in_one_entry():
 def test_a_new_partition_is_led_by_its_first_replica_that_can():
     cluster = Cluster(3)
     cluster.silence(0)
-    (answer,) = create(cluster, asked(partitions=-1, replicas=-1, assignments=[(0, [0, 2, 1])]))
+    (answer,) = create(cluster, new_topic(partitions=-1, replicas=-1, assignments=[(0, [0, 2, 1])]))
     assert cluster.image.topics[answer.topic_id].partitions == [
         PartitionRegistration(
             replicas=(0, 2, 1),
@@ -70,13 +70,13 @@ def test_a_new_partition_is_led_by_its_first_replica_that_can():
 
 def test_minus_one_means_the_defaults():
     cluster = Cluster(3, num_partitions=4, default_replication_factor=3)
-    (answer,) = create(cluster, asked(partitions=-1, replicas=-1))
+    (answer,) = create(cluster, new_topic(partitions=-1, replicas=-1))
     assert (answer.num_partitions, answer.replication_factor) == (4, 3)
 
 
 def test_the_answer_lists_every_setting_and_where_it_comes_from():
     cluster = Cluster(1, broker_values={"log.retention.hours": "2", "log.segment.bytes": "2000000"})
-    (answer,) = create(cluster, asked(configs={"segment.bytes": "3000000", "cleanup.policy": "compact"}))
+    (answer,) = create(cluster, new_topic(configs={"segment.bytes": "3000000", "cleanup.policy": "compact"}))
     settings = {config.name: (config.value, int(config.config_source)) for config in answer.configs}
     assert len(settings) == 33
     assert settings["cleanup.policy"] == ("compact", 1)
@@ -89,87 +89,87 @@ def test_the_answer_lists_every_setting_and_where_it_comes_from():
 def test_validate_only_goes_all_the_way_and_writes_nothing():
     cluster = Cluster(1)
     written = len(cluster.log)
-    good, bad = create(cluster, asked("good"), asked("bad", replicas=2), validate_only=True)
+    good, bad = create(cluster, new_topic("good"), new_topic("bad", replicas=2), validate_only=True)
     assert (good.error_code, good.num_partitions) == (0, 1)
     assert bad.error_code == ErrorCode.INVALID_REPLICATION_FACTOR
     assert len(cluster.log) == written
 
 
 ERRORS = [
-    (asked(""), 17, "Topic name is invalid: the empty string is not allowed"),
-    (asked("."), 17, "Topic name is invalid: '.' is not allowed"),
-    (asked(".."), 17, "Topic name is invalid: '..' is not allowed"),
+    (new_topic(""), 17, "Topic name is invalid: the empty string is not allowed"),
+    (new_topic("."), 17, "Topic name is invalid: '.' is not allowed"),
+    (new_topic(".."), 17, "Topic name is invalid: '..' is not allowed"),
     (
-        asked("n" * 250),
+        new_topic("n" * 250),
         17,
         f"Topic name is invalid: the length of '{'n' * 250}' is longer than the max allowed length 249",
     ),
     (
-        asked("a b"),
+        new_topic("a b"),
         17,
         "Topic name is invalid: 'a b' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
     ),
-    (asked("a_b"), 17, "Topic 'a_b' collides with existing topic: a.b"),
-    (asked("a.b"), 36, "Topic 'a.b' already exists."),
-    (asked(configs={"nope": "1"}), 40, "Unknown topic config name: nope"),
-    (asked(configs={"retention.ms": None}), 40, "Null value not supported for topic configs: retention.ms"),
+    (new_topic("a_b"), 17, "Topic 'a_b' collides with existing topic: a.b"),
+    (new_topic("a.b"), 36, "Topic 'a.b' already exists."),
+    (new_topic(configs={"nope": "1"}), 40, "Unknown topic config name: nope"),
+    (new_topic(configs={"retention.ms": None}), 40, "Null value not supported for topic configs: retention.ms"),
     (
-        asked(configs={"segment.bytes": "100"}),
+        new_topic(configs={"segment.bytes": "100"}),
         40,
         "Invalid value 100 for configuration segment.bytes: Value must be at least 1048576",
     ),
-    (asked(partitions=0), 37, "Number of partitions was set to an invalid non-positive value."),
-    (asked(partitions=-2), 37, "Number of partitions was set to an invalid non-positive value."),
-    (asked(replicas=0), 38, "Replication factor must be larger than 0, or -1 to use the default value."),
+    (new_topic(partitions=0), 37, "Number of partitions was set to an invalid non-positive value."),
+    (new_topic(partitions=-2), 37, "Number of partitions was set to an invalid non-positive value."),
+    (new_topic(replicas=0), 38, "Replication factor must be larger than 0, or -1 to use the default value."),
     (
-        asked(replicas=3),
+        new_topic(replicas=3),
         38,
         "Unable to replicate the partition 3 time(s): The target replication factor of 3 cannot be reached because "
         "only 2 broker(s) are registered.",
     ),
-    (asked(partitions=10_001), 44, "Excessively large number of partitions per request."),
+    (new_topic(partitions=10_001), 44, "Excessively large number of partitions per request."),
     (
-        asked(assignments=[(0, [0])]),
+        new_topic(assignments=[(0, [0])]),
         42,
         "A manual partition assignment was specified, but replication factor was not set to -1.",
     ),
     (
-        asked(replicas=-1, assignments=[(0, [0])]),
+        new_topic(replicas=-1, assignments=[(0, [0])]),
         42,
         "A manual partition assignment was specified, but numPartitions was not set to -1.",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [0]), (0, [1])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [0]), (0, [1])]),
         39,
         "Found multiple manual partition assignments for partition 0",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [0]), (2, [1])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [0]), (2, [1])]),
         39,
         "partitions should be a consecutive 0-based integer sequence",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [])]),
         39,
         "The manual partition assignment includes an empty replica list.",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [0, 9])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [0, 9])]),
         39,
         "The manual partition assignment includes broker 9, but no such broker is registered.",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [1, 1])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [1, 1])]),
         39,
         "The manual partition assignment includes the broker 1 more than once.",
     ),
     (
-        asked(partitions=-1, replicas=-1, assignments=[(0, [0, 1]), (1, [0])]),
+        new_topic(partitions=-1, replicas=-1, assignments=[(0, [0, 1]), (1, [0])]),
         39,
         "The manual partition assignment includes a partition with 1 replica(s), but this is not consistent with "
         "previous partitions, which have 2 replica(s).",
     ),
-    (asked("__cluster_metadata"), 42, "Creation of internal topic __cluster_metadata is prohibited."),
+    (new_topic("__cluster_metadata"), 42, "Creation of internal topic __cluster_metadata is prohibited."),
 ]
 
 
@@ -192,13 +192,15 @@ def test_invalid_topics_are_refused(topic, code, message):
 def test_the_name_is_looked_at_first_then_settings_then_numbers():
     cluster = Cluster(1)
     everything_wrong = {"partitions": 0, "replicas": 0, "configs": {"nope": "1"}}
-    answers = create(cluster, asked("a b", **everything_wrong), asked("t", **everything_wrong), asked("u", 0, 0))
+    answers = create(
+        cluster, new_topic("a b", **everything_wrong), new_topic("t", **everything_wrong), new_topic("u", 0, 0)
+    )
     assert [answer.error_code for answer in answers] == [17, 40, 38]
 
 
 def test_good_topics_are_created_beside_bad_ones():
     cluster = Cluster(1)
-    answers = create(cluster, asked("a b"), asked("good"), asked("twice"), asked("twice"))
+    answers = create(cluster, new_topic("a b"), new_topic("good"), new_topic("twice"), new_topic("twice"))
     assert [(answer.name, answer.error_code, answer.error_message) for answer in answers if answer.error_code] == [
         ("a b", 17, ERRORS[4][2]),
         ("twice", 42, "Duplicate topic name."),
@@ -209,7 +211,9 @@ def test_good_topics_are_created_beside_bad_ones():
 def test_no_topic_is_created_without_a_live_broker():
     cluster = Cluster(2)
     cluster.silence(0, 1)
-    placed, chosen = create(cluster, asked("p"), asked("c", partitions=-1, replicas=-1, assignments=[(0, [1, 0])]))
+    placed, chosen = create(
+        cluster, new_topic("p"), new_topic("c", partitions=-1, replicas=-1, assignments=[(0, [1, 0])])
+    )
     assert (placed.error_code, placed.error_message) == (
         38,
         "Unable to replicate the partition 1 time(s): All brokers are currently fenced.",
@@ -223,7 +227,7 @@ def test_no_topic_is_created_without_a_live_broker():
 
 def test_partitions_of_a_topic_are_spread():
     cluster = Cluster(3, racks="abc")
-    (answer,) = create(cluster, asked(partitions=9, replicas=3))
+    (answer,) = create(cluster, new_topic(partitions=9, replicas=3))
     partitions = cluster.image.topics[answer.topic_id].partitions
     assert Counter(partition.leader for partition in partitions) == {0: 3, 1: 3, 2: 3}
 
@@ -356,15 +360,15 @@ def test_invalid_deletions_are_refused():
 def test_a_topic_that_exists_is_not_said_to_collide():
     """Two names that collide can be created in one request, as in Kafka."""
     cluster = Cluster(1)
-    assert [answer.error_code for answer in create(cluster, asked("a.b"), asked("a_b"))] == [0, 0]
-    assert [answer.error_code for answer in create(cluster, asked("a.b"), asked("a_b"))] == [36, 36]
+    assert [answer.error_code for answer in create(cluster, new_topic("a.b"), new_topic("a_b"))] == [0, 0]
+    assert [answer.error_code for answer in create(cluster, new_topic("a.b"), new_topic("a_b"))] == [36, 36]
 
 
 @pytest.mark.parametrize(("ignores_case", "code"), [(False, 0), (True, ErrorCode.INVALID_TOPIC_EXCEPTION)])
 def test_names_that_differ_only_in_case_collide_on_a_disk_that_ignores_it(ignores_case, code):
     cluster = Cluster(1, ignores_case=ignores_case)
-    assert [answer.error_code for answer in create(cluster, asked("Orders"), asked("orders"))] == [0, code]
-    assert [answer.error_code for answer in create(cluster, asked("Orders"), asked("ORDERS"))] == [36, code]
+    assert [answer.error_code for answer in create(cluster, new_topic("Orders"), new_topic("orders"))] == [0, code]
+    assert [answer.error_code for answer in create(cluster, new_topic("Orders"), new_topic("ORDERS"))] == [36, code]
 
 
 def test_deletion_can_be_turned_off():
@@ -381,21 +385,21 @@ def test_a_broker_of_several_directories_assigns_replicas_itself():
     broker = cluster.image.brokers[0]
     assert broker.directories == (directory(0),)
     cluster.image.brokers[0] = broker.__class__(0, broker.epoch, b"", fenced=False, directories=(b"1" * 16, b"2" * 16))
-    decision = cluster.controller.decide(CreateTopicsRequest(topics=[asked()]), cluster.now_ms)
+    decision = cluster.controller.decide(CreateTopicsRequest(topics=[new_topic()]), cluster.now_ms)
     assert decision.records[-1].directories == [UNASSIGNED_DIRECTORY]
 
 
 def test_no_further_topic_is_placed_once_a_request_has_too_many_partitions(monkeypatch):
     monkeypatch.setattr(topic_decisions, "PARTITIONS_IN_A_REQUEST_MAX", 10)
     with patch.object(topic_decisions, "placed", wraps=topic_decisions.placed) as placed:
-        answers = create(Cluster(1), *(asked(name, partitions=10) for name in "abcde"))
+        answers = create(Cluster(1), *(new_topic(name, partitions=10) for name in "abcde"))
     assert ([each.error_code for each in answers], placed.call_count) == ([ErrorCode.POLICY_VIOLATION] * 5, 2)
 
 
 def test_no_further_topic_grows_once_a_request_has_added_too_many_partitions(monkeypatch):
     monkeypatch.setattr(topic_decisions, "_ADDED_PARTITIONS_MAX", 10)
     cluster = Cluster(1)
-    create(cluster, *map(asked, "abc"))
+    create(cluster, *map(new_topic, "abc"))
     wanted = [CreatePartitionsRequest.Topic(name=name, count=6, assignments=None) for name in "abc"]
     results = cluster.ask(CreatePartitionsRequest(topics=wanted)).results
     assert [each.error_code for each in results] == [0, 0, ErrorCode.POLICY_VIOLATION]

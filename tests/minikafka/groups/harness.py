@@ -266,8 +266,10 @@ class Harness:
                 topics.setdefault(
                     topic, OffsetFetchRequest.Group.Topic(name=topic, partition_indexes=[])
                 ).partition_indexes.append(partition)
-        asked = OffsetFetchRequest.Group(group_id=group_id, topics=None if topics is None else list(topics.values()))
-        self.coordinator.fetch_offsets(asked, require_stable, self.now, ticket)
+        requested = OffsetFetchRequest.Group(
+            group_id=group_id, topics=None if topics is None else list(topics.values())
+        )
+        self.coordinator.fetch_offsets(requested, require_stable, self.now, ticket)
         self.flush()
         return ticket
 

@@ -134,8 +134,8 @@ class Shop:
         except KafkaError as error:
             return error.code
         answers: list[Any] = []
-        asked = OffsetFetchRequest.Group(group_id=group, topics=None)
-        held.coordinator.fetch_offsets(asked, False, held.moment(), answers.append)
+        requested = OffsetFetchRequest.Group(group_id=group, topics=None)
+        held.coordinator.fetch_offsets(requested, False, held.moment(), answers.append)
         (answer,) = answers
         if answer.error_code:
             return ErrorCode(answer.error_code)

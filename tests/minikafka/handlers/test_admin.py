@@ -17,8 +17,8 @@ Topic = DeleteTopicsRequest.Topic
 @pytest.mark.parametrize("version", range(1, 7))
 def test_topics_to_delete_reach_another_nodes_controller_in_any_version(version):
     named = {"topic_names": ["a", "b"]} if version < 6 else {"topics": [Topic(name="a"), Topic(name="b")]}
-    asked = encode(DeleteTopicsRequest(timeout_ms=7, **named), version)
-    request, _ = decode(DeleteTopicsRequest, version, asked)
+    encoded = encode(DeleteTopicsRequest(timeout_ms=7, **named), version)
+    request, _ = decode(DeleteTopicsRequest, version, encoded)
     newest_form(request)
     assert unwrap(wrap(request)) == DeleteTopicsRequest(
         timeout_ms=7, topics=[Topic(name="a", topic_id=ZERO_UUID), Topic(name="b", topic_id=ZERO_UUID)]
@@ -36,10 +36,10 @@ def test_a_deletion_that_is_switched_off_is_refused_in_words_that_the_client_kno
 
 def test_features_are_changed_for_clients_of_every_version():
     Update = UpdateFeaturesRequest.FeatureUpdate
-    asked = encode(
+    encoded = encode(
         UpdateFeaturesRequest(feature_updates=[Update(feature="a", allow_downgrade=True), Update(feature="b")]), 0
     )
-    request, _ = decode(UpdateFeaturesRequest, 0, asked)
+    request, _ = decode(UpdateFeaturesRequest, 0, encoded)
     newest_form(request)
     assert [update.upgrade_type for update in request.feature_updates] == [SAFE_DOWNGRADE, UPGRADE]
     response = UpdateFeaturesResponse(error_message=None)

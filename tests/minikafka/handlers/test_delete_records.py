@@ -38,8 +38,8 @@ def topics(kafka: Kafka) -> Iterator[None]:
 
 def delete(kafka: Kafka, topic: str, partition: int, offset: int) -> tuple[int, int]:
     """Send a DeleteRecords.  Return the low watermark and the error."""
-    asked = Topic(name=topic, partitions=[Topic.Partition(partition_index=partition, offset=offset)])
-    answer = ask(kafka, DeleteRecordsRequest(topics=[asked], timeout_ms=10_000), 1)
+    requested = Topic(name=topic, partitions=[Topic.Partition(partition_index=partition, offset=offset)])
+    answer = ask(kafka, DeleteRecordsRequest(topics=[requested], timeout_ms=10_000), 1)
     told = decode(DeleteRecordsResponse, 1, answer, 4)[0].topics[0].partitions[0]
     return told.low_watermark, told.error_code
 

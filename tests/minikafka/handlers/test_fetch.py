@@ -53,10 +53,10 @@ def test_a_partition_that_there_is_not_does_not_cut_the_wait_for_others_short():
         assert (tenths, codes(answer)) == (0, {("bills", 0): nobody})
         tenths, answer = await timed(client, fetch(("bills", 0, 0), max_wait_ms=5000, min_bytes=100), 12)
         assert (tenths, codes(answer)) == (0, {("bills", 0): nobody})
-        asked = asyncio.ensure_future(timed(client, both, 12))
+        fetching = asyncio.ensure_future(timed(client, both, 12))
         await asyncio.sleep(1)
         await producer.produce("orders", b"x")
-        tenths, answer = await asked
+        tenths, answer = await fetching
         assert (tenths, codes(answer)[("orders", 0)]) == (10, (0, True))
 
     in_world(story)
@@ -83,10 +83,12 @@ def test_a_consumer_with_a_session_waits_for_partitions_it_named_once():
         assert session > 0 and len(codes(opened)) == 2
         tenths, answer = await timed(client, fetch(session_id=session, session_epoch=1, max_wait_ms=2000), 12)
         assert (tenths, answer.session_id, answer.responses) == (20, session, [])
-        asked = asyncio.ensure_future(timed(client, fetch(session_id=session, session_epoch=2, max_wait_ms=5000), 12))
+        fetching = asyncio.ensure_future(
+            timed(client, fetch(session_id=session, session_epoch=2, max_wait_ms=5000), 12)
+        )
         await asyncio.sleep(1)
         await producer.produce("orders", b"x", index=1)
-        tenths, answer = await asked
+        tenths, answer = await fetching
         assert (tenths, codes(answer)) == (10, {("orders", 1): (0, True)})
         assert len(nodes.node[1].broker.sessions) == 1
         closing = await client.ask(fetch(("orders", 1, 1), session_id=session, session_epoch=-1), 12)

@@ -27,7 +27,7 @@ def new_leader() -> Partition:
     return partition
 
 
-def asked(partition: Partition, timestamp: int, version: int = 7, replica_id: int = -1) -> tuple[int, int]:
+def list_offset(partition: Partition, timestamp: int, version: int = 7, replica_id: int = -1) -> tuple[int, int]:
     """Return the error and the offset that ListOffsets answers."""
     answers = []
     broker, context = SimpleNamespace(partition_named=lambda *_: partition), SimpleNamespace(api_version=version)
@@ -52,12 +52,12 @@ def asked(partition: Partition, timestamp: int, version: int = 7, replica_id: in
 )
 def test_a_new_leader_tells_of_records_that_it_knows_to_be_committed(new_leader, timestamp, told):
     """KIP-207; Kafka `Partition.fetchOffsetForTimestamp`."""
-    assert asked(new_leader, timestamp) == told
+    assert list_offset(new_leader, timestamp) == told
 
 
 def test_older_clients_are_told_that_there_is_no_leader_yet(new_leader):
-    assert asked(new_leader, LATEST, version=4) == (ErrorCode.LEADER_NOT_AVAILABLE, -1)
+    assert list_offset(new_leader, LATEST, version=4) == (ErrorCode.LEADER_NOT_AVAILABLE, -1)
 
 
 def test_a_debugger_sees_all_that_the_leader_has(new_leader):
-    assert asked(new_leader, LATEST, replica_id=-2) == (ErrorCode.NONE, 4)
+    assert list_offset(new_leader, LATEST, replica_id=-2) == (ErrorCode.NONE, 4)

@@ -68,8 +68,8 @@ def test_of_a_partition_named_twice_the_last_records_are_written():
             for name in ("orders", "bills")
         ]
         part = FetchRequest.Topic.Partition(partition=0, partition_max_bytes=1000)
-        asked = [FetchRequest.Topic(topic="orders", partitions=[part])]
-        fetched = await client.ask(FetchRequest(max_wait_ms=5000, min_bytes=1, topics=asked), 4)
+        requested = [FetchRequest.Topic(topic="orders", partitions=[part])]
+        fetched = await client.ask(FetchRequest(max_wait_ms=5000, min_bytes=1, topics=requested), 4)
         records = fetched.responses[0].partitions[0].records
         assert [record.value for record in read_records(records)] == [b"4"]
 

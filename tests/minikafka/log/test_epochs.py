@@ -37,12 +37,12 @@ def test_a_torn_file_is_no_file(cut):
 
 
 @pytest.mark.parametrize(
-    ("asked", "answer"),
+    ("requested", "answer"),
     [(-1, (-1, -1)), (0, (0, 10)), (1, (1, 15)), (2, (1, 15)), (3, (1, 15)), (4, (4, 20)), (5, (5, 99)), (6, (-1, -1))],
 )
-def test_the_end_of_an_epoch_is_where_the_next_begins(asked, answer):
+def test_the_end_of_an_epoch_is_where_the_next_begins(requested, answer):
     """KIP-279: the answer is the largest epoch up to the requested one, so both sides reach an epoch they share."""
-    assert epochs((1, 10), (4, 15), (5, 20)).end_offset_for(asked, 99) == answer
+    assert epochs((1, 10), (4, 15), (5, 20)).end_offset_for(requested, 99) == answer
 
 
 def test_an_epoch_that_left_nothing_gives_way_to_the_next():

@@ -69,10 +69,10 @@ def answer_of(log: PartitionLog, records: Any, version: int, now_ms: int) -> dic
 def test_the_log_answers_as_kafka_did(scene: Scene) -> None:
     on, logs = disk(), {}
     for step in scene.steps:
-        asked, answered = question(step), reply(step)
-        if asked is None or answered is None:
+        requested, answered = question(step), reply(step)
+        if requested is None or answered is None:
             continue
-        request, version = asked
+        request, version = requested
         if isinstance(request, ProduceRequest):
             assert isinstance(answered[0], ProduceResponse)
             topic, got = request.topic_data[0], answered[0].responses[0].partition_responses

@@ -213,8 +213,10 @@ def test_a_lookup_by_time_finds_the_records_that_a_header_hides(codec, segment_b
 
         found = []
         for timestamp in (NOW, NOW + 1, NOW + 101, MAX_TIMESTAMP, NOW + 301):
-            asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)
-            request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked])])
+            requested = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)
+            request = ListOffsetsRequest(
+                replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[requested])]
+            )
             answer = (await client.ask(request, 7)).topics[0].partitions[0]
             found.append((answer.offset, answer.timestamp))
         return found

@@ -30,7 +30,7 @@ def refused(records: bytes) -> ErrorCode:
     return error.value.code
 
 
-def asked(ask, records) -> int | ErrorCode:
+def outcome_of(ask, records) -> int | ErrorCode:
     try:
         return ask(records, read_header(records), "t-0")
     except KafkaError as error:
@@ -41,13 +41,13 @@ def test_one_look_at_a_single_record_says_what_stepping_over_it_says():
     random = Random(1)
     for size in SIZES:
         records = build_batch([Record(None, bytes(size), timestamp_ms=NOW)], timestamp_ms=NOW)
-        assert asked(newest_of_few, records) == asked(newest_by_steps, records) == NOW
+        assert outcome_of(newest_of_few, records) == outcome_of(newest_by_steps, records) == NOW
         for _ in range(20):
             damaged = bytearray(records)
             damaged[HEADER_SIZE + random.randrange(min(8, len(records) - HEADER_SIZE))] = random.choice(
                 (0, 1, 2, 128, 255)
             )
-            assert asked(newest_of_few, damaged) == asked(newest_by_steps, damaged)
+            assert outcome_of(newest_of_few, damaged) == outcome_of(newest_by_steps, damaged)
 
 
 @pytest.mark.parametrize(

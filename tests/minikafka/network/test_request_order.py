@@ -17,9 +17,9 @@ from tests.waiting import eventually
 ONE_OFFSETS_PARTITION = {"offsets_topic_num_partitions": 1, "offsets_topic_replication_factor": 3}
 
 
-async def answers(client: Client, *asked: tuple[object, int]) -> list:
+async def answers(client: Client, *requests: tuple[object, int]) -> list:
     """Send all these requests at once, then read the answers."""
-    sent = [(APIS[request.__api_key__], version, client.send(request, version)) for request, version in asked]
+    sent = [(APIS[request.__api_key__], version, client.send(request, version)) for request, version in requests]
     read = []
     for api, version, correlation_id in sent:
         frame = await client.frame()

@@ -65,7 +65,7 @@ def test_of_a_partition_named_twice_the_last_offset_counts_in_the_first_place():
     request = asking(0, 1)
     request.topics.append(asking(0, offset=7).topics[0])
     session = ConsumerSession(request, by_id=False)
-    assert [(index, asked.fetch_offset) for (_, index), asked in session.partitions.items()] == [(0, 7), (1, 0)]
+    assert [(index, requested.fetch_offset) for (_, index), requested in session.partitions.items()] == [(0, 7), (1, 0)]
 
 
 def test_what_is_asked_anew_keeps_its_place_and_what_is_forgotten_is_told_anew_later():
@@ -74,7 +74,7 @@ def test_what_is_asked_anew_keeps_its_place_and_what_is_forgotten_is_told_anew_l
     told(session, part(0), part(1))
     id = sessions.open_for_consumer(session, now_ms=0)
     sessions.consumer_session(asking(0, 2, session_id=id, epoch=1, offset=3, forget=[1, 9]), False, 0)
-    assert [(index, asked.fetch_offset) for (_, index), asked in session.partitions.items()] == [(0, 3), (2, 3)]
+    assert [(index, requested.fetch_offset) for (_, index), requested in session.partitions.items()] == [(0, 3), (2, 3)]
     sessions.consumer_session(asking(1, session_id=id, epoch=2), False, 0)
     assert told(session, part(0), part(2), part(1)) == [2, 1]
 

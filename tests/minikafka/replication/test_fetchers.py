@@ -49,11 +49,11 @@ class Owner:
 class Wire:
     """A stub of the connection.  It records each request and its callback."""
 
-    asked: list[FetchRequest] = field(default_factory=list)
+    requests: list[FetchRequest] = field(default_factory=list)
     answered: Any = None
 
     def call(self, request: FetchRequest, answered: Any) -> None:
-        self.asked.append(request)
+        self.requests.append(request)
         self.answered = answered
 
     def abort(self, reason: str) -> None:
@@ -61,7 +61,7 @@ class Wire:
 
     def offsets(self) -> list[list[int]]:
         """Return the offsets of each fetch."""
-        return [[part.fetch_offset for topic in fetch.topics for part in topic.partitions] for fetch in self.asked]
+        return [[part.fetch_offset for topic in fetch.topics for part in topic.partitions] for fetch in self.requests]
 
 
 @pytest.fixture

@@ -21,12 +21,12 @@ class Controller:
 
     def __init__(self, *answers: AlterPartitionResponse | None) -> None:
         self.answers = list(answers)
-        self.asked: list[list[int]] = []
+        self.requests: list[list[int]] = []
 
     async def call(self, request: Any, timeout_s: float, *, try_s: float | None = None) -> AlterPartitionResponse:
         proposed = request.topics[0].partitions[0]
         isr = [member.broker_id for member in proposed.new_isr_with_epochs]
-        self.asked.append(isr)
+        self.requests.append(isr)
         answer = self.answers.pop(0) if self.answers else about(isr=isr, partition_epoch=proposed.partition_epoch + 1)
         if answer is None:
             raise ControllerUnavailable("nobody")
@@ -60,7 +60,7 @@ def test_a_proposal_that_is_taken_is_the_set_from_then_on():
     controller = Controller()
     partition = after(controller)
     assert (partition.isr, partition.proposal, partition.partition_epoch) == ((1, 2, 3), None, 2)
-    assert controller.asked == [[1, 2, 3]]
+    assert controller.requests == [[1, 2, 3]]
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_a_controller_that_knows_less_than_we_do_is_asked_again(answer):
     controller = Controller(answer, answer)
     partition = after(controller)
     assert (partition.isr, partition.proposal) == ((1, 2, 3), None)
-    assert controller.asked == [[1, 2, 3]] * 3
+    assert controller.requests == [[1, 2, 3]] * 3
 
 
 @pytest.mark.parametrize(
@@ -87,11 +87,11 @@ def test_a_controller_that_knows_more_is_not_asked_again_and_both_sets_count_unt
     controller = Controller(about(error))
     partition = after(controller)
     assert (partition.isr, partition.proposal.isr) == ((1, 2), (1, 2, 3))
-    assert controller.asked == [[1, 2, 3]]
+    assert controller.requests == [[1, 2, 3]]
 
 
 def test_a_member_that_may_not_join_leaves_the_set_as_it_was():
     controller = Controller(about(ErrorCode.INELIGIBLE_REPLICA))
     partition = after(controller)
     assert (partition.isr, partition.proposal) == ((1, 2), None)
-    assert controller.asked == [[1, 2, 3]]
+    assert controller.requests == [[1, 2, 3]]

@@ -229,18 +229,18 @@ def test_who_waits_hears_of_a_lost_leadership():
 
 
 @pytest.mark.parametrize(
-    ("asked", "error"),
+    ("requested", "error"),
     [(-1, None), (1, None), (0, ErrorCode.FENCED_LEADER_EPOCH), (2, ErrorCode.UNKNOWN_LEADER_EPOCH)],
 )
-def test_a_client_that_knows_another_epoch_is_told(asked, error):
+def test_a_client_that_knows_another_epoch_is_told(requested, error):
     """KIP-320."""
     partition = leader()
     partition.update(registration(leader_epoch=1, partition_epoch=1), now_ms=0)
     if error is None:
-        partition.check_leader(asked)
+        partition.check_leader(requested)
     else:
         with pytest.raises(KafkaError) as refused:
-            partition.check_leader(asked)
+            partition.check_leader(requested)
         assert refused.value.code is error
 
 

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization as keys
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from mini_infra.testing.kafka_security import Security as Asked
+from mini_infra.testing.kafka_security import Security as SecuritySetup
 from mini_infra.testing.kafka_security import certificates, jaas
 from minikafka.controller.image import MetadataImage
 from minikafka.main import arguments_of, known, known_variables
@@ -66,7 +66,7 @@ def beside_the_files(files, monkeypatch):
 def settings_of(changes, protocol="SASL_SSL", more=()):
     """Return the settings of a node whose listeners have `protocol`.  A change to None leaves a setting out."""
     listeners = {"listeners": f"{protocol}://127.0.0.1:1,CONTROLLER://127.0.0.1:2"}
-    properties = listeners | Asked(protocol, "PLAIN").of_node() | changes
+    properties = listeners | SecuritySetup(protocol, "PLAIN").of_node() | changes
     return OPTIONS.load(
         known(Given(name, [text], "a file") for name, text in properties.items() if text is not None), more
     )
@@ -78,7 +78,7 @@ def security(changes, protocol="SASL_SSL", more=()):
 
 
 def client(changes):
-    properties = Asked("SSL", "PLAIN").of_java() | changes
+    properties = SecuritySetup("SSL", "PLAIN").of_java() | changes
     return client_dialler(Given(name, [text], "") for name, text in properties.items()).tls
 
 
@@ -176,7 +176,7 @@ def test_versions_and_suites_are_limited():
 
 
 def test_a_jaas_file_serves_the_listeners_that_have_no_text_of_their_own():
-    without_texts = {name: None for name in Asked("SASL_SSL", "PLAIN").of_node() if "jaas" in name}
+    without_texts = {name: None for name in SecuritySetup("SASL_SSL", "PLAIN").of_node() if "jaas" in name}
     protections = security({**without_texts, "java.security.auth.login.config": "jaas"}).protections
     assert {name: list(each.passwords) for name, each in protections.items()} == {
         "SASL_SSL": ["mini", "bob"],

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import uvloop
 
-from mini_infra.testing.kafka_security import Security as Asked
+from mini_infra.testing.kafka_security import Security as SecuritySetup
 from minikafka.security import sockets
 from minikafka.security.protection import client_dialler
 from minikafka.security.sockets import Authenticator, Dialler, NotAdmitted
@@ -34,7 +34,9 @@ def with_authenticator(request):
     """A function that runs `story(authenticator, dial, dialler, port)`.  Behind the authenticator is an echo."""
     has_tls = "TLS" in request.param
     ours = accepting({}) if has_tls else None
-    theirs = client_dialler(Given(name, [text], "") for name, text in Asked("SSL", "PLAIN").of_java().items()).tls
+    theirs = client_dialler(
+        Given(name, [text], "") for name, text in SecuritySetup("SSL", "PLAIN").of_java().items()
+    ).tls
 
     async def play(story):
         authenticator, writers = Authenticator(server_login, Echo, 1000, 0, None), []
