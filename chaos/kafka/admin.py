@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import outage, wire
-from chaos.kafka.clients import TIMESTAMP_MS, Client, Pace, Place
+from chaos.kafka.clients import TIMESTAMP_MS, Client, Environment, Pace
 from chaos.kafka.compression import CODECS
 from chaos.kafka.nemesis import Nemesis
 
@@ -72,14 +72,14 @@ class Operator(Client):
 
     def __init__(
         self,
-        place: Place,
+        environment: Environment,
         pace: Pace,
         random: Random,
         cluster: Cluster,
         topics: list[str],
         give_up: Callable[[Random], Deletion],
     ) -> None:
-        super().__init__("operator", place, pace, random)
+        super().__init__("operator", environment, pace, random)
         self.cluster = cluster
         self.topics = topics
         self.give_up = give_up

@@ -45,7 +45,7 @@ MAY_BE_REPEATED = {
 FATAL = {OUT_OF_RANGE: "OFFSET_OUT_OF_RANGE", OUT_OF_ORDER_SEQUENCE: "OUT_OF_ORDER_SEQUENCE_NUMBER"}
 
 
-class Place(Protocol):
+class Environment(Protocol):
     """The run as its clients see it.  It tells them how to reach the cluster, and when to stop."""
 
     over: bool
@@ -77,9 +77,9 @@ class Pace:
 class Client:
     """What all clients do: find the leader, keep a connection to it, and drop connections that fail."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random) -> None:
+    def __init__(self, name: str, environment: Environment, pace: Pace, random: Random) -> None:
         self.name = name
-        self.place = place
+        self.environment = environment
         self.pace = pace
         self.random = random
         self.leaders: dict[int, LeaderAndIsr] = {}
@@ -90,7 +90,7 @@ class Client:
         found = self._connections.get(node)
         if found is None:
             async with asyncio.timeout(self.pace.answer_s):
-                found = Connection(await self.place.connect(node), self.name)
+                found = Connection(await self.environment.connect(node), self.name)
             self._connections[node] = found
         return found
 
@@ -114,7 +114,7 @@ class Client:
             return None
 
     async def ask_anyone(self, key: int, body: bytes) -> wire.Reader | None:
-        return await self.ask(self.random.choice(self.place.nodes()), key, body)
+        return await self.ask(self.random.choice(self.environment.nodes()), key, body)
 
     async def refresh(self) -> None:
         """Ask a random broker for the leaders.  Ignore leader epochs older than those we know (KIP-320)."""
@@ -163,9 +163,16 @@ class Producer(Client):
     """Sends to one partition until `draining` is set.  Then everything that it has sent must be acknowledged."""
 
     def __init__(
-        self, name: str, place: Place, pace: Pace, random: Random, partition: int, idempotent: bool, history: History
+        self,
+        name: str,
+        environment: Environment,
+        pace: Pace,
+        random: Random,
+        partition: int,
+        idempotent: bool,
+        history: History,
     ) -> None:
-        super().__init__(name, place, pace, random)
+        super().__init__(name, environment, pace, random)
         self.history = history
         self.sent: Sent = history.producer(name, partition, idempotent)
         self.partition = partition
@@ -185,7 +192,7 @@ class Producer(Client):
         try:
             if self.idempotent:
                 await self._init_producer_id()
-            while not self.place.over:
+            while not self.environment.over:
                 await self._round()
         finally:
             self.close()
@@ -238,7 +245,7 @@ class Producer(Client):
                 if self.random.random() < 0.5:
                     break
             if not in_flight:
-                if self.place.over or self.place.draining:
+                if self.environment.over or self.environment.draining:
                     await asyncio.sleep(self.pace.think_s[1])
                     return True
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))
@@ -259,7 +266,7 @@ class Producer(Client):
         """Return the next batch to send: a retry if one waits, or else a new batch if the window has room."""
         if waiting:
             return waiting.pop(0)
-        if self.place.draining or len(self.window) >= limit:
+        if self.environment.draining or len(self.window) >= limit:
             return None
         first = len(self.sent.values)
         count = self.random.randint(1, self.pace.batch_records)
@@ -303,8 +310,10 @@ class Producer(Client):
 class Reading(Client):
     """A client that reads records, and keeps its position in each partition."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
-        super().__init__(name, place, pace, random)
+    def __init__(
+        self, name: str, environment: Environment, pace: Pace, random: Random, partitions: int, history: History
+    ) -> None:
+        super().__init__(name, environment, pace, random)
         self.history = history
         self.positions = dict.fromkeys(range(partitions), 0)
         self.read = self.resumed = 0
@@ -353,14 +362,16 @@ class Reading(Client):
 class Consumer(Reading):
     """Reads every partition, asks where it ends, commits its position, and now and then resumes from the commit."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
-        super().__init__(name, place, pace, random, partitions, history)
+    def __init__(
+        self, name: str, environment: Environment, pace: Pace, random: Random, partitions: int, history: History
+    ) -> None:
+        super().__init__(name, environment, pace, random, partitions, history)
         self.commits = {partition: Commits() for partition in range(partitions)}
         self.coordinator: int | None = None
 
     async def run(self) -> None:
         try:
-            while not self.place.over:
+            while not self.environment.over:
                 for partition in self.positions:
                     await self._step(partition)
                 await asyncio.sleep(self.random.uniform(*self.pace.think_s))

@@ -19,7 +19,7 @@ from typing import Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import admin, wire
-from chaos.kafka.clients import Client, Pace, Place
+from chaos.kafka.clients import Client, Environment, Pace
 from chaos.kafka.nemesis import Nemesis
 from chaos.violations import Severity, found_now
 from tooling.plurals import listed
@@ -48,8 +48,10 @@ class Cluster(admin.Cluster, Protocol):
 class Mover(Client):
     """Moves the partitions of `topics`, and those of the other operator's topic, which is deleted now and then."""
 
-    def __init__(self, place: Place, pace: Pace, random: Random, cluster: Cluster, topics: list[str]) -> None:
-        super().__init__("mover", place, pace, random)
+    def __init__(
+        self, environment: Environment, pace: Pace, random: Random, cluster: Cluster, topics: list[str]
+    ) -> None:
+        super().__init__("mover", environment, pace, random)
         self.cluster = cluster
         self.topics = topics
         self._may_have_one_copy = False

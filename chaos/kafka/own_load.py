@@ -27,7 +27,7 @@ COMMIT_EVERY_S = 0.1
 
 
 class OwnLoad:
-    """All clients.  It has the interface of `real_clients.Load`, and is the `Place` of its clients."""
+    """All clients.  It has the interface of `real_clients.Load`, and is the `Environment` of its clients."""
 
     def __init__(self, ports: Mapping[int, int], partitions: int, random: Random) -> None:
         self._ports = ports
@@ -148,7 +148,7 @@ class Committer(Consumer):
 
     async def run(self) -> None:
         try:
-            while not self.place.draining:
+            while not self.environment.draining:
                 coordinator = await self.find_coordinator(self.name)
                 if coordinator is not None and await self._finds_last_commit(coordinator):
                     await self._keep_committing(coordinator)
@@ -157,7 +157,7 @@ class Committer(Consumer):
             self.close()
 
     async def _keep_committing(self, coordinator: int) -> None:
-        while not self.place.draining:
+        while not self.environment.draining:
             sent_at = asyncio.get_running_loop().time()
             self.positions[0] += 1
             if not await self._commit(0, coordinator):

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka.admin import TOPIC_RESOURCE, configure
-from chaos.kafka.clients import Client, Pace, Place
+from chaos.kafka.clients import Client, Environment, Pace
 from chaos.kafka.invariants import newest_image
 from chaos.kafka.moves import BROKER_RESOURCE
 from chaos.kafka.outage import Demand, demand_progress
@@ -57,11 +57,11 @@ class FlushChanges:
         self._values: dict[Setting, str | None] = {}
 
     async def run(
-        self, place: Place, pace: Pace, topics: Sequence[str], demands: list[Demand], timeout_s: float
+        self, environment: Environment, pace: Pace, topics: Sequence[str], demands: list[Demand], timeout_s: float
     ) -> None:
         """Change the settings of `topics` and of the brokers, and demand progress after each change.  Raises Violated."""
         # The operator waits long for each response.  A request that it had given up could undo a later one.
-        operator = Client("flush operator", place, replace(pace, answer_s=timeout_s), self._random)
+        operator = Client("flush operator", environment, replace(pace, answer_s=timeout_s), self._random)
         try:
             for _ in range(CHANGES):
                 setting = self._draw_setting(topics)

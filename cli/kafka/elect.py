@@ -33,14 +33,14 @@ def elect(
         raise click.UsageError("--partition needs the name of a topic")
 
     async def work(cluster: Cluster) -> dict[TopicPartition, ErrorCode]:
-        places = None  # this means all partitions
+        topic_partitions = None  # this means all partitions
         if topics:
             found = await known_topics(cluster, topics, False)
-            places = [(topic.name, each.index) for topic in found for each in topic.partitions]
+            topic_partitions = [(topic.name, each.index) for topic in found for each in topic.partitions]
             if partition is not None:
-                places = [(topic.name, partition) for topic in found]
+                topic_partitions = [(topic.name, partition) for topic in found]
         with sending(cluster, "the election") as is_in_doubt:
-            results = await admin.elect_leaders(cluster, places, unclean=unclean)
+            results = await admin.elect_leaders(cluster, topic_partitions, unclean=unclean)
         if is_in_doubt():
             click.echo(
                 f"An attempt got no clear answer, so an election that is not listed as done {MAY_TAKE_EFFECT}.",
@@ -50,8 +50,8 @@ def elect(
 
     # Hold the elections, and print the failures first.
     results = with_cluster(bootstrap, work)
-    elected = [place for place, code in sorted(results.items()) if not code]
-    failed = [(*place, code.name) for place, code in sorted(results.items()) if code]
+    elected = [topic_partition for topic_partition, code in sorted(results.items()) if not code]
+    failed = [(*topic_partition, code.name) for topic_partition, code in sorted(results.items()) if code]
     if as_json:
         print_json(
             {
@@ -60,7 +60,7 @@ def elect(
             }
         )
     else:
-        rows = [*failed, *((*place, "elected") for place in elected)][:limit]
+        rows = [*failed, *((*topic_partition, "elected") for topic_partition in elected)][:limit]
         if rows:
             click.echo(table(("topic", "partition", "result"), rows) + more(len(rows), len(results), "partitions"))
         click.echo(f"Leaders elected: {len(elected)}.  Failed: {len(failed)}.")

@@ -181,7 +181,7 @@ class Topics:
         if bool(self.named) == self.everything:
             raise click.UsageError("either --topic, which may be repeated, or --all-topics")
 
-    async def places(self, cluster: Cluster, committed: Iterable[TopicPartition]) -> list[TopicPartition]:
+    async def topic_partitions(self, cluster: Cluster, committed: Iterable[TopicPartition]) -> list[TopicPartition]:
         """Return the chosen partitions.  Raises KafkaError if a topic does not exist."""
         if self.everything:
             return sorted(committed)
@@ -251,7 +251,7 @@ def reset_offsets(
         # Compute the new offsets, and commit them unless this is a dry run.
         await check_inactive(cluster, group)
         committed = await admin.committed_offsets(cluster, group)
-        partitions = await which.places(cluster, committed)
+        partitions = await which.topic_partitions(cluster, committed)
         if shift_by == 0:  # as a Target, this is the same as --to-current
             check_shiftable(partitions, committed)
         wanted = await new_offsets(cluster, partitions, committed, target)
@@ -281,7 +281,7 @@ def delete_offsets(group: str, bootstrap: list[Address], topics: tuple[str, ...]
     """Delete the offsets of topics that the group no longer reads."""
 
     async def work(cluster: Cluster) -> dict[TopicPartition, KafkaError]:
-        partitions = await Topics(topics, False).places(cluster, ())
+        partitions = await Topics(topics, False).topic_partitions(cluster, ())
         with sending(cluster, "the deletion of the offsets") as is_in_doubt:
             refused = await admin.delete_offsets(cluster, group, partitions)
         if refused and is_in_doubt():

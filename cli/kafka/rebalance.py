@@ -102,8 +102,13 @@ class Rebalance:
         _, arriving = await reassignment.under_way(self.cluster)
         partitions = await self._partitions()
         self._check_names(partitions)
-        partitions = {place: each for place, each in partitions.items() if self._is_chosen(place)}
-        before = {place: arriving.get(place, each.replicas) for place, each in partitions.items()}
+        partitions = {
+            topic_partition: each for topic_partition, each in partitions.items() if self._is_chosen(topic_partition)
+        }
+        before = {
+            topic_partition: arriving.get(topic_partition, each.replicas)
+            for topic_partition, each in partitions.items()
+        }
         racks = {number: each.rack for number, each in self.cluster.brokers.items() if number not in self.empty}
 
         # A dead broker cannot keep a replica, because a reassignment ends only when all remaining replicas are in sync.
@@ -116,8 +121,8 @@ class Rebalance:
             if each.leader < 0 and after[name, index] != before[name, index]:
                 raise CannotPlan(f"{name}-{index} has no leader to copy from: start one of its brokers")
 
-        now = {place: each.replicas for place, each in partitions.items()}
-        leaders = {place: [each.leader] for place, each in partitions.items()}
+        now = {topic_partition: each.replicas for topic_partition, each in partitions.items()}
+        leaders = {topic_partition: [each.leader] for topic_partition, each in partitions.items()}
         columns = {"replicas": load_of(now), "planned_replicas": load_of(after)}
         columns |= {"leaders": load_of(leaders), "planned_leaders": Counter(held[0] for held in after.values())}
         brokers = [
@@ -138,9 +143,11 @@ class Rebalance:
         before = {(row["topic"], row["partition"]): row["from"] for row in report["moves"]}
         targets = {(row["topic"], row["partition"]): row["to"] for row in report["moves"]}
         await self._reassign(before, targets, rate, start=True)
-        places = [place for place in await self._partitions() if self._is_chosen(place)]
+        topic_partitions = [
+            topic_partition for topic_partition in await self._partitions() if self._is_chosen(topic_partition)
+        ]
         with sending(self.cluster, "the election of the preferred leaders"):
-            await reassignment.elect_preferred(self.cluster, places)
+            await reassignment.elect_preferred(self.cluster, topic_partitions)
         return report
 
     def _is_chosen(self, partition: tuple[str, int]) -> bool:
@@ -207,8 +214,12 @@ class Rebalance:
                     if not error.code.retriable:
                         raise
                     continue  # the controller goes on with the reassignments when it is back
-                left = {place: held for place, held in targets.items() if place in now and now[place].replicas != held}
-                left |= {place: moving[place] for place in moving.keys() & targets.keys()}
+                left = {
+                    topic_partition: held
+                    for topic_partition, held in targets.items()
+                    if topic_partition in now and now[topic_partition].replicas != held
+                }
+                left |= {topic_partition: moving[topic_partition] for topic_partition in moving.keys() & targets.keys()}
                 missing_bytes, silent_brokers = await reassignment.backlog(self.cluster, left)
                 megabytes = UNKNOWN if silent_brokers else f"{missing_bytes / 1e6:.1f}"
                 moved = f"{len(targets) - len(left)} of {count_of(len(targets), 'partitions')}"
@@ -235,7 +246,9 @@ def load_of(assignment: Assignment) -> Counter[int]:
 
 def rows_of(before: Assignment, after: Assignment) -> list[Report]:
     """Return a row for each partition whose replicas change."""
-    changed = [place for place in sorted(after) if before[place] != after[place]]
+    changed = [
+        topic_partition for topic_partition in sorted(after) if before[topic_partition] != after[topic_partition]
+    ]
     return [{"topic": name, "partition": i, "from": before[name, i], "to": after[name, i]} for name, i in changed]
 
 

@@ -123,15 +123,17 @@ async def add_partitions(
 
 
 async def elect_leaders(
-    cluster: Cluster, places: Iterable[TopicPartition] | None = None, *, unclean: bool = False
+    cluster: Cluster, topic_partitions: Iterable[TopicPartition] | None = None, *, unclean: bool = False
 ) -> dict[TopicPartition, ErrorCode]:
     """Hold preferred or unclean elections, by default for all partitions.  Raises KafkaError.
 
     Returns NONE or the error for each partition that needed an election.
     """
     topics = None
-    if places is not None:
-        topics = [ElectLeadersRequest.Topic(topic=name, partitions=each) for name, each in by_topic(places).items()]
+    if topic_partitions is not None:
+        topics = [
+            ElectLeadersRequest.Topic(topic=name, partitions=each) for name, each in by_topic(topic_partitions).items()
+        ]
     response = await ask_controller(cluster, ElectLeadersRequest(election_type=int(unclean), topic_partitions=topics))
     return {
         (topic.topic, each.partition_id): error_named(each.error_code)
@@ -349,7 +351,7 @@ class Committed:
 
 
 async def committed_offsets(
-    cluster: Cluster, group: str, places: Iterable[TopicPartition] | None = None
+    cluster: Cluster, group: str, topic_partitions: Iterable[TopicPartition] | None = None
 ) -> dict[TopicPartition, Committed]:
     """Return a group's committed offsets, by default all.  Partitions without one are left out.  Raises KafkaError."""
     # Versions before 8 ask about one group, and later ones about a list.  Fill in both forms.
@@ -357,8 +359,8 @@ async def committed_offsets(
     New = OffsetFetchRequest.Group
     old_topics = None
     new_topics = None
-    if places is not None:
-        requested = by_topic(places)
+    if topic_partitions is not None:
+        requested = by_topic(topic_partitions)
         old_topics = [Old(name=name, partition_indexes=indexes) for name, indexes in requested.items()]
         new_topics = [New.Topic(name=name, partition_indexes=indexes) for name, indexes in requested.items()]
     request = OffsetFetchRequest(
@@ -419,7 +421,7 @@ async def commit_offsets(
 
 
 async def delete_offsets(
-    cluster: Cluster, group: str, places: Iterable[TopicPartition]
+    cluster: Cluster, group: str, topic_partitions: Iterable[TopicPartition]
 ) -> dict[TopicPartition, KafkaError]:
     """Delete the offsets of partitions that no member reads, and return the refusals.  Raises KafkaError."""
     Topic = OffsetDeleteRequest.Topic
@@ -427,7 +429,7 @@ async def delete_offsets(
         group_id=group,
         topics=[
             Topic(name=name, partitions=[Topic.Partition(partition_index=part) for part in parts])
-            for name, parts in by_topic(places).items()
+            for name, parts in by_topic(topic_partitions).items()
         ],
     )
 

@@ -19,7 +19,7 @@ from types import TracebackType
 
 from minikafka.client import admin
 from minikafka.client.cluster import Cluster
-from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings, place_of
+from minikafka.client.consumer import Consumed, Consumer, ConsumerSettings, topic_partition_of
 from minikafka.client.group_member import AGAIN, GroupMember, MemberSettings
 from minikafka.client.offsets import EARLIEST, LATEST, TopicPartition
 from minikafka.client.outcomes import InDoubt
@@ -69,7 +69,7 @@ class GroupConsumer(Consumer):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if error is not None:
-            first_offsets = {place_of(record): record.offset for record in reversed(self._unfinished)}
+            first_offsets = {topic_partition_of(record): record.offset for record in reversed(self._unfinished)}
             for partition, offset in first_offsets.items():
                 self.seek(partition, offset)
 

@@ -121,9 +121,11 @@ async def available_offsets(
     return offsets, errors
 
 
-async def offsets_at(cluster: Cluster, places: Iterable[TopicPartition], when: int) -> dict[TopicPartition, int]:
-    """Return the offset of each partition in `places` for one time in ms, or for LATEST or EARLIEST."""
-    found = await find_offsets(cluster, dict.fromkeys(places, when))
+async def offsets_at(
+    cluster: Cluster, topic_partitions: Iterable[TopicPartition], when: int
+) -> dict[TopicPartition, int]:
+    """Return the offset of each partition in `topic_partitions` for one time in ms, or for LATEST or EARLIEST."""
+    found = await find_offsets(cluster, dict.fromkeys(topic_partitions, when))
     return {partition: each.offset for partition, each in found.items()}
 
 

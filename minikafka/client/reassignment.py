@@ -87,9 +87,9 @@ async def backlog(cluster: Cluster, targets: Assignment) -> tuple[int, set[int]]
     return missing_bytes, silent
 
 
-async def elect_preferred(cluster: Cluster, places: Iterable[TopicPartition]) -> None:
+async def elect_preferred(cluster: Cluster, topic_partitions: Iterable[TopicPartition]) -> None:
     """Let the preferred leaders of these partitions lead.  One that is not in sync is skipped."""
-    await admin.elect_leaders(cluster, places)
+    await admin.elect_leaders(cluster, topic_partitions)
 
 
 async def set_throttle(cluster: Cluster, before: Assignment, targets: Assignment, rate: int) -> None:

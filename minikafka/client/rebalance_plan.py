@@ -80,10 +80,10 @@ def plan(before: Assignment, racks: Racks, replication_factor: int | None = None
     return after
 
 
-def first_choice(place: TopicPartition, old: Sequence[int], count: int, racks: Racks) -> set[int]:
+def first_choice(topic_partition: TopicPartition, old: Sequence[int], count: int, racks: Racks) -> set[int]:
     """Return `count` brokers in as many racks as possible, with as many of `old` as that allows.  Raises CannotPlan."""
     if count > len(racks):
-        topic, index = place
+        topic, index = topic_partition
         raise CannotPlan(f"{topic}-{index} needs {count} replicas, but there are only {len(racks)} brokers for them")
     others = sorted(racks, key=order_of(old))
     chosen = set[int]()

@@ -83,7 +83,7 @@ class OffsetStore:
     def _partitions(self, group_id: str) -> list[TopicPartition]:
         """Return the partitions for which a group has an offset, committed or pending."""
         committed_partitions = self.by_group.get(group_id, ())
-        pending_partitions = self.pending.places(group_id)
+        pending_partitions = self.pending.partitions(group_id)
         return list(dict.fromkeys((*committed_partitions, *pending_partitions)))
 
     def _in_use(self, group_id: str) -> bool:

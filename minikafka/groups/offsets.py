@@ -230,7 +230,7 @@ class Offsets(OffsetStore):
         def answer(error: ErrorCode) -> None:
             """Reply with the offsets as they are now, or with the error."""
             if error is ErrorCode.NONE:
-                reply(self._fetched(requested, self.pending.places(requested.group_id)))
+                reply(self._fetched(requested, self.pending.partitions(requested.group_id)))
             else:
                 reply(FetchedGroup(group_id=requested.group_id, error_code=answer_for(error)))
 

@@ -27,27 +27,29 @@ class PendingOffsets:
         self._by_producer: dict[int, dict[tuple[str, TopicPartition], None]] = {}
         """Producer id -> the (group, partition) pairs in which it has a pending offset, as an ordered set."""
 
-    def places(self, group_id: str) -> Collection[TopicPartition]:
+    def partitions(self, group_id: str) -> Collection[TopicPartition]:
         """Return the partitions for which a group has a pending offset."""
         return self.by_group.get(group_id, ())
 
-    def add(self, producer_id: int, group_id: str, place: TopicPartition, value: bytes | None) -> None:
+    def add(self, producer_id: int, group_id: str, partition: TopicPartition, value: bytes | None) -> None:
         """Remember an offset until the transaction of its producer ends."""
-        values = self.by_group.setdefault(group_id, {}).setdefault(place, {})
+        values = self.by_group.setdefault(group_id, {}).setdefault(partition, {})
         values.pop(producer_id, None)  # so that it becomes the newest
         values[producer_id] = value
-        self._by_producer.setdefault(producer_id, {})[group_id, place] = None
+        self._by_producer.setdefault(producer_id, {})[group_id, partition] = None
 
-    def supersede(self, group_id: str, place: TopicPartition) -> None:
+    def supersede(self, group_id: str, partition: TopicPartition) -> None:
         """Let a commit outside of any transaction win over the offsets that are pending now."""
-        if place in self.places(group_id):
-            self.by_group[group_id][place] = dict.fromkeys(self.by_group[group_id][place])  # all values become None
+        if partition in self.partitions(group_id):
+            self.by_group[group_id][partition] = dict.fromkeys(
+                self.by_group[group_id][partition]
+            )  # all values become None
 
-    def delete(self, group_id: str, place: TopicPartition) -> None:
+    def delete(self, group_id: str, partition: TopicPartition) -> None:
         """Forget the pending offsets of a partition whose offset is deleted, so that no OffsetFetch waits for them."""
-        if place in self.places(group_id):
-            for producer_id in self.by_group[group_id].pop(place):
-                del self._by_producer[producer_id][group_id, place]
+        if partition in self.partitions(group_id):
+            for producer_id in self.by_group[group_id].pop(partition):
+                del self._by_producer[producer_id][group_id, partition]
             if not self.by_group[group_id]:
                 del self.by_group[group_id]
 

@@ -179,7 +179,7 @@ def add_offsets_to_txn(
         error = outcome if isinstance(outcome, ErrorCode) else ErrorCode.NONE
         reply(AddOffsetsToTxnResponse(error_code=known_error(error, context)))
 
-    rule = partial(rules.add_partitions, producer=producer, places=partitions, wall_ms=broker.wall_ms())
+    rule = partial(rules.add_partitions, producer=producer, topic_partitions=partitions, wall_ms=broker.wall_ms())
     broker.transactions.request(request.transactional_id, rule, respond)
 
 

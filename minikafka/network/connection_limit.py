@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from minikafka.network.client_connection import Client
 
-NO_PLACE = "max.connections are being served"
+OVER_LIMIT = "max.connections are being served"
 
 
-class Places:
+class ConnectionLimit:
     """Counts the clients that are served, and holds those beyond the limit.
 
     maximum       the number of clients that are served at the same time
@@ -32,7 +32,7 @@ class Places:
             self._taken[client] = None
         elif len(self._waiting) < self.waiting_max:
             self._waiting[client] = None
-            client.hold(NO_PLACE)
+            client.hold(OVER_LIMIT)
         else:
             client.abort("max.connections are served, and too many wait")
 
@@ -44,4 +44,4 @@ class Places:
             first = next(iter(self._waiting))
             del self._waiting[first]
             self._taken[first] = None
-            first.loop.call_soon(first.resume, NO_PLACE)
+            first.loop.call_soon(first.resume, OVER_LIMIT)

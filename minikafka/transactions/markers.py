@@ -108,11 +108,11 @@ class Delivery:
 
 
 def write_marker(
-    broker: Broker, place: TopicPartition, producer: Identity, marker: Marker, on_result: OnOutcome
+    broker: Broker, topic_partition: TopicPartition, producer: Identity, marker: Marker, on_result: OnOutcome
 ) -> None:
     """Append a marker to a partition that `broker` leads.  Call `on_result` when it is committed, or with the error."""
     try:
-        partition = broker.partition_named(*place)
+        partition = broker.partition_named(*topic_partition)
     except KafkaError as error:
         on_result(error.code)
         return
@@ -134,7 +134,7 @@ def write_marker(
 
     # Wait for the followers, as a produce with acks=all does.
     waiting = WaitingProduce(broker.deadlines, lambda _, error: on_result(error), lambda: None)
-    if waiting.wait_for(place, partition, appended.last_offset + 1):
+    if waiting.wait_for(topic_partition, partition, appended.last_offset + 1):
         waiting.begin(now_ms, broker.settings.request_timeout_ms)
     else:
         on_result(ErrorCode.NONE)

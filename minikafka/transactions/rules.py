@@ -54,15 +54,15 @@ def owned_by(current: Transaction | None, producer: Identity) -> Transaction:
 
 
 def add_partitions(
-    current: Transaction | None, producer: Identity, places: Collection[TopicPartition], wall_ms: int
+    current: Transaction | None, producer: Identity, topic_partitions: Collection[TopicPartition], wall_ms: int
 ) -> Transaction:
-    """Return the state with `places` in the transaction, which begins now unless it is open.  Raises as `owned_by`."""
+    """Return the state with `topic_partitions` in the transaction, which begins now unless it is open.  Raises as `owned_by`."""
     current = owned_by(current, producer)
     if current.state is not State.ONGOING:
-        return current._replace(state=State.ONGOING, partitions=frozenset(places), started_ms=wall_ms)
-    if current.partitions.issuperset(places):
+        return current._replace(state=State.ONGOING, partitions=frozenset(topic_partitions), started_ms=wall_ms)
+    if current.partitions.issuperset(topic_partitions):
         return current
-    return current._replace(partitions=current.partitions.union(places))
+    return current._replace(partitions=current.partitions.union(topic_partitions))
 
 
 def end(current: Transaction | None, producer: Identity, commit: bool) -> Transaction:

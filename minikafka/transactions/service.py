@@ -110,32 +110,34 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         self,
         transactional_id: str,
         producer: Identity,
-        places: list[TopicPartition],
+        topic_partitions: list[TopicPartition],
         answer: Callable[[Errors], None],
         *,
         verify_only: bool = False,
     ) -> None:
-        """Add all of `places` to a transaction or none, or only verify that they are in it.  Answer for each of them."""
+        """Add all of `topic_partitions` to a transaction or none, or only verify that they are in it.  Answer for each of them."""
         unknown = {
             partition: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            for partition in places
+            for partition in topic_partitions
             if self.broker.registration_named(*partition) is None
         }
         if unknown:
-            answer(dict.fromkeys(places, ErrorCode.OPERATION_NOT_ATTEMPTED) | unknown)
+            answer(dict.fromkeys(topic_partitions, ErrorCode.OPERATION_NOT_ATTEMPTED) | unknown)
             return
 
         def rule(current: Transaction | None) -> Transaction:
             if verify_only:
                 return rules.owned_by(current, producer)
-            return rules.add_partitions(current, producer, places, self.broker.wall_ms())
+            return rules.add_partitions(current, producer, topic_partitions, self.broker.wall_ms())
 
         def decided(outcome: Outcome) -> None:
             if isinstance(outcome, ErrorCode):
-                answer(dict.fromkeys(places, outcome))
+                answer(dict.fromkeys(topic_partitions, outcome))
             else:
-                outside = {each: ErrorCode.TRANSACTION_ABORTABLE for each in places if each not in outcome.partitions}
-                answer(dict.fromkeys(places, ErrorCode.NONE) | outside)
+                outside = {
+                    each: ErrorCode.TRANSACTION_ABORTABLE for each in topic_partitions if each not in outcome.partitions
+                }
+                answer(dict.fromkeys(topic_partitions, ErrorCode.NONE) | outside)
 
         self.request(transactional_id, rule, decided)
 

@@ -81,10 +81,10 @@ class Transaction(NamedTuple):
         return self.producer if self.next_producer_id == NONE else Identity(self.next_producer_id, 0)
 
 
-def by_topic(places: Iterable[TopicPartition]) -> Iterable[tuple[str, list[int]]]:
-    """Return each topic of `places` with its partitions, both sorted."""
+def by_topic(topic_partitions: Iterable[TopicPartition]) -> Iterable[tuple[str, list[int]]]:
+    """Return each topic of `topic_partitions` with its partitions, both sorted."""
     topics: dict[str, list[int]] = {}
-    for topic, index in sorted(places):
+    for topic, index in sorted(topic_partitions):
         topics.setdefault(topic, []).append(index)
     return topics.items()
 

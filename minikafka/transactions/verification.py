@@ -118,9 +118,9 @@ class Verification:
             self.verified(refused)
 
 
-def errors_in(response: AddPartitionsToTxnResponse | None, places: list[TopicPartition]) -> Errors:
-    """Return the coordinator's response for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
-    errors = dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+def errors_in(response: AddPartitionsToTxnResponse | None, topic_partitions: list[TopicPartition]) -> Errors:
+    """Return the coordinator's response for each of `topic_partitions`; COORDINATOR_NOT_AVAILABLE where it has given none."""
+    errors = dict.fromkeys(topic_partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE)
     if response is None:
         return errors
     for transaction in response.results_by_transaction:

@@ -161,8 +161,8 @@ class Cluster:
     def deliver_one(self) -> None:
         if not self.network:
             return
-        place = self.random.randrange(len(self.network)) if self.random.random() < self.disorder else 0
-        message = self.network.pop(place)
+        position = self.random.randrange(len(self.network)) if self.random.random() < self.disorder else 0
+        message = self.network.pop(position)
         fate = self.random.random()
         if fate < self.loss:
             return

@@ -20,7 +20,7 @@ from random import Random
 
 from chaos.kafka import wire
 from chaos.kafka.checker import History
-from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Pace, Place, Reading
+from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Environment, Pace, Reading
 from chaos.kafka.groups import wire as group_wire
 from chaos.kafka.groups.checker import GroupHistory
 from chaos.kafka.wire import Membership
@@ -69,14 +69,14 @@ class Member(Reading):
     def __init__(
         self,
         name: str,
-        place: Place,
+        environment: Environment,
         pace: Pace,
         random: Random,
         ways: MemberSettings,
         history: History,
         group: GroupHistory,
     ) -> None:
-        super().__init__(name, place, pace, random, len(group.consumed), history)
+        super().__init__(name, environment, pace, random, len(group.consumed), history)
         self.ways = ways
         self.group = group
         self.me = Membership(instance=name if ways.static else None)
@@ -90,7 +90,7 @@ class Member(Reading):
 
     async def run(self) -> None:
         try:
-            while not self.leaving and not self.place.over:
+            while not self.leaving and not self.environment.over:
                 if await self._join() and await self._resume():
                     await self._consume()
                 else:
@@ -193,7 +193,7 @@ class Member(Reading):
 
     async def _consume(self) -> None:
         """Read and commit until the group begins another generation, or the member leaves."""
-        while not self.leaving and not self.place.over and await self._heartbeat():
+        while not self.leaving and not self.environment.over and await self._heartbeat():
             if self.owned and not await self._step(self.random.choice(self.owned)):
                 return
             await asyncio.sleep(self.random.uniform(*self.pace.think_s))
@@ -271,7 +271,7 @@ class Crew:
 
     def __init__(
         self,
-        place: Place,
+        environment: Environment,
         pace: Pace,
         random: Random,
         ways: MemberSettings,
@@ -279,7 +279,7 @@ class Crew:
         group: GroupHistory,
         kind: type[Member],
     ) -> None:
-        self.place = place
+        self.environment = environment
         self.pace = pace
         self.random = random
         self.ways = ways
@@ -297,13 +297,13 @@ class Crew:
         try:
             for _ in range(self.ways.members):
                 self._start()
-            while not self.place.over:
+            while not self.environment.over:
                 pause = self.random.uniform(*self.ways.between_s)
                 ended, _ = await asyncio.wait(self.members, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 for task in ended:
                     self._ended(task)
                     task.result()
-                if not ended and not self.place.draining:
+                if not ended and not self.environment.draining:
                     if not self._is_starved():
                         await self._change_members()
                 elif not self.members:
@@ -324,7 +324,7 @@ class Crew:
     def _start(self, name: str = "") -> None:
         member = self.kind(
             name or f"{self.group.name}{self.started}",
-            self.place,
+            self.environment,
             self.pace,
             Random(self.random.getrandbits(64)),
             self.ways,

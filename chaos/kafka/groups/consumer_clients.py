@@ -54,7 +54,7 @@ class ConsumerMember(Member):
         self._reset(new_id=True)
         self._subscribe(SUBSCRIPTIONS[:2])
         try:
-            while not self.leaving and not self.place.over:
+            while not self.leaving and not self.environment.over:
                 await self._heartbeat()
                 await self._give_up_revoked()
                 await self._work()
@@ -124,7 +124,7 @@ class ConsumerMember(Member):
 
     async def _change_sometimes(self) -> None:
         """Change the subscription, or restart a static member.  Towards the end of the run, every member reads the topic."""
-        if self.place.draining:
+        if self.environment.draining:
             if not self.subscription.topic and not self.subscription.pattern:
                 self._subscribe(SUBSCRIPTIONS[:2])
         elif self.random.random() < CHANGE_CHANCE:
@@ -144,7 +144,9 @@ class ConsumerMember(Member):
         revoked = self.held.difference(self.assigned.partitions)
         now = asyncio.get_running_loop().time()
         if revoked and self.give_up_at is None:
-            self.give_up_at = now + self.ways.rebalance_s * (0 if self.place.draining else self.random.choice(DELAYS))
+            self.give_up_at = now + self.ways.rebalance_s * (
+                0 if self.environment.draining else self.random.choice(DELAYS)
+            )
         if self.give_up_at is None or now < self.give_up_at:
             return
         read = sorted(revoked.intersection(self.owned))

@@ -25,9 +25,9 @@ from chaos.kafka import wire
 from chaos.kafka.clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, OUT_OF_RANGE, Client, Pace
 from chaos.kafka.transactions.wire import (
     Pair,
-    Place,
     Request,
     Session,
+    TopicPartition,
     fetch_committed,
     plain_commit,
     stable_offset,
@@ -66,7 +66,7 @@ class Ledger:
 
     wall_ms: Callable[[], int]
     epochs: set[tuple[int, int]] = field(default_factory=set)
-    offsets: dict[tuple[str, Place], int] = field(default_factory=dict)  # by group and partition
+    offsets: dict[tuple[str, TopicPartition], int] = field(default_factory=dict)  # by group and partition
     counts: Counter[str] = field(default_factory=Counter)
 
 
@@ -78,11 +78,13 @@ def table_row(partition: int, offset: int) -> Pair:
 class Transactor(Client):
     """A client that finds leaders and coordinators, and knows the steps of a transaction."""
 
-    def __init__(self, name: str, place: kafka_clients.Place, pace: Pace, random: Random, ledger: Ledger) -> None:
-        super().__init__(name, place, pace, random)
+    def __init__(
+        self, name: str, environment: kafka_clients.Environment, pace: Pace, random: Random, ledger: Ledger
+    ) -> None:
+        super().__init__(name, environment, pace, random)
         self.ledger = ledger
         self.session = Session(name, 2)
-        self.sequences: Counter[Place] = Counter()
+        self.sequences: Counter[TopicPartition] = Counter()
         self._nodes: dict[Target, int] = {}
         self._leader_epochs: Counter[Target] = Counter()
 
@@ -137,15 +139,15 @@ class Transactor(Client):
                 meets = f"meets the fatal error {error} at {target}"
                 raise Violated(with_story(f"{self.session} {meets}", Severity.ERROR, f"{self.session.name} {meets}"))
 
-    async def find_leader(self, place: Place) -> None:
+    async def find_leader(self, topic_partition: TopicPartition) -> None:
         """Fetch until the leader of a partition answers, so that `locate` knows it."""
-        request = fetch_committed(place, 0)
+        request = fetch_committed(topic_partition, 0)
 
         def read(answer: wire.Reader) -> tuple[int, None]:
             error, _ = request.read(answer)
             return 0 if error == OUT_OF_RANGE else error, None  # the operator may have deleted offset 0
 
-        await self.call(place, request._replace(read=read))
+        await self.call(topic_partition, request._replace(read=read))
 
     @property
     def coordinator(self) -> Target:
@@ -163,21 +165,23 @@ class Transactor(Client):
         self.session = self.session._replace(producer_id=producer_id, epoch=epoch)
         self.sequences.clear()
 
-    async def write(self, place: Place, pairs: list[Pair]) -> None:
+    async def write(self, topic_partition: TopicPartition, pairs: list[Pair]) -> None:
         """Write records in the transaction, as two pipelined batches if there are several."""
         if self.session.protocol == 1:
-            await self.call(self.coordinator, self.session.add_partition(place))
+            await self.call(self.coordinator, self.session.add_partition(topic_partition))
         requests = []
         for some in filter(None, (pairs[:1], pairs[1:])):
-            requests.append(self.session.produce(place, some, self.sequences[place], self.ledger.wall_ms()))
-            self.sequences[place] += len(some)
-        await self.call(place, *requests)
+            requests.append(
+                self.session.produce(topic_partition, some, self.sequences[topic_partition], self.ledger.wall_ms())
+            )
+            self.sequences[topic_partition] += len(some)
+        await self.call(topic_partition, *requests)
 
-    async def send_offset(self, group: str, place: Place, offset: int) -> None:
+    async def send_offset(self, group: str, topic_partition: TopicPartition, offset: int) -> None:
         """Commit an offset in the transaction."""
         if self.session.protocol == 1:
             await self.call(self.coordinator, self.session.add_offsets(group))
-        await self.call((group, GROUP), self.session.commit_offset(group, place, offset))
+        await self.call((group, GROUP), self.session.commit_offset(group, topic_partition, offset))
 
     async def end(self, commit: bool) -> None:
         """Commit or abort the transaction."""
@@ -185,13 +189,15 @@ class Transactor(Client):
             self._take_epoch(*next_epoch)
         self.ledger.counts["commits" if commit else "aborts"] += 1
 
-    async def committed_offset(self, group: str, place: Place) -> int:
+    async def committed_offset(self, group: str, topic_partition: TopicPartition) -> int:
         """Return the stable offset of a group.
 
         A coordinator that was replaced without knowing it would answer from the past.  A consumer rules that out by
         joining the group, which needs a write; here a commit for another partition does the same.
         """
-        return int(await self.call((group, GROUP), plain_commit(group, OUTPUT, 0), stable_offset(group, place)))
+        return int(
+            await self.call((group, GROUP), plain_commit(group, OUTPUT, 0), stable_offset(group, topic_partition))
+        )
 
 
 class Worker(Transactor):
@@ -212,7 +218,7 @@ class Worker(Transactor):
                 await self._transform((INPUT, partition))
                 zombie = self.session
 
-    async def _transform(self, source: Place) -> None:
+    async def _transform(self, source: TopicPartition) -> None:
         """Go on from the committed offset, and return in the middle of some transaction."""
         partition = source[1]
         known = self.ledger.offsets
@@ -244,7 +250,7 @@ class CarelessClient(Transactor):
     async def run(self, sender: Transactor) -> None:
         """Misuse transactions until `draining` is set.  The batch that races with an abort is sent by `sender`."""
         for number in count():
-            if self.place.draining:
+            if self.environment.draining:
                 return
             with suppress(SessionEnded):
                 await self.start(f"{self.name}-{number}", protocol=1)

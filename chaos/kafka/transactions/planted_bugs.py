@@ -70,7 +70,7 @@ BUGS = [
         Change(Offsets.commit, "replicated and transaction is not None", "False"),
         verdict="once:", needs=under("kill"), seed=2),
     Bug("older-offset-wins", "At its marker, a transaction's offset replaces one that was committed later.",
-        Change(PendingOffsets.supersede, "place in self.places(group_id)", "False"),
+        Change(PendingOffsets.supersede, "partition in self.partitions(group_id)", "False"),
         verdict="offsets:", needs=under("kill"), seed=15),
     Bug("aborted-offsets-count", "The offsets of an aborted transaction are committed.",
         Change(PendingOffsets.end, "commit and value", "value"),

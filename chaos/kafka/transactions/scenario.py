@@ -45,7 +45,7 @@ from chaos.kafka.transactions.clients import (
     Worker,
     table_row,
 )
-from chaos.kafka.transactions.wire import Pair, Place, Request, fetch_committed
+from chaos.kafka.transactions.wire import Pair, Request, TopicPartition, fetch_committed
 from chaos.violations import Severity, found_now
 
 if TYPE_CHECKING:
@@ -295,10 +295,10 @@ class Run:
     def _last_rows(self) -> dict[bytes, bytes | None]:
         return dict(table_row(each, offset) for each, count in enumerate(self.inputs) for offset in range(count))
 
-    def _brokers_of(self, partition: Place) -> list[int]:
+    def _brokers_of(self, partition: TopicPartition) -> list[int]:
         return sorted(self.cluster.replicas(partition[0])[partition[1]])
 
-    async def _read(self, node: int, partition: Place, offset: int = 0) -> list[Pair]:
+    async def _read(self, node: int, partition: TopicPartition, offset: int = 0) -> list[Pair]:
         """Return the committed records of one replica, from `offset` to where the longest replica ends."""
         records = list[Pair]()
         end = 0

@@ -29,7 +29,7 @@ TRANSACTIONAL = 0x10
 CONTROL = 0x20
 PRODUCE_TIMEOUT_MS = 1000
 
-Place = tuple[str, int]
+TopicPartition = tuple[str, int]
 Pair = tuple[bytes, bytes | None]
 """The key and the value of a record."""
 
@@ -50,9 +50,9 @@ def compact(data: bytes | str) -> bytes:
     return bytes([low | 0x80, high] if high else [low]) + data
 
 
-def one_partition(place: Place, rest: bytes = b"") -> bytes:
+def one_partition(topic_partition: TopicPartition, rest: bytes = b"") -> bytes:
     """Return a list of one topic with one partition, whose index is followed by `rest`."""
-    return ONE + compact(place[0]) + ONE + struct.pack(">i", place[1]) + rest + NO_TAGS
+    return ONE + compact(topic_partition[0]) + ONE + struct.pack(">i", topic_partition[1]) + rest + NO_TAGS
 
 
 def flexible(key: int, version: int, fields: bytes, layout: str) -> Request:
@@ -65,9 +65,9 @@ def flexible(key: int, version: int, fields: bytes, layout: str) -> Request:
     return Request(key, version, NO_TAGS + fields + NO_TAGS, read)
 
 
-def up_to_error(place: Place) -> str:
+def up_to_error(topic_partition: TopicPartition) -> str:
     """Return the struct format of a response from its list of topics to the error of its one partition."""
-    return f"x {len(compact(place[0]))}x x 4x h"
+    return f"x {len(compact(topic_partition[0]))}x x 4x h"
 
 
 class Session(NamedTuple):
@@ -86,14 +86,14 @@ class Session(NamedTuple):
         fields = compact(self.name) + struct.pack(">iqh", timeout_ms, -1, -1)
         return flexible(wire.INIT_PRODUCER_ID, 4, fields, "4x hqh")
 
-    def add_partition(self, place: Place) -> Request:
-        fields = compact(self.name) + self.identity + one_partition(place)
-        return flexible(ADD_PARTITIONS, 3, fields, "4x" + up_to_error(place))
+    def add_partition(self, topic_partition: TopicPartition) -> Request:
+        fields = compact(self.name) + self.identity + one_partition(topic_partition)
+        return flexible(ADD_PARTITIONS, 3, fields, "4x" + up_to_error(topic_partition))
 
     def add_offsets(self, group: str) -> Request:
         return flexible(ADD_OFFSETS, 3, compact(self.name) + self.identity + compact(group), "4x h")
 
-    def produce(self, place: Place, pairs: Sequence[Pair], sequence: int, time_ms: int) -> Request:
+    def produce(self, topic_partition: TopicPartition, pairs: Sequence[Pair], sequence: int, time_ms: int) -> Request:
         records = b""
         for delta, (key, value) in enumerate(pairs):
             body = b"\0\0" + varint(delta) + varint(len(key)) + key
@@ -103,36 +103,38 @@ class Session(NamedTuple):
         covered += struct.pack(">ii", sequence, len(pairs)) + records
         batch = struct.pack(">qiibI", 0, 9 + len(covered), -1, 2, crc32c(covered)) + covered
         fields = compact(self.name) + struct.pack(">hi", -1, PRODUCE_TIMEOUT_MS)
-        fields += one_partition(place, compact(batch) + NO_TAGS)
-        return flexible(wire.PRODUCE, 11 if self.protocol == 1 else 12, fields, up_to_error(place))
+        fields += one_partition(topic_partition, compact(batch) + NO_TAGS)
+        return flexible(wire.PRODUCE, 11 if self.protocol == 1 else 12, fields, up_to_error(topic_partition))
 
-    def commit_offset(self, group: str, place: Place, offset: int) -> Request:
+    def commit_offset(self, group: str, topic_partition: TopicPartition, offset: int) -> Request:
         fields = compact(self.name) + compact(group) + self.identity + struct.pack(">i", -1) + compact("") + NULL
-        fields += one_partition(place, struct.pack(">qi", offset, -1) + NULL + NO_TAGS)
-        return flexible(TXN_OFFSET_COMMIT, 3 if self.protocol == 1 else 5, fields, "4x" + up_to_error(place))
+        fields += one_partition(topic_partition, struct.pack(">qi", offset, -1) + NULL + NO_TAGS)
+        return flexible(TXN_OFFSET_COMMIT, 3 if self.protocol == 1 else 5, fields, "4x" + up_to_error(topic_partition))
 
     def end(self, commit: bool) -> Request:
         fields = compact(self.name) + self.identity + bytes([commit])
         return flexible(END_TXN, 3, fields, "4x h") if self.protocol == 1 else flexible(END_TXN, 5, fields, "4x hqh")
 
 
-def plain_commit(group: str, place: Place, offset: int) -> Request:
-    body = wire.offset_commit_request(group, *place, offset)
+def plain_commit(group: str, topic_partition: TopicPartition, offset: int) -> Request:
+    body = wire.offset_commit_request(group, *topic_partition, offset)
     return Request(wire.OFFSET_COMMIT, 7, body, lambda answer: (wire.offset_commit(answer), None))
 
 
-def stable_offset(group: str, place: Place) -> Request:
+def stable_offset(group: str, topic_partition: TopicPartition) -> Request:
     """Return an OffsetFetch with require_stable, whose result is the offset."""
 
     def read(answer: Reader) -> tuple[int, int]:
         if group_error := struct.unpack(">hx", answer.data[-3:])[0]:
             return group_error, -1
         offset, error = struct.unpack_from(
-            f">x 4x x {len(compact(place[0]))}x x 4x q 4x x h", answer.data, answer.position
+            f">x 4x x {len(compact(topic_partition[0]))}x x 4x q 4x x h", answer.data, answer.position
         )
         return error, offset
 
-    return Request(wire.OFFSET_FETCH, 7, NO_TAGS + compact(group) + one_partition(place) + b"\1" + NO_TAGS, read)
+    return Request(
+        wire.OFFSET_FETCH, 7, NO_TAGS + compact(group) + one_partition(topic_partition) + b"\1" + NO_TAGS, read
+    )
 
 
 class Committed(NamedTuple):
@@ -143,7 +145,7 @@ class Committed(NamedTuple):
     high_watermark: int
 
 
-def fetch_committed(place: Place, offset: int, wait_ms: int = 0) -> Request:
+def fetch_committed(topic_partition: TopicPartition, offset: int, wait_ms: int = 0) -> Request:
     """Return a Fetch with read_committed, whose result is `Committed`."""
 
     def read(answer: Reader) -> tuple[int, Committed]:
@@ -153,8 +155,8 @@ def fetch_committed(place: Place, offset: int, wait_ms: int = 0) -> Request:
         answer.take("i")
         return error, Committed(*without_aborted(answer.records(), aborted, offset), high_watermark)
 
-    body = struct.pack(">iiiibiii", -1, wait_ms, 1, 1 << 20, 1, 0, -1, 1) + wire.string(place[0])
-    body += struct.pack(">iiiqqii", 1, place[1], -1, offset, -1, 1 << 20, 0) + wire.string("")
+    body = struct.pack(">iiiibiii", -1, wait_ms, 1, 1 << 20, 1, 0, -1, 1) + wire.string(topic_partition[0])
+    body += struct.pack(">iiiqqii", 1, topic_partition[1], -1, offset, -1, 1 << 20, 0) + wire.string("")
     return Request(wire.FETCH, 11, body, read)
 
 

@@ -97,7 +97,9 @@ async def test_members_share_hand_over_and_continue_at_what_was_committed(kafka)
         }
         assert len({(record.partition, record.offset) for record in seen + late}) == 40
         committed = await admin.committed_offsets(cluster, group)
-        assert {place[1]: each.offset for place, each in committed.items()} == dict.fromkeys(range(4), 10)
+        assert {topic_partition[1]: each.offset for topic_partition, each in committed.items()} == dict.fromkeys(
+            range(4), 10
+        )
         assert (await admin.describe_group(cluster, group)).group_state == "Empty"
 
 

@@ -29,9 +29,11 @@ def drawn(seed, brokers_max, partitions_max, rack_names=("", "ab", "abc")):
 
 def score(after, before, first=None):
     """Return how uneven the topics are, how uneven their sum is, and the copies.  `first`=1 counts only the leaders."""
-    held = [(place[0], broker) for place, replicas in after.items() for broker in replicas[:first]]
+    held = [(topic_partition[0], broker) for topic_partition, replicas in after.items() for broker in replicas[:first]]
     squares = [sum(count**2 for count in load.values()) for load in (Counter(held), Counter(each for _, each in held))]
-    return *squares, sum(len({*after[place][:first]} - {*before[place][:first]}) for place in after)
+    return *squares, sum(
+        len({*after[topic_partition][:first]} - {*before[topic_partition][:first]}) for topic_partition in after
+    )
 
 
 def uses_all_racks(replicas, racks):
@@ -58,9 +60,11 @@ def test_a_plan_respects_racks_and_factors_and_leaves_nothing_to_do():
     for seed in SEEDS:
         before, racks, factor = drawn(seed, brokers_max=7, partitions_max=30)
         after = plan(before, racks, factor)
-        for place, old in before.items():
-            assert len(after[place]) == len({*after[place]} & {*racks}) == (factor or len(old)), seed
-            assert uses_all_racks(after[place], racks), seed
+        for topic_partition, old in before.items():
+            assert len(after[topic_partition]) == len({*after[topic_partition]} & {*racks}) == (factor or len(old)), (
+                seed
+            )
+            assert uses_all_racks(after[topic_partition], racks), seed
         assert plan(after, racks) == after, seed
 
 
@@ -70,15 +74,22 @@ def test_without_racks_no_broker_has_two_replicas_or_leaders_more_than_another()
         before, racks, _ = drawn(seed, brokers_max=7, partitions_max=30, rack_names=[""])
         after = plan(before, racks, 2)
         for topics, first in product(("x", "y", "z", "xyz"), (None, 1)):
-            load = Counter(broker for place, held in after.items() if place[0] in topics for broker in held[:first])
+            load = Counter(
+                broker
+                for topic_partition, held in after.items()
+                if topic_partition[0] in topics
+                for broker in held[:first]
+            )
             assert max(load[each] for each in racks) - min(load[each] for each in racks) <= 1, seed
 
 
 def test_a_fourth_broker_gets_a_quarter_and_nothing_else_moves():
     before = {("orders", index): [1 + (index + step) % 3 for step in range(3)] for index in range(12)}
     after = plan(before, dict.fromkeys([1, 2, 3, 4]))
-    assert Counter(broker for place in after for broker in {*after[place]} - {*before[place]}) == {4: 9}
-    assert [held[0] for place, held in after.items() if held[0] != before[place][0]] == [4, 4, 4]
+    assert Counter(
+        broker for topic_partition in after for broker in {*after[topic_partition]} - {*before[topic_partition]}
+    ) == {4: 9}
+    assert [held[0] for topic_partition, held in after.items() if held[0] != before[topic_partition][0]] == [4, 4, 4]
 
 
 def test_too_few_brokers_are_refused():

@@ -77,22 +77,26 @@ async def test_thousands_of_records_keep_their_order_within_each_partition(kafka
 async def test_reading_begins_where_it_is_told_to(kafka):
     async with client(kafka) as cluster:
         await admin.create_topic(cluster, "places", partitions=1)
-        place = ("places", 0)
+        topic_partition = ("places", 0)
         async with Producer(cluster, CLOCK) as producer:
             for number in range(10):
                 await producer.send("places", b"%d" % number, timestamp_ms=1_700_000_000_000 + number)
                 await producer.flush()
-        assert await find_offsets(cluster, {place: EARLIEST}) == {place: Found(0, -1)}
-        assert await find_offsets(cluster, {place: LATEST}) == {place: Found(10, -1)}
-        assert await find_offsets(cluster, {place: MAX_TIMESTAMP}) == {place: Found(9, 1_700_000_000_009)}
-        assert await find_offsets(cluster, {place: 1_700_000_000_004}) == {place: Found(4, 1_700_000_000_004)}
+        assert await find_offsets(cluster, {topic_partition: EARLIEST}) == {topic_partition: Found(0, -1)}
+        assert await find_offsets(cluster, {topic_partition: LATEST}) == {topic_partition: Found(10, -1)}
+        assert await find_offsets(cluster, {topic_partition: MAX_TIMESTAMP}) == {
+            topic_partition: Found(9, 1_700_000_000_009)
+        }
+        assert await find_offsets(cluster, {topic_partition: 1_700_000_000_004}) == {
+            topic_partition: Found(4, 1_700_000_000_004)
+        }
         async with Consumer(cluster) as consumer:
-            await consumer.assign({place: 7})
+            await consumer.assign({topic_partition: 7})
             assert [record.value for record in await consumer.poll(5.0)] == [b"7", b"8", b"9"]
-            consumer.seek(place, 2)
+            consumer.seek(topic_partition, 2)
             assert [record.offset for record in await consumer.poll(5.0, max_records=1)] == [2]
-            await consumer.assign({place: LATEST})
-            assert (await consumer.poll(0.1), consumer.positions) == ([], {place: 10})
+            await consumer.assign({topic_partition: LATEST})
+            assert (await consumer.poll(0.1), consumer.positions) == ([], {topic_partition: 10})
 
 
 @pytest.mark.slow

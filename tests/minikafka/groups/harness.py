@@ -256,13 +256,17 @@ class Harness:
         }
 
     def fetch(
-        self, places: list[tuple[str, int]] | None = None, *, group_id: str = "g", require_stable: bool = False
+        self,
+        topic_partitions: list[tuple[str, int]] | None = None,
+        *,
+        group_id: str = "g",
+        require_stable: bool = False,
     ) -> PendingRequest:
         ticket = self.ticket()
         topics: dict[str, OffsetFetchRequest.Group.Topic] | None = None
-        if places is not None:
+        if topic_partitions is not None:
             topics = {}
-            for topic, partition in places:
+            for topic, partition in topic_partitions:
                 topics.setdefault(
                     topic, OffsetFetchRequest.Group.Topic(name=topic, partition_indexes=[])
                 ).partition_indexes.append(partition)
@@ -282,10 +286,10 @@ class Harness:
             for partition in topic.partitions
         }
 
-    def delete_offsets(self, *places: tuple[str, int], group_id: str = "g") -> PendingRequest:
+    def delete_offsets(self, *topic_partitions: tuple[str, int], group_id: str = "g") -> PendingRequest:
         ticket = self.ticket()
         topics: dict[str, OffsetDeleteRequest.Topic] = {}
-        for topic, partition in places:
+        for topic, partition in topic_partitions:
             topics.setdefault(topic, OffsetDeleteRequest.Topic(name=topic, partitions=[])).partitions.append(
                 OffsetDeleteRequest.Topic.Partition(partition_index=partition)
             )

@@ -25,4 +25,4 @@ def test_a_superseded_offset_stays_unstable_and_never_counts():
     pending = PendingOffsets()
     pending.add(1, "g", PARTITION, b"old")
     pending.supersede("g", PARTITION)
-    assert (list(pending.places("g")), pending.end(1, True)) == ([PARTITION], [])
+    assert (list(pending.partitions("g")), pending.end(1, True)) == ([PARTITION], [])

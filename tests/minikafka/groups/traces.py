@@ -155,8 +155,10 @@ class Story:
 
     def do_commit(self, name: str, **offsets: str) -> None:
         member_id, generation = self.ids.get(name, ""), self.generations.get(name, -1)
-        places = {("t", int(partition.removeprefix("p"))): int(offset) for partition, offset in offsets.items()}
-        ticket = self.harness.commit(places, member_id, generation, instance=self.instances.get(name))
+        topic_partitions = {
+            ("t", int(partition.removeprefix("p"))): int(offset) for partition, offset in offsets.items()
+        }
+        ticket = self.harness.commit(topic_partitions, member_id, generation, instance=self.instances.get(name))
         (error,) = set(self.harness.committed_errors(ticket).values())
         self.say(f"{name} <- {error.name if error else 'committed'}")
 

@@ -15,11 +15,11 @@ from tests.minikafka.test_fast import lone_broker
 Topic = FetchRequest.Topic
 
 
-def fetch(*places: tuple[str, int, int], **settings: int) -> FetchRequest:
-    """Return a fetch for `places`, each a (topic, partition, offset)."""
+def fetch(*topic_partitions: tuple[str, int, int], **settings: int) -> FetchRequest:
+    """Return a fetch for `topic_partitions`, each a (topic, partition, offset)."""
     topics = [
         Topic(topic=topic, partitions=[Topic.Partition(partition=index, fetch_offset=at, partition_max_bytes=1 << 20)])
-        for topic, index, at in places
+        for topic, index, at in topic_partitions
     ]
     return FetchRequest(**{"min_bytes": 1, "max_bytes": 1 << 20} | settings, topics=topics)
 
@@ -118,8 +118,8 @@ def test_with_little_room_each_partition_of_a_session_has_its_turn():
         await client.create("orders", partitions=3)
         for index in range(3):
             await client.produce("orders", b"x", index=index)
-        places = [("orders", index, 0) for index in range(3)]
-        answer = await client.ask(fetch(*places, session_id=0, session_epoch=0, max_bytes=1), 12)
+        topic_partitions = [("orders", index, 0) for index in range(3)]
+        answer = await client.ask(fetch(*topic_partitions, session_id=0, session_epoch=0, max_bytes=1), 12)
         turns = []
         for epoch in range(1, 5):
             turns += [index for (_, index), (_, records) in codes(answer).items() if records]

@@ -105,11 +105,11 @@ FLIPS = [
 ]
 
 
-@pytest.mark.parametrize(("name", "place", "said"), FLIPS)
-def test_the_dump_tells_what_is_corrupt(name, place, said):
+@pytest.mark.parametrize(("name", "position", "said"), FLIPS)
+def test_the_dump_tells_what_is_corrupt(name, position, said):
     on = copied(name)
     damaged = bytearray((TOPIC / name).read_bytes())
-    damaged[place] ^= 1
+    damaged[position] ^= 1
     on.open(f"golden-0/{name}", "w").append(damaged)
     lines: list[str] = []
     assert dump_file(on, f"golden-0/{name}", lines.append) == 1

@@ -117,11 +117,11 @@ def test_a_snapshot_keeps_each_producers_last_batch():
     assert again.check(batch(5), 106) is None
 
 
-@pytest.mark.parametrize("place", range(6 + 4 + 46))
-def test_a_corrupt_snapshot_is_refused(place):
+@pytest.mark.parametrize("position", range(6 + 4 + 46))
+def test_a_corrupt_snapshot_is_refused(position):
     content = bytearray(producer_snapshot.encode(state(batch(0)).producers))
-    content[place] ^= 1
+    content[position] ^= 1
     with pytest.raises(BadSnapshot):
         producer_snapshot.decode(bytes(content))
     with pytest.raises(BadSnapshot):
-        producer_snapshot.decode(bytes(content[:place]))
+        producer_snapshot.decode(bytes(content[:position]))

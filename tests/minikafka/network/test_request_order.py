@@ -79,7 +79,7 @@ def test_an_offset_is_known_as_soon_as_its_commit_was_sent():
         read = await answers(
             client, commit("readers", 1), committed("readers"), commit("readers", 2), committed("readers")
         )
-        return [read[place].topics[0].partitions[0].committed_offset for place in (1, 3)]
+        return [read[position].topics[0].partitions[0].committed_offset for position in (1, 3)]
 
     assert in_world(story, nodes=3, **ONE_OFFSETS_PARTITION) == [1, 2]
 

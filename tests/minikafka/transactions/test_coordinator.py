@@ -17,7 +17,7 @@ PRODUCER, PARTITIONS = Identity(7, 3), frozenset({("orders", 0)})
 TIMEOUT_MS, EXPIRATION_MS = 60_000, 900_000
 OPEN = Transaction(PRODUCER, TIMEOUT_MS, State.ONGOING, PARTITIONS, started_ms=0, updated_ms=0)
 COMMIT = partial(rules.end, producer=PRODUCER, commit=True)
-ADD = partial(rules.add_partitions, producer=PRODUCER, places=PARTITIONS, wall_ms=0)
+ADD = partial(rules.add_partitions, producer=PRODUCER, topic_partitions=PARTITIONS, wall_ms=0)
 
 
 class Harness:
