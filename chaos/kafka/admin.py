@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import outage, wire
-from chaos.kafka.clients import TIMESTAMP_MS, Client, Environment, Pace
+from chaos.kafka.clients import TIMESTAMP_MS, Client, Environment, Workload
 from chaos.kafka.compression import CODECS
 from chaos.kafka.nemesis import Nemesis
 
@@ -73,13 +73,13 @@ class Operator(Client):
     def __init__(
         self,
         environment: Environment,
-        pace: Pace,
+        workload: Workload,
         random: Random,
         cluster: Cluster,
         topics: list[str],
         give_up: Callable[[Random], Deletion],
     ) -> None:
-        super().__init__("operator", environment, pace, random)
+        super().__init__("operator", environment, workload, random)
         self.cluster = cluster
         self.topics = topics
         self.give_up = give_up
@@ -228,7 +228,7 @@ class Operator(Client):
             self._records += 1
             value = b"operator:%d" % self._records
             batch = wire.batch_of([value], TIMESTAMP_MS)
-            body = wire.produce_request(OWN_TOPIC, partition, batch, self.pace.produce_timeout_ms)
+            body = wire.produce_request(OWN_TOPIC, partition, batch, self.workload.produce_timeout_ms)
             response = await self.ask(state.leader, wire.PRODUCE, body) if state.leader >= 0 else None
             if response is None or wire.produce(response)[0]:
                 return False

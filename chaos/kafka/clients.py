@@ -57,7 +57,7 @@ class Environment(Protocol):
 
 
 @dataclass(frozen=True)
-class Pace:
+class Workload:
     """The settings of the clients' workload.  Times are in seconds, and `answer_s` is the timeout for a response."""
 
     think_s: tuple[float, float] = (0.005, 0.05)
@@ -77,10 +77,10 @@ class Pace:
 class Client:
     """What all clients do: find the leader, keep a connection to it, and drop connections that fail."""
 
-    def __init__(self, name: str, environment: Environment, pace: Pace, random: Random) -> None:
+    def __init__(self, name: str, environment: Environment, workload: Workload, random: Random) -> None:
         self.name = name
         self.environment = environment
-        self.pace = pace
+        self.workload = workload
         self.random = random
         self.leaders: dict[int, LeaderAndIsr] = {}
         self._connections: dict[int, Connection] = {}
@@ -89,7 +89,7 @@ class Client:
         """Return the connection to a broker, and open it if necessary.  Raises OSError, TimeoutError."""
         found = self._connections.get(node)
         if found is None:
-            async with asyncio.timeout(self.pace.answer_s):
+            async with asyncio.timeout(self.workload.answer_s):
                 found = Connection(await self.environment.connect(node), self.name)
             self._connections[node] = found
         return found
@@ -108,7 +108,7 @@ class Client:
     ) -> wire.Reader | None:
         """Send a request and return its response.  If none comes, drop the connection and return None."""
         try:
-            return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s, version)
+            return await (await self.connection(node)).ask(key, body, answer_s or self.workload.answer_s, version)
         except LOST:
             self.drop(node)
             return None
@@ -146,7 +146,7 @@ class Client:
             raise Violated(f"{self.name} {what}: error {error}")
 
     async def pause(self) -> None:
-        await asyncio.sleep(self.random.uniform(*self.pace.retry_s))
+        await asyncio.sleep(self.random.uniform(*self.workload.retry_s))
 
 
 @dataclass
@@ -166,18 +166,18 @@ class Producer(Client):
         self,
         name: str,
         environment: Environment,
-        pace: Pace,
+        workload: Workload,
         random: Random,
         partition: int,
         idempotent: bool,
         history: History,
     ) -> None:
-        super().__init__(name, environment, pace, random)
+        super().__init__(name, environment, workload, random)
         self.history = history
         self.sent: Sent = history.producer(name, partition, idempotent)
         self.partition = partition
         self.idempotent = idempotent
-        self.acks = wire.ALL if idempotent else pace.acks
+        self.acks = wire.ALL if idempotent else workload.acks
         self.sent.ordered = self.acks == wire.ALL
         self.identity = (-1, -1)
         self.window: list[Batch] = []
@@ -246,20 +246,20 @@ class Producer(Client):
                     break
             if not in_flight:
                 if self.environment.over or self.environment.draining:
-                    await asyncio.sleep(self.pace.think_s[1])
+                    await asyncio.sleep(self.workload.think_s[1])
                     return True
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
                 continue
             # Read the response to the oldest batch.
             try:
-                async with asyncio.timeout(self.pace.answer_s):
+                async with asyncio.timeout(self.workload.answer_s):
                     error, offset = wire.produce(await connection.receive())
             except LOST:
                 self.broken = True
                 return False
             ok = self._on_response(in_flight.pop(0), error, offset) and ok
             if ok and self.random.random() < 0.5:
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         return False
 
     def _next(self, waiting: list[Batch], limit: int) -> Batch | None:
@@ -269,8 +269,10 @@ class Producer(Client):
         if self.environment.draining or len(self.window) >= limit:
             return None
         first = len(self.sent.values)
-        count = self.random.randint(1, self.pace.batch_records)
-        values = [f"{self.name}:{first + each}:".encode().ljust(self.pace.record_bytes, b".") for each in range(count)]
+        count = self.random.randint(1, self.workload.batch_records)
+        values = [
+            f"{self.name}:{first + each}:".encode().ljust(self.workload.record_bytes, b".") for each in range(count)
+        ]
         self.sent.values += values
         batch = Batch(first, values)
         self.window.append(batch)
@@ -281,8 +283,8 @@ class Producer(Client):
         if batch.attempts > 0:
             self.retried += 1
         batch.attempts += 1
-        data = wire.batch_of(batch.values, self._timestamp_ms(batch), identity, self.pace.codec)
-        body = wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms, self.acks)
+        data = wire.batch_of(batch.values, self._timestamp_ms(batch), identity, self.workload.codec)
+        body = wire.produce_request(TOPIC, self.partition, data, self.workload.produce_timeout_ms, self.acks)
         connection.send(wire.PRODUCE, body)
 
     def _timestamp_ms(self, batch: Batch) -> int:
@@ -311,9 +313,9 @@ class Reading(Client):
     """A client that reads records, and keeps its position in each partition."""
 
     def __init__(
-        self, name: str, environment: Environment, pace: Pace, random: Random, partitions: int, history: History
+        self, name: str, environment: Environment, workload: Workload, random: Random, partitions: int, history: History
     ) -> None:
-        super().__init__(name, environment, pace, random)
+        super().__init__(name, environment, workload, random)
         self.history = history
         self.positions = dict.fromkeys(range(partitions), 0)
         self.read = self.resumed = 0
@@ -328,7 +330,9 @@ class Reading(Client):
         """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
         offset = self.positions[partition]
         before = self.history.known_end(partition)
-        body = wire.fetch_request(TOPIC, partition, led.epoch, offset, self.pace.fetch_wait_ms, self.pace.fetch_bytes)
+        body = wire.fetch_request(
+            TOPIC, partition, led.epoch, offset, self.workload.fetch_wait_ms, self.workload.fetch_bytes
+        )
         response = await self.ask(led.leader, wire.FETCH, body)
         if response is None:
             return False
@@ -363,9 +367,9 @@ class Consumer(Reading):
     """Reads every partition, asks where it ends, commits its position, and now and then resumes from the commit."""
 
     def __init__(
-        self, name: str, environment: Environment, pace: Pace, random: Random, partitions: int, history: History
+        self, name: str, environment: Environment, workload: Workload, random: Random, partitions: int, history: History
     ) -> None:
-        super().__init__(name, environment, pace, random, partitions, history)
+        super().__init__(name, environment, workload, random, partitions, history)
         self.commits = {partition: Commits() for partition in range(partitions)}
         self.coordinator: int | None = None
 
@@ -374,18 +378,18 @@ class Consumer(Reading):
             while not self.environment.over:
                 for partition in self.positions:
                     await self._step(partition)
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         finally:
             self.close()
 
     async def _step(self, partition: int) -> None:
         state = await self.leader_of(partition)
         chance = self.random.random()
-        if chance < self.pace.group_chance:
+        if chance < self.workload.group_chance:
             await self._in_group(partition)
             return
         action: Callable[[int, LeaderAndIsr], Awaitable[bool]] = (
-            self._list_offsets if chance < self.pace.group_chance + 0.2 else self.fetch
+            self._list_offsets if chance < self.workload.group_chance + 0.2 else self.fetch
         )
         if not await action(partition, state):
             await self.pause()

@@ -11,7 +11,7 @@ Source: Kafka's documentation, "Broker Configs".  Next: simulated.py runs a scen
 
 from dataclasses import dataclass, replace
 
-from chaos.kafka.clients import Pace
+from chaos.kafka.clients import Workload
 from chaos.kafka.compression import CODECS
 from chaos.kafka.nemesis import FAULTS, FLUSHED_FAULTS, LINK_FAULTS, NemesisSettings
 from chaos.kafka.simulated_cluster import FLUSH_SETTING, NEVER, Shape
@@ -126,15 +126,15 @@ class Layout:
             most_s=settings.most_s * self.slowness,
         )
 
-    def pace(self, pace: Pace) -> Pace:
-        """Return `pace`, which is made for short timeouts, for this cluster."""
+    def workload(self, workload: Workload) -> Workload:
+        """Return `workload`, which is made for short timeouts, for this cluster."""
         return replace(
-            pace,
-            think_s=self.longer(pace.think_s),
-            retry_s=self.longer(pace.retry_s),
-            answer_s=pace.answer_s * self.slowness,
-            produce_timeout_ms=pace.produce_timeout_ms * self.slowness,
-            fetch_wait_ms=pace.fetch_wait_ms * self.slowness,
+            workload,
+            think_s=self.longer(workload.think_s),
+            retry_s=self.longer(workload.retry_s),
+            answer_s=workload.answer_s * self.slowness,
+            produce_timeout_ms=workload.produce_timeout_ms * self.slowness,
+            fetch_wait_ms=workload.fetch_wait_ms * self.slowness,
         )
 
     def longer(self, range_s: tuple[float, float]) -> tuple[float, float]:

@@ -19,7 +19,7 @@ from typing import Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import admin, wire
-from chaos.kafka.clients import Client, Environment, Pace
+from chaos.kafka.clients import Client, Environment, Workload
 from chaos.kafka.nemesis import Nemesis
 from chaos.violations import Severity, found_now
 from tooling.plurals import listed
@@ -49,9 +49,9 @@ class Mover(Client):
     """Moves the partitions of `topics`, and those of the other operator's topic, which is deleted now and then."""
 
     def __init__(
-        self, environment: Environment, pace: Pace, random: Random, cluster: Cluster, topics: list[str]
+        self, environment: Environment, workload: Workload, random: Random, cluster: Cluster, topics: list[str]
     ) -> None:
-        super().__init__("mover", environment, pace, random)
+        super().__init__("mover", environment, workload, random)
         self.cluster = cluster
         self.topics = topics
         self._may_have_one_copy = False

@@ -13,13 +13,13 @@ from random import Random
 from chaos import recording, timeline
 from chaos.frame import Streams, Violated, fork
 from chaos.kafka.checker import History
-from chaos.kafka.clients import Batch, Consumer, Pace, Producer
+from chaos.kafka.clients import Batch, Consumer, Producer, Workload
 from chaos.kafka.real_clients import Outages
 from chaos.kafka.wire import Connection
 from chaos.timeline import Moment
 from chaos.violations import Severity, with_story
 
-PACE = Pace(
+WORKLOAD = Workload(
     think_s=(0.01, 0.04), answer_s=1.0, record_bytes=0, fetch_wait_ms=100, fetch_bytes=1_000_000, group_chance=0.0
 )
 RECORDS_A_SECOND = 15  # of each producer
@@ -43,8 +43,8 @@ class OwnLoad:
             for partition in range(partitions)
             for idempotent in (True, False)
         ]
-        self.consumer = Consumer("reader", self, PACE, fork(random), partitions, self.history)
-        self.committer = Committer("shop", self, PACE, fork(random), 1, self.history)
+        self.consumer = Consumer("reader", self, WORKLOAD, fork(random), partitions, self.history)
+        self.committer = Committer("shop", self, WORKLOAD, fork(random), 1, self.history)
 
     async def connect(self, node: int) -> Streams:
         return await asyncio.open_connection("127.0.0.1", self._ports[node])
@@ -98,7 +98,7 @@ class TimedProducer(Producer):
 
     def __init__(self, load: OwnLoad, random: Random, partition: int, idempotent: bool) -> None:
         kind = "idempotent" if idempotent else "plain"
-        super().__init__(f"{kind}:{partition}", load, PACE, random, partition, idempotent, load.history)
+        super().__init__(f"{kind}:{partition}", load, WORKLOAD, random, partition, idempotent, load.history)
         self._load = load
         self._due_at = load.now()  # when the next new batch may be sent
         self.slowest_s = 0.0

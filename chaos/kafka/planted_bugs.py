@@ -79,7 +79,7 @@ def under(*faults: str, flushed: bool | None = None, group: bool = False) -> Sce
         plan = drawn_plan(world.random("plan"), flushes)
         plan = replace(plan, weather=replace(plan.weather, faults=faults, strikes=8, overlap=0.6))
         if not group:
-            plan = replace(plan, pace=replace(plan.pace, group_chance=0.0), group=MemberSettings())
+            plan = replace(plan, workload=replace(plan.workload, group_chance=0.0), group=MemberSettings())
         return await kafka_run(world, plan, Shape(world.random("shape"), flushes))
 
     return without_transactions(judge)
@@ -120,8 +120,8 @@ async def follower_down(world: World) -> object:
 async def calm(world: World) -> object:
     """Run a seed without faults, in which a batch has up to five records."""
     plan = drawn_plan(world.random("plan"), flushed=False)
-    pace = replace(plan.pace, batch_records=5)
-    plan = replace(plan, pace=pace, weather=replace(plan.weather, strikes=0), group=MemberSettings())
+    workload = replace(plan.workload, batch_records=5)
+    plan = replace(plan, workload=workload, weather=replace(plan.weather, strikes=0), group=MemberSettings())
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
@@ -130,8 +130,10 @@ async def static_members(world: World) -> object:
     plan = drawn_plan(world.random("plan"), flushed=False)
     weather = replace(plan.weather, faults=("pause",), strikes=2)
     group = MemberSettings(members=3, static=True, between_s=(0.1, 0.5))
-    pace = replace(plan.pace, think_s=(0.05, 0.2))
-    plan = replace(plan, partitions=3, producers=2, consumers=0, pace=pace, weather=weather, group=group, calm_s=10.0)
+    workload = replace(plan.workload, think_s=(0.05, 0.2))
+    plan = replace(
+        plan, partitions=3, producers=2, consumers=0, workload=workload, weather=weather, group=group, calm_s=10.0
+    )
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
@@ -148,7 +150,7 @@ async def stopped_in_turn(world: World) -> object:
     shape.stops = "each in turn"
     shape.settings |= {"leader.imbalance.check.interval.seconds": 300, "replica.fetch.max.bytes": 200}
     plan = replace(
-        plan, pace=replace(plan.pace, acks=1), weather=replace(plan.weather, strikes=0), group=MemberSettings()
+        plan, workload=replace(plan.workload, acks=1), weather=replace(plan.weather, strikes=0), group=MemberSettings()
     )
     return await kafka_run(world, plan, shape)
 

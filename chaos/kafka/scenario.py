@@ -34,7 +34,7 @@ from chaos import frame
 from chaos.frame import Violated, cancel, fork, wait_until
 from chaos.kafka import admin, moves, wire
 from chaos.kafka.checker import History
-from chaos.kafka.clients import TOPIC, Client, Consumer, Pace, Producer
+from chaos.kafka.clients import TOPIC, Client, Consumer, Producer, Workload
 from chaos.kafka.groups.checker import GroupHistory
 from chaos.kafka.groups.clients import Crew, Member, MemberSettings
 from chaos.kafka.groups.consumer_checker import ConsumerGroupHistory
@@ -78,7 +78,7 @@ class Plan:
     consumers: int = 2
     topic_settings: tuple[tuple[str, str], ...] = (("min.insync.replicas", "2"),)
     group: MemberSettings = field(default_factory=MemberSettings)
-    pace: Pace = field(default_factory=Pace)
+    workload: Workload = field(default_factory=Workload)
     weather: NemesisSettings = field(default_factory=NemesisSettings)
     calm_s: float = 30.0
     replicas: int = 3
@@ -130,12 +130,12 @@ class Run:
         """Run the whole scenario against brokers that are being started.  Raises Violated."""
         # Create the topic, the clients and the nemesis.
         plan = self.plan
-        await self._create_topic(Client("admin", self, plan.pace, fork(self._random)))
+        await self._create_topic(Client("admin", self, plan.workload, fork(self._random)))
         producers = [
             Producer(
                 f"p{each}",
                 self,
-                plan.pace,
+                plan.workload,
                 fork(self._random),
                 each // 2 % plan.partitions,
                 each % 2 == 1,
@@ -144,12 +144,12 @@ class Run:
             for each in range(plan.producers)
         ]
         consumers = [
-            Consumer(f"c{each}", self, plan.pace, fork(self._random), plan.partitions, self.history)
+            Consumer(f"c{each}", self, plan.workload, fork(self._random), plan.partitions, self.history)
             for each in range(plan.consumers)
         ]
         nemesis = Nemesis(self.cluster, plan.weather, fork(self._random), met=partial(self.cluster.met, "fault"))
         crews = [
-            Crew(self, plan.pace, fork(self._random), settings, self.history, group, kind)
+            Crew(self, plan.workload, fork(self._random), settings, self.history, group, kind)
             for group, settings, kind in self.groups
         ]
         report = Report(faults=nemesis.counts)
@@ -204,14 +204,16 @@ class Run:
         await self.cluster.lose_disk()
         if self._flush_changes is not None:
             topics = [TOPIC, OFFSETS_TOPIC] if groups else [TOPIC]
-            await self._flush_changes.run(self, self.plan.pace, topics, self._demands(producers), self.plan.calm_s)
+            await self._flush_changes.run(self, self.plan.workload, topics, self._demands(producers), self.plan.calm_s)
         if self.plan.outage:
             await outage(self.cluster, self.plan.outage, self._demands(producers), self._random, self.plan.calm_s)
         if self.plan.operator:
-            operator = admin.Operator(self, self.plan.pace, fork(self._random), self.cluster, [TOPIC], self._give_up)
+            operator = admin.Operator(
+                self, self.plan.workload, fork(self._random), self.cluster, [TOPIC], self._give_up
+            )
             if self.plan.moves:
                 self._mover = moves.Mover(
-                    self, self.plan.pace, fork(self._random), self.cluster, [TOPIC, OFFSETS_TOPIC]
+                    self, self.plan.workload, fork(self._random), self.cluster, [TOPIC, OFFSETS_TOPIC]
                 )
             with self.cluster.wrong_clocks():
                 await operator.act_during(nemesis, self.plan.calm_s, self._mover)

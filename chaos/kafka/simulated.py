@@ -20,7 +20,7 @@ from unittest.mock import patch
 from chaos.clocks import draw_clocks
 from chaos.kafka import scenario, wire
 from chaos.kafka.admin import ACTIONS
-from chaos.kafka.clients import Pace
+from chaos.kafka.clients import Workload
 from chaos.kafka.compression import CODECS
 from chaos.kafka.folders.scenario import INCIDENTS
 from chaos.kafka.folders.simulated import judge_folders
@@ -64,7 +64,7 @@ def drawn_plan(random: Random, flushed: bool, faults: tuple[str, ...] = ()) -> s
         partitions=random.choice((1, 2)),
         producers=4,
         consumers=random.choice((1, 2)),
-        pace=Pace(
+        workload=Workload(
             think_s=random.choice(((0.005, 0.05), (0.02, 0.2))),
             batch_records=random.choice((1, 3)),
             produce_timeout_ms=random.choice((300, 1500)),
@@ -97,7 +97,7 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
     codec = CODECS.index(world.draw("codec of producers", ("none", *CODECS)))
     group = plan.group
     slowness = layout.slowness
-    pace = replace(plan.pace, think_s=random.choice(THINK_S), acks=acks, codec=codec)
+    workload = replace(plan.workload, think_s=random.choice(THINK_S), acks=acks, codec=codec)
     group = replace(
         group,
         session_s=group.session_s if slowness == 1 else SESSION_S,
@@ -114,7 +114,7 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
         moves=layout.moves,
         calm_s=plan.calm_s * slowness,
         weather=layout.nemesis(plan.weather),
-        pace=layout.pace(pace),
+        workload=layout.workload(workload),
         group=group,
         consumer_group=replace(group, session_s=2.0 * slowness, rebalance_s=2.0 * slowness)
         if layout.moves
@@ -148,13 +148,13 @@ async def judge_layout(world: World, layout: Layout) -> scenario.Report:
     # A follower with tiny fetches never catches up with producers that do not wait.  With the commits of two groups to copy
     # as well, busy producers or a bad network are too much for it.
     is_bad = world.network.options.loss >= BAD_LOSS or world.network.options.latency_mean_s >= BAD_LATENCY_S
-    is_busy = plan.pace.think_s == THINK_S[0]
+    is_busy = plan.workload.think_s == THINK_S[0]
     is_strained = layout.moves and (is_busy or is_bad)
     # With min.insync.replicas=1, even acks=all does not wait for a restarted follower.  So busy producers outrun it.
     is_outrun = is_busy and layout.min_isr == 1 and layout.stops != "none"
-    if plan.pace.acks != wire.ALL or is_strained or is_outrun:
+    if plan.workload.acks != wire.ALL or is_strained or is_outrun:
         del shape.settings["replica.fetch.max.bytes"]
-    if plan.pace.acks != wire.ALL and layout.stops != "none":  # a preferred election may lose records with acks=1
+    if plan.workload.acks != wire.ALL and layout.stops != "none":  # a preferred election may lose records with acks=1
         del shape.settings["leader.imbalance.check.interval.seconds"]
     layout.apply_to(shape)
     return await kafka_run(world, plan, shape)

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka.admin import TOPIC_RESOURCE, configure
-from chaos.kafka.clients import Client, Environment, Pace
+from chaos.kafka.clients import Client, Environment, Workload
 from chaos.kafka.invariants import newest_image
 from chaos.kafka.moves import BROKER_RESOURCE
 from chaos.kafka.outage import Demand, demand_progress
@@ -57,11 +57,16 @@ class FlushChanges:
         self._values: dict[Setting, str | None] = {}
 
     async def run(
-        self, environment: Environment, pace: Pace, topics: Sequence[str], demands: list[Demand], timeout_s: float
+        self,
+        environment: Environment,
+        workload: Workload,
+        topics: Sequence[str],
+        demands: list[Demand],
+        timeout_s: float,
     ) -> None:
         """Change the settings of `topics` and of the brokers, and demand progress after each change.  Raises Violated."""
         # The operator waits long for each response.  A request that it had given up could undo a later one.
-        operator = Client("flush operator", environment, replace(pace, answer_s=timeout_s), self._random)
+        operator = Client("flush operator", environment, replace(workload, answer_s=timeout_s), self._random)
         try:
             for _ in range(CHANGES):
                 setting = self._draw_setting(topics)
@@ -105,7 +110,9 @@ class FlushChanges:
         def all_have_read() -> bool:
             return all(broker.image.offset >= offset for broker in self._brokers())
 
-        await wait_until(f"every broker to read the change of {setting.name}", all_have_read, operator.pace.answer_s)
+        await wait_until(
+            f"every broker to read the change of {setting.name}", all_have_read, operator.workload.answer_s
+        )
 
     async def _flush_all_topics(self, operator: Client, timeout_s: float) -> None:
         """Give all topics the value 1, and wait until all replicas have synced what they hold.  Raises Violated."""

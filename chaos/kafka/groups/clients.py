@@ -20,7 +20,7 @@ from random import Random
 
 from chaos.kafka import wire
 from chaos.kafka.checker import History
-from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Environment, Pace, Reading
+from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Environment, Reading, Workload
 from chaos.kafka.groups import wire as group_wire
 from chaos.kafka.groups.checker import GroupHistory
 from chaos.kafka.wire import Membership
@@ -70,13 +70,13 @@ class Member(Reading):
         self,
         name: str,
         environment: Environment,
-        pace: Pace,
+        workload: Workload,
         random: Random,
         ways: MemberSettings,
         history: History,
         group: GroupHistory,
     ) -> None:
-        super().__init__(name, environment, pace, random, len(group.consumed), history)
+        super().__init__(name, environment, workload, random, len(group.consumed), history)
         self.ways = ways
         self.group = group
         self.me = Membership(instance=name if ways.static else None)
@@ -134,7 +134,7 @@ class Member(Reading):
         if self.owned:
             self.before = [(self.held_as, partition, self.positions[partition]) for partition in self.owned]
         self.owned = []
-        waits_s = self.ways.rebalance_s + self.pace.answer_s
+        waits_s = self.ways.rebalance_s + self.workload.answer_s
         body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.ways.timeouts)
         result = await self._ask(wire.JOIN_GROUP, body, waits_s)
         if result is None:
@@ -196,7 +196,7 @@ class Member(Reading):
         while not self.leaving and not self.environment.over and await self._heartbeat():
             if self.owned and not await self._step(self.random.choice(self.owned)):
                 return
-            await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+            await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         if self.random.random() < 0.5:  # sometimes there is time to commit before the partitions are taken away
             for partition in self.owned:
                 await self._commit(partition)
@@ -272,7 +272,7 @@ class Crew:
     def __init__(
         self,
         environment: Environment,
-        pace: Pace,
+        workload: Workload,
         random: Random,
         ways: MemberSettings,
         history: History,
@@ -280,7 +280,7 @@ class Crew:
         kind: type[Member],
     ) -> None:
         self.environment = environment
-        self.pace = pace
+        self.workload = workload
         self.random = random
         self.ways = ways
         self.history = history
@@ -325,7 +325,7 @@ class Crew:
         member = self.kind(
             name or f"{self.group.name}{self.started}",
             self.environment,
-            self.pace,
+            self.workload,
             Random(self.random.getrandbits(64)),
             self.ways,
             self.history,

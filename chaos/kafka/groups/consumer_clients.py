@@ -58,7 +58,7 @@ class ConsumerMember(Member):
                 await self._heartbeat()
                 await self._give_up_revoked()
                 await self._work()
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
             await self._leave()
         finally:
             self.group.is_out(self.me.member)

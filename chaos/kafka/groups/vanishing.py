@@ -15,7 +15,7 @@ from chaos import recording, timeline
 from chaos.frame import Violated, cancel, fork
 from chaos.kafka.groups.checker import GroupHistory
 from chaos.kafka.groups.clients import Member, MemberSettings
-from chaos.kafka.own_load import PACE, OwnLoad
+from chaos.kafka.own_load import WORKLOAD, OwnLoad
 from chaos.kafka.real_cluster import RealCluster
 from chaos.kafka.wire import Stored
 from chaos.timeline import Moment
@@ -32,7 +32,7 @@ class ObservedMember(Member):
     """A member that notes where it has resumed, and how many of its heartbeats were accepted in a row."""
 
     def __init__(self, name: str, load: OwnLoad, random: Random, group: GroupHistory) -> None:
-        super().__init__(name, load, PACE, random, MEMBERS, load.history, group)
+        super().__init__(name, load, WORKLOAD, random, MEMBERS, load.history, group)
         self.resumed_at: dict[int, int] = {}  # partition -> offset, in the present generation
         self.accepted_heartbeats = 0
 

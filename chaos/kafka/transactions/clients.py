@@ -22,7 +22,7 @@ from typing import Any
 from chaos.frame import Violated
 from chaos.kafka import clients as kafka_clients
 from chaos.kafka import wire
-from chaos.kafka.clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, OUT_OF_RANGE, Client, Pace
+from chaos.kafka.clients import MAY_BE_REPEATED, OUT_OF_ORDER_SEQUENCE, OUT_OF_RANGE, Client, Workload
 from chaos.kafka.transactions.wire import (
     Pair,
     Request,
@@ -79,9 +79,9 @@ class Transactor(Client):
     """A client that finds leaders and coordinators, and knows the steps of a transaction."""
 
     def __init__(
-        self, name: str, environment: kafka_clients.Environment, pace: Pace, random: Random, ledger: Ledger
+        self, name: str, environment: kafka_clients.Environment, workload: Workload, random: Random, ledger: Ledger
     ) -> None:
-        super().__init__(name, environment, pace, random)
+        super().__init__(name, environment, workload, random)
         self.ledger = ledger
         self.session = Session(name, 2)
         self.sequences: Counter[TopicPartition] = Counter()
@@ -108,7 +108,7 @@ class Transactor(Client):
         """Send requests without waiting for responses in between.  Return their errors and results, or [] if one is lost."""
         try:
             connection = await self.connection(node)
-            async with asyncio.timeout(self.pace.answer_s):
+            async with asyncio.timeout(self.workload.answer_s):
                 for number, request in enumerate(requests):
                     if number:
                         await asyncio.sleep(self.random.choice((0, 0.002, 0.01, 0.03)))
@@ -227,7 +227,7 @@ class Worker(Transactor):
             raise Violated(f"the offset of {self.name} went back from {known[self.name, source]} to {position}")
         while True:
             known[self.name, source] = position
-            fetched = await self.call(source, fetch_committed(source, position, self.pace.fetch_wait_ms))
+            fetched = await self.call(source, fetch_committed(source, position, self.workload.fetch_wait_ms))
             if not (offsets := list(fetched.records)[:RECORDS_MAX]):
                 continue
             outcome = self.random.choices(("commit", "abort", "die"), (7, 2, 1))[0]
@@ -261,7 +261,7 @@ class CarelessClient(Transactor):
                     await self._commit_twice(self.session.name)
                 else:
                     await self.write(TABLE, [(table_row(each, 0)[0], POISON) for each in (0, 1)])
-            await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+            await asyncio.sleep(self.random.uniform(*self.workload.think_s))
 
     async def _race(self, sender: Transactor) -> None:
         await self.call(self.coordinator, self.session.add_partition(OUTPUT))

@@ -29,7 +29,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from chaos.frame import Violated, fork
 from chaos.kafka import admin, wire
 from chaos.kafka import scenario as kafka
-from chaos.kafka.clients import OUT_OF_RANGE, Pace
+from chaos.kafka.clients import OUT_OF_RANGE, Workload
 from chaos.kafka.moves import Mover
 from chaos.kafka.nemesis import Nemesis, NemesisSettings
 from chaos.kafka.outage import Demand, outage
@@ -150,7 +150,7 @@ class Run:
         self,
         cluster: Cluster,
         weather: NemesisSettings,
-        pace: Pace,
+        workload: Workload,
         random: Random,
         *,
         replicas: int = 3,
@@ -165,7 +165,7 @@ class Run:
         self.calm_s = calm_s
         self.cluster = cluster
         self.weather = weather
-        self.pace = pace
+        self.workload = workload
         self.random = random
         self.over = self.draining = False
         self.ledger = Ledger(cluster.wall_ms)
@@ -175,7 +175,7 @@ class Run:
         self._checked = self._output_start = 0, [0] * WORKERS
         self._clients: list[Transactor] = []
         self._checker = self._client(Transactor, "judge")
-        self._mover = Mover(self, pace, fork(random), cluster, list(TOPICS)) if moves else None
+        self._mover = Mover(self, workload, fork(random), cluster, list(TOPICS)) if moves else None
 
     async def connect(self, node: int) -> wire.Streams:
         return await self.cluster.connect(node)
@@ -184,7 +184,7 @@ class Run:
         return self.cluster.nodes()
 
     def _client(self, kind: type[ClientType], name: str) -> ClientType:
-        client = kind(name, self, self.pace, fork(self.random), self.ledger)
+        client = kind(name, self, self.workload, fork(self.random), self.ledger)
         self._clients.append(client)
         return client
 
@@ -249,9 +249,9 @@ class Run:
         await self.cluster.stop_in_order()
         await self.cluster.lose_disk()
         if self._flush_changes is not None:
-            await self._flush_changes.run(self, self.pace, TOPICS, [demand], self.calm_s)
+            await self._flush_changes.run(self, self.workload, TOPICS, [demand], self.calm_s)
         await outage(self.cluster, self.outage, [demand], self.random, self.calm_s)
-        operator = admin.Operator(self, self.pace, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
+        operator = admin.Operator(self, self.workload, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
         with self.cluster.wrong_clocks():
             await operator.act_during(nemesis, self.calm_s, self._mover)
 
@@ -275,17 +275,17 @@ class Run:
             count = self.random.randint(1, 3)
             identity = feeder.session.producer_id, feeder.session.epoch, self.inputs[partition]
             batch = wire.batch_of([b"input"] * count, self.cluster.wall_ms(), identity)
-            body = wire.produce_request(INPUT, partition, batch, self.pace.produce_timeout_ms)
+            body = wire.produce_request(INPUT, partition, batch, self.workload.produce_timeout_ms)
             await feeder.call((INPUT, partition), Request(wire.PRODUCE, 7, body, wire.produce))
             self.inputs[partition] += count
-            await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+            await asyncio.sleep(self.random.uniform(*self.workload.think_s))
 
     async def _follow_output(self) -> None:
         reader = self._client(Transactor, "reader")
         offset = 0
         counts = [0] * WORKERS
         while True:
-            fetched = await reader.call(OUTPUT, fetch_committed(OUTPUT, offset, self.pace.fetch_wait_ms))
+            fetched = await reader.call(OUTPUT, fetch_committed(OUTPUT, offset, self.workload.fetch_wait_ms))
             count_outputs(list(fetched.records.values()), counts)
             offset = fetched.next_offset
             self._checked = offset, list(counts)
@@ -305,7 +305,7 @@ class Run:
         async with in_time(f"a hanging transaction of {partition} on broker {node}", self.calm_s):
             while offset < end or offset < (end := max(map(end_of, self.cluster.logs(*partition).values()))):
                 responses = await self._checker.exchange(
-                    node, fetch_committed(partition, offset, self.pace.fetch_wait_ms)
+                    node, fetch_committed(partition, offset, self.workload.fetch_wait_ms)
                 )
                 if responses and not responses[0][0]:
                     records += responses[0][1].records.values()

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from random import Random
 
-from chaos.kafka.clients import Pace
+from chaos.kafka.clients import Workload
 from chaos.kafka.invariants import InvariantViolated
 from chaos.kafka.layout import Layout
 from chaos.kafka.nemesis import NemesisSettings
@@ -103,10 +103,10 @@ async def judge_transactions(
         overlap=random.choice((0.0, 0.3, 0.8)),
         most_s=10.0,
     )
-    pace = Pace(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
+    workload = Workload(think_s=random.choice(((0.02, 0.1), (0.05, 0.3))), fetch_wait_ms=500)
     if layout is not None:  # a larger cluster and the outage cost real time, so these clients are less busy
-        pace = replace(pace, think_s=(3 * pace.think_s[0], 3 * pace.think_s[1]))
-    world.note(f"plan {nemesis} {pace}")
+        workload = replace(workload, think_s=(3 * workload.think_s[0], 3 * workload.think_s[1]))
+    world.note(f"plan {nemesis} {workload}")
 
     # Run the scenario.  The invariants of replication are watched here too.
     cluster = CleanedCluster(world, shape)
@@ -117,7 +117,7 @@ async def judge_transactions(
     run = Run(
         cluster,
         fitted.nemesis(nemesis),
-        fitted.pace(pace),
+        fitted.workload(workload),
         random,
         replicas=fitted.replicas,
         outage=random.choice(OUTAGE_WAYS) if layout else "",
