@@ -94,12 +94,12 @@ class Operator(Client):
 
         mover   acts beside this operator
         """
-        self._is_flushed = nemesis.weather.flushed
+        self._is_flushed = nemesis.fault_profile.flushed
         faults = asyncio.create_task(nemesis.run())
         moves = asyncio.create_task(mover.act_during(nemesis, faults)) if mover else faults
         try:
             while not faults.done():
-                await asyncio.sleep(self.random.uniform(0, nemesis.weather.between_s[1]))
+                await asyncio.sleep(self.random.uniform(0, nemesis.fault_profile.between_s[1]))
                 action = self.random.choice(("delete_records", *ACTIONS))
                 if await getattr(self, action)():
                     self.cluster.met("operator", action)

@@ -62,14 +62,14 @@ class Mover(Client):
 
     async def act_during(self, nemesis: Nemesis, faults: asyncio.Task[None]) -> None:
         """Act until the task `faults`, which runs `nemesis`, has ended, and a move was accepted.  Then lift the throttles."""
-        self._may_have_one_copy = nemesis.weather.flushed
+        self._may_have_one_copy = nemesis.fault_profile.flushed
         try:
             actions = ["add_broker", "move"]
             while actions or not faults.done() or not self._accepted:
                 action = actions.pop(0) if actions else self.random.choice(("move", "move", *ACTIONS))
                 if await getattr(self, action)():
                     self.cluster.met("operator", action)
-                await asyncio.sleep(self.random.uniform(0, nemesis.weather.between_s[1]))
+                await asyncio.sleep(self.random.uniform(0, nemesis.fault_profile.between_s[1]))
             for side in SIDES:
                 while not await admin.configure(self, BROKER_RESOURCE, "", f"{side}.replication.throttled.rate", None):
                     await self.pause()

@@ -70,7 +70,7 @@ class Nemesis(BaseNemesis):
     SLOW_DISK_FACTORS = (3.0, 10.0, 40.0)
 
     cluster: Cluster
-    weather: NemesisSettings
+    fault_profile: NemesisSettings
     random: Random
     counts: dict[str, int] = field(default_factory=dict)
     fragile: bool = False
@@ -80,7 +80,7 @@ class Nemesis(BaseNemesis):
 
     @property
     def _schedule(self) -> Schedule:
-        plan = self.weather
+        plan = self.fault_profile
         return Schedule(plan.faults, plan.strikes, plan.between_s, plan.lasts_s, plan.overlap, plan.most_s)
 
     def _nodes(self) -> list[int]:
@@ -132,9 +132,9 @@ class Nemesis(BaseNemesis):
             await asyncio.sleep(self.random.uniform(0.01, 0.8))
 
     async def power_loss(self) -> None:
-        if self.weather.flushed:
+        if self.fault_profile.flushed:
             await super().power_loss()
-        elif self.weather.min_isr == 1:
+        elif self.fault_profile.min_isr == 1:
             await self.kill()
         elif not self.fragile and await self._all_in_sync() and not self.fragile:
             self.fragile = True
@@ -145,7 +145,7 @@ class Nemesis(BaseNemesis):
 
     async def _all_in_sync(self) -> bool:
         loop = asyncio.get_running_loop()
-        until = loop.time() + self.weather.in_sync_s
+        until = loop.time() + self.fault_profile.in_sync_s
         while not self.cluster.all_in_sync():
             if loop.time() > until:
                 return False

@@ -77,7 +77,7 @@ def under(*faults: str, flushed: bool | None = None, group: bool = False) -> Sce
     async def judge(world: World) -> object:
         flushes = world.random("profile").random() < 0.5 if flushed is None else flushed
         plan = drawn_plan(world.random("plan"), flushes)
-        plan = replace(plan, weather=replace(plan.weather, faults=faults, strikes=8, overlap=0.6))
+        plan = replace(plan, fault_profile=replace(plan.fault_profile, faults=faults, strikes=8, overlap=0.6))
         if not group:
             plan = replace(plan, workload=replace(plan.workload, group_chance=0.0), group=MemberSettings())
         return await kafka_run(world, plan, Shape(world.random("shape"), flushes))
@@ -93,7 +93,7 @@ def after(incident: str, layout: Layout | None = None) -> Scenario[object]:
 async def name_used_again(world: World) -> object:
     """Run a seed without faults or groups.  At its end, the operator creates a topic again around a kill."""
     plan = replace(drawn_plan(world.random("plan"), flushed=False), group=MemberSettings(), operator=True)
-    plan = replace(plan, weather=replace(plan.weather, strikes=0))
+    plan = replace(plan, fault_profile=replace(plan.fault_profile, strikes=0))
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
@@ -102,7 +102,7 @@ async def min_isr_of_one(world: World) -> object:
     plan = replace(
         drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=MemberSettings()
     )
-    plan = replace(plan, weather=replace(plan.weather, faults=("stop",), min_isr=1))
+    plan = replace(plan, fault_profile=replace(plan.fault_profile, faults=("stop",), min_isr=1))
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False, min_isr=1))
 
 
@@ -121,18 +121,27 @@ async def calm(world: World) -> object:
     """Run a seed without faults, in which a batch has up to five records."""
     plan = drawn_plan(world.random("plan"), flushed=False)
     workload = replace(plan.workload, batch_records=5)
-    plan = replace(plan, workload=workload, weather=replace(plan.weather, strikes=0), group=MemberSettings())
+    plan = replace(
+        plan, workload=workload, fault_profile=replace(plan.fault_profile, strikes=0), group=MemberSettings()
+    )
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
 async def static_members(world: World) -> object:
     """Run a seed with a few pauses, and a group of static members.  Such a member ends without LeaveGroup."""
     plan = drawn_plan(world.random("plan"), flushed=False)
-    weather = replace(plan.weather, faults=("pause",), strikes=2)
+    fault_profile = replace(plan.fault_profile, faults=("pause",), strikes=2)
     group = MemberSettings(members=3, static=True, between_s=(0.1, 0.5))
     workload = replace(plan.workload, think_s=(0.05, 0.2))
     plan = replace(
-        plan, partitions=3, producers=2, consumers=0, workload=workload, weather=weather, group=group, calm_s=10.0
+        plan,
+        partitions=3,
+        producers=2,
+        consumers=0,
+        workload=workload,
+        fault_profile=fault_profile,
+        group=group,
+        calm_s=10.0,
     )
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
@@ -150,7 +159,10 @@ async def stopped_in_turn(world: World) -> object:
     shape.stops = "each in turn"
     shape.settings |= {"leader.imbalance.check.interval.seconds": 300, "replica.fetch.max.bytes": 200}
     plan = replace(
-        plan, workload=replace(plan.workload, acks=1), weather=replace(plan.weather, strikes=0), group=MemberSettings()
+        plan,
+        workload=replace(plan.workload, acks=1),
+        fault_profile=replace(plan.fault_profile, strikes=0),
+        group=MemberSettings(),
     )
     return await kafka_run(world, plan, shape)
 
@@ -161,7 +173,7 @@ async def lost_disk(world: World) -> object:
     shape = Shape(world.random("shape"), flushed=False)
     shape.loses_disk = True
     return await kafka_run(
-        world, replace(plan, weather=replace(plan.weather, strikes=0), group=MemberSettings()), shape
+        world, replace(plan, fault_profile=replace(plan.fault_profile, strikes=0), group=MemberSettings()), shape
     )
 
 
@@ -170,8 +182,12 @@ async def nothing_set(world: World) -> object:
     plan = drawn_plan(world.random("plan"), flushed=True)
     shape = Shape(world.random("shape"), flushed=True)
     shape.set_flush_interval(None)
-    weather = replace(plan.weather, faults=("power_loss_of_all",), strikes=3, between_s=(1.0, 2.0), overlap=0.0)
-    return await kafka_run(world, replace(plan, weather=weather, operator=True, group=MemberSettings()), shape)
+    fault_profile = replace(
+        plan.fault_profile, faults=("power_loss_of_all",), strikes=3, between_s=(1.0, 2.0), overlap=0.0
+    )
+    return await kafka_run(
+        world, replace(plan, fault_profile=fault_profile, operator=True, group=MemberSettings()), shape
+    )
 
 
 async def flushing_changed(world: World) -> object:
@@ -201,8 +217,12 @@ def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Sce
         plan = replace(
             drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=MemberSettings()
         )
-        weather = replace(plan.weather, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4))
-        return await kafka_run(world, replace(plan, weather=weather, operator=True, moves=True, calm_s=10.0), shape)
+        fault_profile = replace(
+            plan.fault_profile, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4)
+        )
+        return await kafka_run(
+            world, replace(plan, fault_profile=fault_profile, operator=True, moves=True, calm_s=10.0), shape
+        )
 
     return without_transactions(judge, keep=MINIKAFKA_VERSION)
 

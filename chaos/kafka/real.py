@@ -66,17 +66,17 @@ class RealNemesis(Nemesis):
     async def run(self) -> None:
         order: list[str] = []
         for _ in timeline.rounds_of(1, self.rounds, self.seconds):
-            order = order or self.random.sample(self.weather.faults, len(self.weather.faults))
+            order = order or self.random.sample(self.fault_profile.faults, len(self.fault_profile.faults))
             fault = order.pop()
             self.counts[fault] = self.counts.get(fault, 0) + 1
             await getattr(self, fault)()
             await self.in_sync()
-            await asyncio.sleep(self.random.uniform(*self.weather.between_s))
+            await asyncio.sleep(self.random.uniform(*self.fault_profile.between_s))
         self.mend()
 
     async def in_sync(self) -> None:
         """Wait until all replicas are in sync.  Raises Violated, ChildError."""
-        await self.real.until_in_sync(self.weather.in_sync_s)
+        await self.real.until_in_sync(self.fault_profile.in_sync_s)
 
     def _leader(self) -> int:
         leader = self.cluster.leader()

@@ -79,7 +79,7 @@ class Plan:
     topic_settings: tuple[tuple[str, str], ...] = (("min.insync.replicas", "2"),)
     group: MemberSettings = field(default_factory=MemberSettings)
     workload: Workload = field(default_factory=Workload)
-    weather: NemesisSettings = field(default_factory=NemesisSettings)
+    fault_profile: NemesisSettings = field(default_factory=NemesisSettings)
     calm_s: float = 30.0
     replicas: int = 3
     outage: str = ""  # how brokers are taken down before the other faults; one of outage.WAYS, or nothing
@@ -147,7 +147,7 @@ class Run:
             Consumer(f"c{each}", self, plan.workload, fork(self._random), plan.partitions, self.history)
             for each in range(plan.consumers)
         ]
-        nemesis = Nemesis(self.cluster, plan.weather, fork(self._random), met=partial(self.cluster.met, "fault"))
+        nemesis = Nemesis(self.cluster, plan.fault_profile, fork(self._random), met=partial(self.cluster.met, "fault"))
         crews = [
             Crew(self, plan.workload, fork(self._random), settings, self.history, group, kind)
             for group, settings, kind in self.groups

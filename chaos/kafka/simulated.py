@@ -70,7 +70,7 @@ def drawn_plan(random: Random, flushed: bool, faults: tuple[str, ...] = ()) -> s
             produce_timeout_ms=random.choice((300, 1500)),
             answer_s=random.choice((0.8, 2.0)),
         ),
-        weather=NemesisSettings(
+        fault_profile=NemesisSettings(
             faults=tuple(random.sample(faults, random.randint(2, 6))),
             flushed=flushed,
             strikes=random.randint(3, 7),
@@ -113,7 +113,7 @@ def plan_for(world: World, layout: Layout) -> scenario.Plan:
         operator=True,
         moves=layout.moves,
         calm_s=plan.calm_s * slowness,
-        weather=layout.nemesis(plan.weather),
+        fault_profile=layout.nemesis(plan.fault_profile),
         workload=layout.workload(workload),
         group=group,
         consumer_group=replace(group, session_s=2.0 * slowness, rebalance_s=2.0 * slowness)
@@ -131,7 +131,7 @@ async def kafka_run(world: World, plan: scenario.Plan, shape: Shape) -> scenario
     for node in cluster.nodes():
         cluster.host(node).disk.options.stall_s = STALL_S
         cluster.start(node)
-    flush_changes = FlushChanges(cluster, plan.weather.flushed) if shape.changes_flushing else None
+    flush_changes = FlushChanges(cluster, plan.fault_profile.flushed) if shape.changes_flushing else None
     run = scenario.Run(cluster, plan, world.random("scenario"), flush_changes)
     return await watched(cluster, run.run())
 

@@ -31,7 +31,7 @@ def under(*faults: str) -> Scenario[object]:
             consumers=0,
             calm_s=20.0,
             workload=replace(plan.workload, think_s=(0.02, 0.2), fetch_bytes=1_000_000, fetch_wait_ms=20),
-            weather=replace(plan.weather, faults=faults, strikes=8),
+            fault_profile=replace(plan.fault_profile, faults=faults, strikes=8),
             group=MemberSettings(),
             consumer_group=replace(plan.group, session_s=2.0, rebalance_s=2.0, between_s=(0.3, 1.5)),
         )

@@ -36,7 +36,7 @@ class Mover(RealNemesis):
         return Child("rebalance", [], self.real.folder / "rebalance.log")
 
     async def run(self) -> None:
-        faults = cycle(self.random.sample(self.weather.faults, len(self.weather.faults)))
+        faults = cycle(self.random.sample(self.fault_profile.faults, len(self.fault_profile.faults)))
         self.real.add_broker(NEWCOMER)
         await self.in_sync()
         try:

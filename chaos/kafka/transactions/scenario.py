@@ -87,8 +87,8 @@ class SwapNemesis(Nemesis):
         if self.fragile:
             return
         node = self._victim()
-        crash = self.cluster.power_loss if self.weather.flushed else self.cluster.kill
-        self.fragile = not self.weather.flushed  # no other machine may lose its page cache meanwhile
+        crash = self.cluster.power_loss if self.fault_profile.flushed else self.cluster.kill
+        self.fragile = not self.fault_profile.flushed  # no other machine may lose its page cache meanwhile
         self.cluster.strike_swap(node, self.random.randint(1, 8), lambda: crash(node))
         await self._lasting()
         self.cluster.strike(node, 0)
@@ -149,7 +149,7 @@ class Run:
     def __init__(
         self,
         cluster: Cluster,
-        weather: NemesisSettings,
+        fault_profile: NemesisSettings,
         workload: Workload,
         random: Random,
         *,
@@ -164,7 +164,7 @@ class Run:
         self.outage = outage
         self.calm_s = calm_s
         self.cluster = cluster
-        self.weather = weather
+        self.fault_profile = fault_profile
         self.workload = workload
         self.random = random
         self.over = self.draining = False
@@ -237,7 +237,7 @@ class Run:
             raise failures.exceptions[0] from None
 
     async def _break_things(self) -> None:
-        nemesis = SwapNemesis(self.cluster, self.weather, self.random, met=partial(self.cluster.met, "fault"))
+        nemesis = SwapNemesis(self.cluster, self.fault_profile, self.random, met=partial(self.cluster.met, "fault"))
         if not self.outage:
             return await nemesis.run()
 
