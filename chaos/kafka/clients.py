@@ -58,10 +58,10 @@ class Environment(Protocol):
 
 @dataclass(frozen=True)
 class Workload:
-    """The settings of the clients' workload.  Times are in seconds, and `answer_s` is the timeout for a response."""
+    """The settings of the clients' workload.  Times are in seconds, and `response_timeout_s` is the timeout for a response."""
 
     think_s: tuple[float, float] = (0.005, 0.05)
-    answer_s: float = 1.5
+    response_timeout_s: float = 1.5
     retry_s: tuple[float, float] = (0.02, 0.15)
     batch_records: int = 3
     record_bytes: int = 20
@@ -89,7 +89,7 @@ class Client:
         """Return the connection to a broker, and open it if necessary.  Raises OSError, TimeoutError."""
         found = self._connections.get(node)
         if found is None:
-            async with asyncio.timeout(self.workload.answer_s):
+            async with asyncio.timeout(self.workload.response_timeout_s):
                 found = Connection(await self.environment.connect(node), self.name)
             self._connections[node] = found
         return found
@@ -104,11 +104,13 @@ class Client:
             self.drop(node)
 
     async def ask(
-        self, node: int, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+        self, node: int, key: int, body: bytes, response_timeout_s: float | None = None, version: int | None = None
     ) -> wire.Reader | None:
         """Send a request and return its response.  If none comes, drop the connection and return None."""
         try:
-            return await (await self.connection(node)).ask(key, body, answer_s or self.workload.answer_s, version)
+            return await (await self.connection(node)).ask(
+                key, body, response_timeout_s or self.workload.response_timeout_s, version
+            )
         except LOST:
             self.drop(node)
             return None
@@ -252,7 +254,7 @@ class Producer(Client):
                 continue
             # Read the response to the oldest batch.
             try:
-                async with asyncio.timeout(self.workload.answer_s):
+                async with asyncio.timeout(self.workload.response_timeout_s):
                     error, offset = wire.produce(await connection.receive())
             except LOST:
                 self.broken = True
@@ -326,21 +328,21 @@ class Reading(Client):
         self.positions[partition] = record.offset + 1
         self.read += 1
 
-    async def fetch(self, partition: int, led: LeaderAndIsr) -> bool:
+    async def fetch(self, partition: int, state: LeaderAndIsr) -> bool:
         """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
         offset = self.positions[partition]
         before = self.history.known_end(partition)
         body = wire.fetch_request(
-            TOPIC, partition, led.epoch, offset, self.workload.fetch_wait_ms, self.workload.fetch_bytes
+            TOPIC, partition, state.epoch, offset, self.workload.fetch_wait_ms, self.workload.fetch_bytes
         )
-        response = await self.ask(led.leader, wire.FETCH, body)
+        response = await self.ask(state.leader, wire.FETCH, body)
         if response is None:
             return False
         fetched = wire.fetch(response)
         if fetched.error == OUT_OF_RANGE and offset < self.history.deleted[partition]:
             self.positions[partition] = self.history.deleted[partition]
             return True
-        if fetched.error == OUT_OF_RANGE and led.epoch < self.history.read_in[partition]:
+        if fetched.error == OUT_OF_RANGE and state.epoch < self.history.read_in[partition]:
             # This former leader is isolated.  A real client sees that by the epoch of its offset (KIP-320).
             return False
         if fetched.error:
@@ -348,9 +350,9 @@ class Reading(Client):
                 text = f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}"
                 raise Violated(_fatal(text, "consumer", partition, fetched.error))
             return False
-        self.history.read_in[partition] = max(self.history.read_in[partition], led.epoch)
-        if before[0] == led.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
-            self.history.was_told_end(partition, led.epoch, fetched.high_watermark, led.leader, before)
+        self.history.read_in[partition] = max(self.history.read_in[partition], state.epoch)
+        if before[0] == state.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
+            self.history.was_told_end(partition, state.epoch, fetched.high_watermark, state.leader, before)
         for record in wire.records_of(fetched.records):
             if record.offset >= fetched.high_watermark:
                 text = f"{record} was given to a consumer, the high watermark is {fetched.high_watermark}"

@@ -44,7 +44,7 @@ class Producer(NamedTuple):
 
 
 @dataclass
-class Course:
+class ScriptedRun:
     """The cluster, and what was done to it."""
 
     cluster: SimulatedCluster
@@ -110,10 +110,10 @@ class Course:
         raise Violated(f"record {number} of {producer.sent.name} is not taken")
 
 
-async def begin(world: World, shape: Shape) -> Course:
+async def begin(world: World, shape: Shape) -> ScriptedRun:
     """Start three brokers, create the topic, and wait for its leader."""
     cluster = SimulatedCluster(world, shape)
-    course = Course(cluster)
+    course = ScriptedRun(cluster)
     for node in NODES:
         cluster.start(node)
     await course.in_sync()

@@ -132,7 +132,7 @@ class Layout:
             workload,
             think_s=self.longer(workload.think_s),
             retry_s=self.longer(workload.retry_s),
-            answer_s=workload.answer_s * self.slowness,
+            response_timeout_s=workload.response_timeout_s * self.slowness,
             produce_timeout_ms=workload.produce_timeout_ms * self.slowness,
             fetch_wait_ms=workload.fetch_wait_ms * self.slowness,
         )

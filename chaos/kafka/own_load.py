@@ -20,7 +20,12 @@ from chaos.timeline import Moment
 from chaos.violations import Severity, with_story
 
 WORKLOAD = Workload(
-    think_s=(0.01, 0.04), answer_s=1.0, record_bytes=0, fetch_wait_ms=100, fetch_bytes=1_000_000, group_chance=0.0
+    think_s=(0.01, 0.04),
+    response_timeout_s=1.0,
+    record_bytes=0,
+    fetch_wait_ms=100,
+    fetch_bytes=1_000_000,
+    group_chance=0.0,
 )
 RECORDS_A_SECOND = 15  # of each producer
 COMMIT_EVERY_S = 0.1

@@ -48,7 +48,7 @@ class Watch:
         self.topic = topic
         self.partitions = partitions
         self.say = say
-        self.sights = {node: NodeState() for node in ports}
+        self.node_states = {node: NodeState() for node in ports}
         self.leaders: dict[int, LeaderAndIsr] = {}
         self.elections = 0  # how often a partition was seen with a new leader epoch
         self.elected: list[Election] = []  # each time that a partition was seen with a new leader
@@ -65,7 +65,7 @@ class Watch:
 
     def add(self, node: int) -> None:
         """Watch a further node, whose ports are known by now."""
-        self.sights[node] = NodeState()
+        self.node_states[node] = NodeState()
         self._tasks.append(asyncio.create_task(self._poll(node)))
 
     def stop(self) -> None:
@@ -86,7 +86,7 @@ class Watch:
         """Return what is wrong: nodes that are silent or fenced, and partitions that are under-replicated."""
         now = asyncio.get_running_loop().time()
         found = []
-        for node, seen in self.sights.items():
+        for node, seen in self.node_states.items():
             if now - seen.at > FRESH_S:
                 found.append(f"kafka-{node} does not answer")
             elif seen.figures.get("fenced") != 0:
@@ -119,7 +119,7 @@ class Watch:
 
     async def _poll(self, node: int) -> None:
         connection: Connection | None = None
-        seen = self.sights[node]
+        seen = self.node_states[node]
         try:
             while True:
                 try:
@@ -200,11 +200,11 @@ def figures_of(text: str) -> dict[str, float]:
     return figures
 
 
-def leadership(led: LeaderAndIsr) -> str:
+def leadership(leader_and_isr: LeaderAndIsr) -> str:
     return (
-        f"led by kafka-{led.leader} in epoch {led.epoch}"
-        if led.leader >= 0
-        else f"without a leader in epoch {led.epoch}"
+        f"led by kafka-{leader_and_isr.leader} in epoch {leader_and_isr.epoch}"
+        if leader_and_isr.leader >= 0
+        else f"without a leader in epoch {leader_and_isr.epoch}"
     )
 
 

@@ -36,7 +36,7 @@ from chaos.kafka import admin, moves, wire
 from chaos.kafka.checker import History
 from chaos.kafka.clients import TOPIC, Client, Consumer, Producer, Workload
 from chaos.kafka.groups.checker import GroupHistory
-from chaos.kafka.groups.clients import Crew, Member, MemberSettings
+from chaos.kafka.groups.clients import GroupMembers, Member, MemberSettings
 from chaos.kafka.groups.consumer_checker import ConsumerGroupHistory
 from chaos.kafka.groups.consumer_clients import ConsumerMember
 from chaos.kafka.nemesis import Nemesis, NemesisSettings
@@ -148,8 +148,8 @@ class Run:
             for each in range(plan.consumers)
         ]
         nemesis = Nemesis(self.cluster, plan.fault_profile, fork(self._random), met=partial(self.cluster.met, "fault"))
-        crews = [
-            Crew(self, plan.workload, fork(self._random), settings, self.history, group, kind)
+        groups = [
+            GroupMembers(self, plan.workload, fork(self._random), settings, self.history, group, kind)
             for group, settings, kind in self.groups
         ]
         report = Report(faults=nemesis.counts)
@@ -157,7 +157,7 @@ class Run:
         # Run them together.  A client that sees a violation ends the run at once.
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
-        clients += [asyncio.create_task(each.run()) for each in crews if each.ways.members]
+        clients += [asyncio.create_task(each.run()) for each in groups if each.member_settings.members]
         faults = asyncio.create_task(self._run_faults(nemesis, producers, consumers, report))
         try:
             await asyncio.wait([faults, *clients], return_when=asyncio.FIRST_COMPLETED)
@@ -175,9 +175,9 @@ class Run:
             report.retried += producer.retried
             for name, count in producer.errors.items():
                 report.errors[name] = report.errors.get(name, 0) + count
-        report.read = sum(each.read for each in crews) + sum(each.read for each in consumers)
-        report.resumed = sum(each.resumed for each in crews) + sum(each.resumed for each in consumers)
-        report.shares = sum(each.shares for each in crews)
+        report.read = sum(each.read for each in groups) + sum(each.read for each in consumers)
+        report.resumed = sum(each.resumed for each in groups) + sum(each.resumed for each in consumers)
+        report.shares = sum(each.shares for each in groups)
         return report
 
     async def _create_topic(self, client: Client) -> None:

@@ -6,7 +6,7 @@ Three brokers hold one partition, with min.insync.replicas=2.  A record is named
 import asyncio
 
 from chaos.kafka import wire
-from chaos.kafka.cut_off_leader import PARTITION, TOPIC, Course, begin
+from chaos.kafka.cut_off_leader import PARTITION, TOPIC, ScriptedRun, begin
 from chaos.kafka.simulated_cluster import FLUSH_SETTING, NEVER, NODES, Shape, name_of, watched
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
@@ -15,7 +15,7 @@ from simulation.world import World
 FAILOVER_S = 8.0  # enough for a new controller, the end of the old sessions, and an election
 
 
-async def begin_quietly(world: World, settings: dict[str, object] | None = None) -> tuple[Course, tuple[int, ...]]:
+async def begin_quietly(world: World, settings: dict[str, object] | None = None) -> tuple[ScriptedRun, tuple[int, ...]]:
     """Start with a good network and quick disks.  Return the course and the replicas, leader first.
 
     Except for `settings`, the brokers have our default timeouts.  As in Kafka, no response waits for an fsync.
@@ -124,14 +124,14 @@ async def proposal_takes_long(world: World) -> None:
     await verify(course)
 
 
-def show_logs(course: Course) -> None:
+def show_logs(course: ScriptedRun) -> None:
     """Add the records in the log of each broker to the trace."""
     for broker, log in course.cluster.logs(TOPIC, PARTITION).items():
         values = " ".join(record.value.decode() for record in wire.records_of(log))
         course.cluster.world.note(f"the log of broker {broker} holds {values or 'nothing'}")
 
 
-async def verify(course: Course) -> None:
+async def verify(course: ScriptedRun) -> None:
     """Wait until all replicas are in sync, and check their logs.  Raises Violated."""
     await course.in_sync()
     show_logs(course)

@@ -68,7 +68,7 @@ def drawn_plan(random: Random, flushed: bool, faults: tuple[str, ...] = ()) -> s
             think_s=random.choice(((0.005, 0.05), (0.02, 0.2))),
             batch_records=random.choice((1, 3)),
             produce_timeout_ms=random.choice((300, 1500)),
-            answer_s=random.choice((0.8, 2.0)),
+            response_timeout_s=random.choice((0.8, 2.0)),
         ),
         fault_profile=NemesisSettings(
             faults=tuple(random.sample(faults, random.randint(2, 6))),

@@ -66,7 +66,7 @@ class FlushChanges:
     ) -> None:
         """Change the settings of `topics` and of the brokers, and demand progress after each change.  Raises Violated."""
         # The operator waits long for each response.  A request that it had given up could undo a later one.
-        operator = Client("flush operator", environment, replace(workload, answer_s=timeout_s), self._random)
+        operator = Client("flush operator", environment, replace(workload, response_timeout_s=timeout_s), self._random)
         try:
             for _ in range(CHANGES):
                 setting = self._draw_setting(topics)
@@ -111,7 +111,7 @@ class FlushChanges:
             return all(broker.image.offset >= offset for broker in self._brokers())
 
         await wait_until(
-            f"every broker to read the change of {setting.name}", all_have_read, operator.workload.answer_s
+            f"every broker to read the change of {setting.name}", all_have_read, operator.workload.response_timeout_s
         )
 
     async def _flush_all_topics(self, operator: Client, timeout_s: float) -> None:

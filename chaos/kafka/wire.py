@@ -135,9 +135,9 @@ class Connection:
         answer.take("i")
         return answer
 
-    async def ask(self, key: int, body: bytes, answer_s: float, version: int | None = None) -> Reader:
+    async def ask(self, key: int, body: bytes, response_timeout_s: float, version: int | None = None) -> Reader:
         """Send a request and return its response.  Raises OSError, EOFError, TimeoutError."""
-        async with asyncio.timeout(answer_s):
+        async with asyncio.timeout(response_timeout_s):
             self.send(key, body, version)
             return await self.receive()
 

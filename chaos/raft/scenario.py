@@ -101,7 +101,7 @@ class Plan:
     lasts_s: tuple[float, float] = (0.1, 3.0)
     overlap: float = 0.3  # chance that the next fault does not wait for the end of this one
     think_s: tuple[float, float] = (0.01, 0.2)
-    answer_s: float = 1.0  # how long a client waits for one response
+    response_timeout_s: float = 1.0  # how long a client waits for one response
     timeout_s: float = 8.0  # how long a client retries one command before it gives up and opens a new session
     calm_s: float = 60.0  # longer than the slowest fsync that began before
     outage: str = ""  # one of WAYS, or nothing for a run without an outage
@@ -146,13 +146,13 @@ class Link:
                 return status, value
 
 
-class Asker:
+class LeaderClient:
     """Sends requests to the leader.  It follows the hints of other nodes, and tries random ones if it has no hint."""
 
-    def __init__(self, cluster: Cluster, random: Random, answer_s: float) -> None:
+    def __init__(self, cluster: Cluster, random: Random, response_timeout_s: float) -> None:
         self._cluster = cluster
         self._random = random
-        self._answer_s = answer_s
+        self._answer_s = response_timeout_s
         self._links: dict[int, Link] = {}
         self._believed: int | None = None
 
@@ -195,9 +195,9 @@ class Asker:
 class Client:
     """One client.  It opens one session after another, and sends one command at a time."""
 
-    def __init__(self, name: str, arena: Run, random: Random) -> None:
+    def __init__(self, name: str, run: Run, random: Random) -> None:
         self.name = name
-        self._run = arena
+        self._run = run
         self._random = random
         self.answered = 0
         self._sessions = 0
@@ -205,15 +205,15 @@ class Client:
     async def run(self) -> None:
         while not self._run.over:
             self._sessions += 1
-            asker = Asker(self._run.cluster, self._random, self._run.plan.answer_s)
+            leader_client = LeaderClient(self._run.cluster, self._random, self._run.plan.response_timeout_s)
             try:
-                await self._session(asker)
+                await self._session(leader_client)
             finally:
-                asker.close()
+                leader_client.close()
 
-    async def _session(self, asker: Asker) -> None:
+    async def _session(self, leader_client: LeaderClient) -> None:
         """Send commands until the outcome of one is unknown.  That one may still take effect, so the session must end."""
-        status, session = await self._retry(asker, "propose", msgpack.packb(["open"]))
+        status, session = await self._retry(leader_client, "propose", msgpack.packb(["open"]))
         number = 0
         while status == "ok" and not self._run.over:
             key = f"k{self._random.randrange(self._run.plan.keys)}"
@@ -221,11 +221,11 @@ class Client:
             operation = self._random.choice((("get",), ("put", value), ("cas", self._run.last.get(key), value)))
             call = self._run.history.invoke(f"{self.name}.{self._sessions}", key, operation)
             if operation == ("get",):
-                status, response = await self._retry(asker, "read", key)
+                status, response = await self._retry(leader_client, "read", key)
             else:
                 number += 1
                 command = msgpack.packb([session, number, operation[0], key, *operation[1:]])
-                status, response = await self._retry(asker, "propose", command)
+                status, response = await self._retry(leader_client, "propose", command)
             if status == "ok":
                 self._run.history.complete(call, response)
                 self._run.report.acknowledged += 1
@@ -238,12 +238,12 @@ class Client:
                 self._run.report.unknown += 1
             await asyncio.sleep(self._random.uniform(*self._run.plan.think_s))
 
-    async def _retry(self, asker: Asker, kind: str, content: Any) -> tuple[str, Any]:
+    async def _retry(self, leader_client: LeaderClient, kind: str, content: Any) -> tuple[str, Any]:
         """Retry a request until it is "ok" or "refused", and return the response.  After `timeout_s` it is "unknown"."""
         until = asyncio.get_running_loop().time() + self._run.plan.timeout_s
         while True:
             anyone = kind == "read" and self._random.random() < 0.5
-            status, value = await asker.ask(kind, content, anyone=anyone)
+            status, value = await leader_client.ask(kind, content, anyone=anyone)
             if status in ("ok", "refused"):
                 return status, value
             if self._run.over or asyncio.get_running_loop().time() > until:
@@ -354,11 +354,11 @@ class Nemesis(BaseNemesis):
     SLOW_DISK_FACTORS = (5.0, 20.0)
     cluster: Cluster
 
-    def __init__(self, arena: Run, random: Random) -> None:
-        self.cluster = arena.cluster
+    def __init__(self, run: Run, random: Random) -> None:
+        self.cluster = run.cluster
         self.random = random
-        self.counts = arena.report.faults
-        self._plan = arena.plan
+        self.counts = run.report.faults
+        self._plan = run.plan
         self._broken: int | None = None
         self._leaving: int | None = None
 
@@ -449,7 +449,7 @@ class Nemesis(BaseNemesis):
     async def _flood(self, node: int) -> None:
         """Propose many commands to a node at once.  They change nothing, because no session has the number 0."""
         with suppress(*LOST):
-            async with asyncio.timeout(self._plan.answer_s):
+            async with asyncio.timeout(self._plan.response_timeout_s):
                 link = Link(await self.cluster.connect(node))
             for number in range(self.random.randint(10, 40)):
                 link.send("propose", msgpack.packb([0, number, "get", "k0"]))
@@ -482,13 +482,13 @@ class Nemesis(BaseNemesis):
             self._start(self._broken)
 
     async def transfer(self) -> None:
-        asker = self._asker()
+        leader_client = self._leader_client()
         leader = self.cluster.leader()
         target = self.random.choice(self.cluster.members)
         for _ in range(2):  # the first attempt may only learn who leads
-            if (await asker.ask("transfer", target))[0] != "elsewhere":
+            if (await leader_client.ask("transfer", target))[0] != "elsewhere":
                 break
-        asker.close()
+        leader_client.close()
         await self._lasting()
         if leader != target == self.cluster.leader():
             self.cluster.met("operator", "transfer")
@@ -528,18 +528,18 @@ class Nemesis(BaseNemesis):
 
     async def _change(self, change: str, node: int) -> bool:
         """Request a membership change, and return whether it was acknowledged."""
-        asker = self._asker()
+        leader_client = self._leader_client()
         until = asyncio.get_running_loop().time() + self._plan.timeout_s
         status = ""
         while status != "ok" and asyncio.get_running_loop().time() < until:
-            status, _ = await asker.ask("members", change, node)
+            status, _ = await leader_client.ask("members", change, node)
             await asyncio.sleep(0.3)
-        asker.close()
+        leader_client.close()
         return status == "ok"
 
-    def _asker(self) -> Asker:
+    def _leader_client(self) -> LeaderClient:
         """Return a new Asker.  Each fault needs its own, because faults overlap."""
-        return Asker(self.cluster, self.random, self._plan.answer_s)
+        return LeaderClient(self.cluster, self.random, self._plan.response_timeout_s)
 
 
 async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> Report:

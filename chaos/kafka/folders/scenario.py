@@ -94,7 +94,7 @@ class Cluster(admin.Cluster, Protocol):
 
 
 @dataclass
-class Life:
+class TopicLifetime:
     """What clients were told about a topic between its creation and its deletion."""
 
     acknowledged: dict[int, bytes] = field(default_factory=dict)  # by offset
@@ -120,7 +120,7 @@ class Operator:
         self.cluster = cluster
         self.random = random
         self.incidents = incidents
-        self.life = Life()
+        self.life = TopicLifetime()
         self.report = Report()
         self._numbers = 0
 
@@ -257,7 +257,7 @@ class Operator:
         for group in groups:
             await self.commit(group, 5)
         await self.delete(TOPIC)
-        self.life = Life()
+        self.life = TopicLifetime()
         await self.create(TOPIC, SMALL_SEGMENTS)
         # A commit names no topic id.  A coordinator that still knows the old topic would delete it with the old offsets.
         await self.until("every broker to know the new topic", lambda: self.cluster.agrees_on(TOPIC))

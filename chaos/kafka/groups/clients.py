@@ -72,14 +72,14 @@ class Member(Reading):
         environment: Environment,
         workload: Workload,
         random: Random,
-        ways: MemberSettings,
+        member_settings: MemberSettings,
         history: History,
         group: GroupHistory,
     ) -> None:
         super().__init__(name, environment, workload, random, len(group.consumed), history)
-        self.ways = ways
+        self.member_settings = member_settings
         self.group = group
-        self.me = Membership(instance=name if ways.static else None)
+        self.me = Membership(instance=name if member_settings.static else None)
         self.held_as = self.me  # the membership that got `owned`; `me` is reset when the member is evicted
         self.before: list[tuple[Membership, int, int]] = []  # (membership, partition, offset) one generation ago
         self.owned: list[int] = []
@@ -102,7 +102,7 @@ class Member(Reading):
     # -- asking the coordinator ---------------------------------------------------------------------------------------
 
     async def _ask(
-        self, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+        self, key: int, body: bytes, response_timeout_s: float | None = None, version: int | None = None
     ) -> tuple[int, wire.Reader] | None:
         """Ask the coordinator; return its node and its response.  If none comes, forget the coordinator and return None."""
         if self.coordinator is None:
@@ -110,7 +110,7 @@ class Member(Reading):
         node = self.coordinator
         if node is None:
             return None
-        response = await self.ask(node, key, body, answer_s, version)
+        response = await self.ask(node, key, body, response_timeout_s, version)
         if response is None:
             self.coordinator = None
             return None
@@ -134,8 +134,8 @@ class Member(Reading):
         if self.owned:
             self.before = [(self.held_as, partition, self.positions[partition]) for partition in self.owned]
         self.owned = []
-        waits_s = self.ways.rebalance_s + self.workload.answer_s
-        body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.ways.timeouts)
+        waits_s = self.member_settings.rebalance_s + self.workload.response_timeout_s
+        body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.member_settings.timeouts)
         result = await self._ask(wire.JOIN_GROUP, body, waits_s)
         if result is None:
             return False
@@ -203,7 +203,7 @@ class Member(Reading):
 
     async def _step(self, partition: int) -> bool:
         """Fetch or commit.  Return False if the member must join again."""
-        if self.random.random() < self.ways.commit_chance:
+        if self.random.random() < self.member_settings.commit_chance:
             return await self._commit(partition)
         if not await self.fetch(partition, await self.leader_of(partition)):
             await self.pause()
@@ -218,7 +218,7 @@ class Member(Reading):
         now = asyncio.get_running_loop().time()
         if now < self._heartbeat_at:
             return True
-        self._heartbeat_at = now + self.ways.heartbeat_s
+        self._heartbeat_at = now + self.member_settings.heartbeat_s
         result = await self._ask(wire.HEARTBEAT, group_wire.heartbeat_request(self.group.name, self.me))
         if result is None:
             return True
@@ -232,7 +232,7 @@ class Member(Reading):
         """
         if self.me.generation < 0:
             return False
-        if self.before and self.random.random() < self.ways.late_chance:
+        if self.before and self.random.random() < self.member_settings.late_chance:
             await self._commit_as(*self.random.choice(self.before))
         return await self._commit_as(self.me, partition, self.positions[partition])
 
@@ -266,7 +266,7 @@ class Member(Reading):
                 self._in_step(group_wire.error_of(result[1]), "leaves")
 
 
-class Crew:
+class GroupMembers:
     """All members of one group, over time.  `kind` is their class, which decides their protocol."""
 
     def __init__(
@@ -274,7 +274,7 @@ class Crew:
         environment: Environment,
         workload: Workload,
         random: Random,
-        ways: MemberSettings,
+        member_settings: MemberSettings,
         history: History,
         group: GroupHistory,
         kind: type[Member],
@@ -282,7 +282,7 @@ class Crew:
         self.environment = environment
         self.workload = workload
         self.random = random
-        self.ways = ways
+        self.member_settings = member_settings
         self.history = history
         self.group = group
         self.kind = kind
@@ -295,10 +295,10 @@ class Crew:
     async def run(self) -> None:
         """Start and end members until the run is over.  Raises Violated."""
         try:
-            for _ in range(self.ways.members):
+            for _ in range(self.member_settings.members):
                 self._start()
             while not self.environment.over:
-                pause = self.random.uniform(*self.ways.between_s)
+                pause = self.random.uniform(*self.member_settings.between_s)
                 ended, _ = await asyncio.wait(self.members, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 for task in ended:
                     self._ended(task)
@@ -327,7 +327,7 @@ class Crew:
             self.environment,
             self.workload,
             Random(self.random.getrandbits(64)),
-            self.ways,
+            self.member_settings,
             self.history,
             self.group,
         )
@@ -347,7 +347,7 @@ class Crew:
 
     async def _change_members(self) -> None:
         """Kill and replace a member, let one leave, or add one."""
-        actions = ["kill", "leave"] if len(self.members) > self.ways.members else ["kill", "leave", "add"]
+        actions = ["kill", "leave"] if len(self.members) > self.member_settings.members else ["kill", "leave", "add"]
         action = self.random.choice(actions)
         self.counts[action] = self.counts.get(action, 0) + 1
         if action == "add":
@@ -358,4 +358,4 @@ class Crew:
             member.leaving = True
             return
         await self._kill(task)
-        self._start(member.name if self.ways.static else "")
+        self._start(member.name if self.member_settings.static else "")

@@ -1,4 +1,4 @@
-"""A member of the consumer protocol.  The `Crew` of clients.py starts and ends these members too.
+"""A member of the consumer protocol.  The `GroupMembers` of clients.py starts and ends these members too.
 
     heartbeat -> commit and give up what was revoked -> resume what is new -> read or commit -> heartbeat ...
 
@@ -78,7 +78,9 @@ class ConsumerMember(Member):
 
     def _subscribe(self, choices: tuple[tuple[str | None, str], ...]) -> None:
         assignor = self.random.choice(("uniform", "range"))
-        self.subscription = Subscription(*self.random.choice(choices), assignor, self.ways.timeouts.rebalance_ms)
+        self.subscription = Subscription(
+            *self.random.choice(choices), assignor, self.member_settings.timeouts.rebalance_ms
+        )
         self.reported = None
 
     async def _call(self, request: Request) -> tuple[int, int, Any] | None:
@@ -93,7 +95,7 @@ class ConsumerMember(Member):
         now = asyncio.get_running_loop().time()
         if now < self._heartbeat_at:
             return True
-        self._heartbeat_at = now + self.ways.heartbeat_s
+        self._heartbeat_at = now + self.member_settings.heartbeat_s
         await self._change_sometimes()
 
         # Send only what has changed.
@@ -129,11 +131,11 @@ class ConsumerMember(Member):
                 self._subscribe(SUBSCRIPTIONS[:2])
         elif self.random.random() < CHANGE_CHANCE:
             self._subscribe(SUBSCRIPTIONS)
-        elif self.ways.static and self.random.random() < CHANGE_CHANCE:
+        elif self.member_settings.static and self.random.random() < CHANGE_CHANCE:
             await self._leave()
 
     async def _leave(self) -> None:
-        last = replace(self.me, generation=LEAVE_FOR_A_WHILE if self.ways.static else LEAVE)
+        last = replace(self.me, generation=LEAVE_FOR_A_WHILE if self.member_settings.static else LEAVE)
         self._reset(new_id=True)
         await self._call(consumer_wire.heartbeat(self.group.name, last, None, None))
 
@@ -144,7 +146,7 @@ class ConsumerMember(Member):
         revoked = self.held.difference(self.assigned.partitions)
         now = asyncio.get_running_loop().time()
         if revoked and self.give_up_at is None:
-            self.give_up_at = now + self.ways.rebalance_s * (
+            self.give_up_at = now + self.member_settings.rebalance_s * (
                 0 if self.environment.draining else self.random.choice(DELAYS)
             )
         if self.give_up_at is None or now < self.give_up_at:

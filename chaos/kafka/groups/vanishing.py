@@ -92,7 +92,7 @@ class VanishingMember:
     async def _vanish(self) -> None:
         """Let the victim read beyond its commits, and end it.  Otherwise, it might leave nothing to read again."""
         victim = self._victim
-        victim.ways = replace(MEMBERS, commit_chance=0.0)
+        victim.member_settings = replace(MEMBERS, commit_chance=0.0)
         read_before = victim.read
 
         def is_ahead() -> bool:

@@ -108,7 +108,7 @@ class Transactor(Client):
         """Send requests without waiting for responses in between.  Return their errors and results, or [] if one is lost."""
         try:
             connection = await self.connection(node)
-            async with asyncio.timeout(self.workload.answer_s):
+            async with asyncio.timeout(self.workload.response_timeout_s):
                 for number, request in enumerate(requests):
                     if number:
                         await asyncio.sleep(self.random.choice((0, 0.002, 0.01, 0.03)))

@@ -83,7 +83,7 @@ class Report(frame.Report):
                 self.violations.append(with_story(f"{counted}, such as {min(wrong)!r}", severity, title))
 
 
-class Course:
+class ScriptedRun:
     """One run against a cluster that is up."""
 
     def __init__(self, cluster: RealCluster, random: Random) -> None:
@@ -184,7 +184,7 @@ async def play(
         for topic in (INPUT, OUTPUT):
             await cluster.create_topic(topic, PARTITIONS)
         cluster.watch.start()
-        course = Course(cluster, random)
+        course = ScriptedRun(cluster, random)
         try:
             await course.run(plan, seconds, rounds)
         except Violated as violated:

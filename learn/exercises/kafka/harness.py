@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from chaos.frame import Violated
 from chaos.kafka import wire
-from chaos.kafka.cut_off_leader import ERRORS, PARTITION, TOPIC, Course
+from chaos.kafka.cut_off_leader import ERRORS, PARTITION, TOPIC, ScriptedRun
 from chaos.kafka.simulated_cluster import SimulatedCluster, name_of
 from minikafka.client import admin
 from simulation.disk import DiskOptions
@@ -33,7 +33,7 @@ LOOK_S = 0.05
 class Harness:
     """The brokers, and what their clients were promised.  Its methods raise Violated."""
 
-    course: Course
+    course: ScriptedRun
     story: Story
     promised: dict[int, tuple[str, str]] = field(default_factory=dict)
     """For an offset, its record, and whether that was "acknowledged" or "read"."""
@@ -113,4 +113,4 @@ async def begin(world: World, story: Story, followers: tuple[int, ...] = (2, 3),
         await admin.create_topic(client, TOPIC, assignments=[(1, *followers)], configs=configs)
     await asyncio.sleep(0.5)  # the followers begin to fetch
     story.turning_point(f"Broker 1 leads.  In sync with it: {' and '.join(f'broker {each}' for each in followers)}.")
-    return Harness(Course(cluster), story)
+    return Harness(ScriptedRun(cluster), story)

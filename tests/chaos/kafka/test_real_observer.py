@@ -63,8 +63,8 @@ async def test_what_a_node_is_in_charge_of_is_told_with_its_fault(watch):
 async def test_what_is_missing_to_be_whole_is_named(watch):
     watch._compare(2, node_state({0: LeaderAndIsr(2, 0, (2, 3))}))
     now = asyncio.get_running_loop().time()
-    watch.sights[1] = NodeState(now, {}, {"fenced": 1})
-    watch.sights[2] = NodeState(now, {}, {"fenced": 0, "under_replicated_partitions": 2})
+    watch.node_states[1] = NodeState(now, {}, {"fenced": 1})
+    watch.node_states[2] = NodeState(now, {}, {"fenced": 0, "under_replicated_partitions": 2})
     assert watch.missing() == [
         "kafka-1 is fenced",
         "kafka-2 leads 2 under-replicated partitions",
