@@ -26,7 +26,7 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from minikafka.controller.image import EPOCH_OF_THIS_RECORD, Broker, Endpoint, Feature, registration_record
-from minikafka.controller.partitions import elect_leaderless, forget_damage, forget_unclean, leads_anything, leave
+from minikafka.controller.partitions import elect_leaderless, forget_corrupt, forget_unclean, leads_anything, leave
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import BrokerRegistrationChangeRecord, MetadataRecord, UnregisterBrokerRecord
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -80,7 +80,7 @@ def register(state: ControllerState, request: BrokerRegistrationRequest, now_ms:
     records: list[MetadataRecord] = []
     if existing is not None:
         clean = existing.epoch == request.previous_broker_epoch
-        records += forget_damage(state, broker.id)
+        records += forget_corrupt(state, broker.id)
         records += leave(state, broker.id) if clean else forget_unclean(state, broker.id)
     elif request.previous_broker_epoch < 0:  # it may have crashed and been unregistered, which leaves it in its ELRs
         records += forget_unclean(state, broker.id)

@@ -151,7 +151,7 @@ def empty_replica(
     return None
 
 
-def forget_damage(state: ControllerState, broker_id: int) -> list[PartitionChangeRecord]:
+def forget_corrupt(state: ControllerState, broker_id: int) -> list[PartitionChangeRecord]:
     """Return the records by which the corrupt logs of a starting broker count as missing, until it reports them again."""
     return [
         PartitionChangeRecord(

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minikafka.log")
 
 CLOSED_LOGS = "closed-logs"
-DAMAGED_LOGS = "damaged-logs"
+CORRUPT_LOGS = "damaged-logs"
 UNKNOWN = -1
 
 TopicPartition = tuple[str, int]

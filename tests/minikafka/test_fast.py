@@ -132,7 +132,7 @@ TOPICS = {
 
 
 def any_batch(random):
-    """Return a batch that is good, a retry, out of order, transactional, damaged, cut, or followed by more bytes."""
+    """Return a batch that is good, a retry, out of order, transactional, corrupt, cut, or followed by more bytes."""
     records = [Record(random.choice((None, b"k")), random.randbytes(20)) for _ in range(random.randint(1, 5))]
     kind, more = random.randrange(12), {}
     if kind < 4:

@@ -482,7 +482,7 @@ def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(position, caplog):
         await shop.lead(**ALONE)
         shop.commit(5)
         shop.move(2)
-        damage(shop.partition, position)
+        corrupt(shop.partition, position)
         await shop.lead(**ALONE)
         return shop.offsets()
 
@@ -490,7 +490,7 @@ def test_a_log_that_cannot_be_read_is_coordinated_by_nobody(position, caplog):
     assert "cannot be read" in caplog.text
 
 
-def damage(partition: Partition, position: int) -> None:
+def corrupt(partition: Partition, position: int) -> None:
     """Flip a bit in the active segment."""
     log = partition.log
     written = log.disk._names[log.active.path].written  # type: ignore[attr-defined]

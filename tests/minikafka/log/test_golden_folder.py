@@ -108,9 +108,9 @@ FLIPS = [
 @pytest.mark.parametrize(("name", "position", "said"), FLIPS)
 def test_the_dump_tells_what_is_corrupt(name, position, said):
     on = copied(name)
-    damaged = bytearray((TOPIC / name).read_bytes())
-    damaged[position] ^= 1
-    on.open(f"golden-0/{name}", "w").append(damaged)
+    corrupt = bytearray((TOPIC / name).read_bytes())
+    corrupt[position] ^= 1
+    on.open(f"golden-0/{name}", "w").append(corrupt)
     lines: list[str] = []
     assert dump_file(on, f"golden-0/{name}", lines.append) == 1
     assert any(said in line for line in lines)

@@ -100,9 +100,9 @@ def test_a_flipped_bit_ends_the_log_before_its_batch():
     positions = [position for position, _ in walk(data)]
     earlier = sum(offset < log.segments[1].base_offset for offset, _ in held)
     for number, position in enumerate(positions):
-        damaged = bytearray(data)
-        damaged[position + 70] ^= 1
-        overwrite(on, path, bytes(damaged))
+        corrupt = bytearray(data)
+        corrupt[position + 70] ^= 1
+        overwrite(on, path, bytes(corrupt))
         again = open_log(on, clean=False)
         assert contents(again) == held[: earlier + number]
         assert again.active.base_offset == again.segments[1].base_offset == int(path[-24:-4])
@@ -116,9 +116,9 @@ def test_batches_below_the_recovery_point_are_not_read_again():
     log = open_log(on)
     fill(log)
     second = log.segments[1]
-    damaged = bytearray(on.read(second.path))
-    damaged[70] ^= 1
-    overwrite(on, second.path, bytes(damaged))
+    corrupt = bytearray(on.read(second.path))
+    corrupt[70] ^= 1
+    overwrite(on, second.path, bytes(corrupt))
     assert open_log(on, clean=False, recovery_point=log.log_end_offset).log_end_offset == 12
     assert open_log(on, clean=False, recovery_point=second.base_offset).log_end_offset == second.base_offset
 

@@ -1,4 +1,4 @@
-"""The small files beside a log, when they are damaged or the disk is full."""
+"""The small files beside a log, when they are corrupt or the disk is full."""
 
 import pytest
 

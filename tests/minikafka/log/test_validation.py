@@ -43,11 +43,11 @@ def test_one_look_at_a_single_record_says_what_stepping_over_it_says():
         records = build_batch([Record(None, bytes(size), timestamp_ms=NOW)], timestamp_ms=NOW)
         assert outcome_of(newest_of_few, records) == outcome_of(newest_by_steps, records) == NOW
         for _ in range(20):
-            damaged = bytearray(records)
-            damaged[HEADER_SIZE + random.randrange(min(8, len(records) - HEADER_SIZE))] = random.choice(
+            corrupt = bytearray(records)
+            corrupt[HEADER_SIZE + random.randrange(min(8, len(records) - HEADER_SIZE))] = random.choice(
                 (0, 1, 2, 128, 255)
             )
-            assert outcome_of(newest_of_few, damaged) == outcome_of(newest_by_steps, damaged)
+            assert outcome_of(newest_of_few, corrupt) == outcome_of(newest_by_steps, corrupt)
 
 
 @pytest.mark.parametrize(

@@ -158,7 +158,7 @@ def test_an_incomplete_initial_user_is_refused(inside):
 SEEDS = range(20_000 if THOROUGH else 300)
 
 
-def damaged(random, data):
+def corrupt(random, data):
     """Return `data` with a piece of it removed, repeated or replaced."""
     start = random.randrange(len(data) + 1)
     end = start + random.choice([0, 1, 1, 4, len(data)])
@@ -176,7 +176,7 @@ def test_corrupt_frames_are_refused_and_never_let_a_wrong_password_in():
         is_right = seed % 2
 
         def sometimes(frame, random=random):
-            return frame[:4] + damaged(random, frame[4:]) if random.random() < 0.3 else frame
+            return frame[:4] + corrupt(random, frame[4:]) if random.random() < 0.3 else frame
 
         try:
             client = client_login(random.choice(MECHANISMS), USER, PASSWORD if is_right else "wrong")
@@ -202,6 +202,6 @@ def test_a_corrupt_text_is_read_or_refused_with_a_value_error(parse, sample):
     for seed in SEEDS:
         random = Random(seed)
         with suppress(ValueError):
-            parse(damaged(random, damaged(random, sample.encode())))
+            parse(corrupt(random, corrupt(random, sample.encode())))
             accepted += 1
     assert accepted < len(SEEDS)

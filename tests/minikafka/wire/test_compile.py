@@ -50,14 +50,14 @@ def test_corrupt_bytes_decode_to_something_or_are_refused(cls):
     for version in cls.__versions__:
         data = encode(full(cls, version), version)
         for _ in range(40 if data else 0):
-            damaged = bytearray(data)
+            corrupt = bytearray(data)
             for _ in range(dice.randint(1, 4)):
-                damaged[dice.randrange(len(data))] = dice.choice((0, 1, 127, 128, 255, dice.randrange(256)))
+                corrupt[dice.randrange(len(data))] = dice.choice((0, 1, 127, 128, 255, dice.randrange(256)))
             try:
-                _, end = decode(cls, version, damaged)
+                _, end = decode(cls, version, corrupt)
             except WireError:
                 continue
-            assert end <= len(damaged)
+            assert end <= len(corrupt)
 
 
 @pytest.mark.heavy

@@ -245,7 +245,7 @@ def test_an_emptied_metadata_snapshot_refuses_the_start_and_the_logs_are_still_c
     assert in_world(story) == ErrorCode.KAFKA_STORAGE_ERROR
 
 
-async def last_to_stop_is_damaged(nodes: Nodes, min_isr: int) -> tuple[int, int]:
+async def last_to_stop_is_corrupt(nodes: Nodes, min_isr: int) -> tuple[int, int]:
     """Stop the follower, then the leader, and start both after the leader has lost a segment.  Return both."""
     await (await nodes.connect()).create(
         "orders", replicas=2, min_insync_replicas=str(min_isr), index_interval_bytes="0"
@@ -266,15 +266,15 @@ async def last_to_stop_is_damaged(nodes: Nodes, min_isr: int) -> tuple[int, int]
 @pytest.mark.parametrize("min_isr", [1, 2])
 def test_a_corrupt_replica_is_copied_again_from_another_one(min_isr):
     async def story(nodes: Nodes) -> None:
-        damaged, other = await last_to_stop_is_damaged(nodes, min_isr)
+        corrupt, other = await last_to_stop_is_corrupt(nodes, min_isr)
         if min_isr == 1:  # the other replica left the in-sync set first, so only an operator may trust it
             assert registered(nodes, other).leader == -1
             await (await nodes.connect(other)).ask(ElectLeadersRequest(election_type=1, timeout_ms=5000), 2)
         await eventually(lambda: len(registered(nodes, other).isr) == 2)
         await nodes.stop(other)
-        await eventually(lambda: registered(nodes, damaged).leader == damaged)
-        assert await served(nodes, damaged) == ALL
-        assert sum(name.endswith("-stray") for name in nodes.disk(damaged).listdir("data")) == 1
+        await eventually(lambda: registered(nodes, corrupt).leader == corrupt)
+        assert await served(nodes, corrupt) == ALL
+        assert sum(name.endswith("-stray") for name in nodes.disk(corrupt).listdir("data")) == 1
 
     in_world(story, nodes=3)
 
@@ -285,12 +285,12 @@ def test_a_corrupt_replica_that_is_elected_by_an_older_controller_serves_nothing
         pass
 
     async def story(nodes: Nodes) -> None:
-        damaged, other = await last_to_stop_is_damaged(nodes, min_isr=1)
-        assert (registered(nodes, other).leader, await served(nodes, damaged)) == (
-            damaged,
+        corrupt, other = await last_to_stop_is_corrupt(nodes, min_isr=1)
+        assert (registered(nodes, other).leader, await served(nodes, corrupt)) == (
+            corrupt,
             ErrorCode.KAFKA_STORAGE_ERROR,
         )
         assert nodes.node[other].broker.partition_named("orders", 0).log.log_end_offset == 9
 
-    monkeypatch.setattr(DirectoryReports, "report_damaged", unheard)
+    monkeypatch.setattr(DirectoryReports, "report_corrupt", unheard)
     in_world(story, nodes=3)
