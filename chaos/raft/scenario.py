@@ -152,7 +152,7 @@ class LeaderClient:
     def __init__(self, cluster: Cluster, random: Random, response_timeout_s: float) -> None:
         self._cluster = cluster
         self._random = random
-        self._answer_s = response_timeout_s
+        self._response_timeout_s = response_timeout_s
         self._links: dict[int, Link] = {}
         self._believed: int | None = None
 
@@ -162,7 +162,7 @@ class LeaderClient:
         if node is None or anyone:
             node = self._random.choice(self._cluster.members)
         try:
-            async with asyncio.timeout(self._answer_s):
+            async with asyncio.timeout(self._response_timeout_s):
                 link = self._links.get(node)
                 if link is None:
                     link = self._links[node] = Link(await self._cluster.connect(node))
@@ -170,7 +170,7 @@ class LeaderClient:
             self._believed = None
             return "elsewhere", None
         try:
-            async with asyncio.timeout(self._answer_s):
+            async with asyncio.timeout(self._response_timeout_s):
                 status, value = await link.ask(*request)
         except LOST:
             self._drop(node)

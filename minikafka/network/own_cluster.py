@@ -1,10 +1,10 @@
-"""How a broker notices a *stranger*: a controller of another cluster, which has got the address of a dead voter.
+"""How a broker notices a controller of another cluster, which has got the address of a dead voter.
 
-A stranger's metadata lacks our topics.  A broker that applied it would count them as deleted, and remove their records.
+Its metadata lacks our topics.  A broker that applied it would count them as deleted, and remove their records.
 Two checks prevent that, and each covers what the other cannot:
 
     the controller   refuses an Envelope that names another cluster.  So it carries out no admin call of our clients
-    the broker       drops a response that shows another cluster.  That also works with a stranger of an earlier release,
+    the broker       drops a response that shows another cluster.  That also works with a controller of an earlier release,
                      which ignores the name in the Envelope
 
 An Envelope has no field for the cluster id.  So the client id of the request inside carries it, which is otherwise unused.
@@ -53,7 +53,7 @@ class OwnCluster:
         """Return the client id that names this cluster in an Envelope."""
         return CLIENT_ID_PREFIX + self.id if self.id else None
 
-    def is_from_stranger(self, response: Any) -> bool:
+    def is_from_other_cluster(self, response: Any) -> bool:
         """Return whether the response inside an Envelope shows that its sender belongs to another cluster."""
         if isinstance(response, MetadataFetchResponse):
             return _differ(response.cluster_id, self.id)
@@ -61,7 +61,7 @@ class OwnCluster:
             return bool(self.id) and response.error_code == ErrorCode.INCONSISTENT_CLUSTER_ID
         return False
 
-    def leave_stranger(self, voter: int, address: tuple[str, int]) -> None:
+    def disconnect_from(self, voter: int, address: tuple[str, int]) -> None:
         """Abort all connections that were meant for `voter`, and log that once.  The next dial looks its name up again."""
         for hang_up in self.hang_ups:
             hang_up(voter)
