@@ -4,7 +4,7 @@
     await host.listen(None, 9093)
     host.dial({1: ("a", 9093), 2: ("b", 9093), 3: ("c", 9093)})      before `join`, or the first election fails
     table = Table()
-    driver = host.join(0, table, founders=Membership.of(1, 2, 3))
+    driver = host.join(0, table, initial_voters=Membership.of(1, 2, 3))
     await driver.propose(b"...")
 
 Groups that are busy at the same time share fsyncs and writes to sockets without knowing of each other.  Kafka's metadata
@@ -99,22 +99,22 @@ class Host:
         group: int,
         machine: StateMachine,
         *,
-        founders: Membership | None = None,
+        initial_voters: Membership | None = None,
         snapshot_entries: int = 10_000,
     ) -> Driver:
         """Start this node's part in a group from its stored state, and return the driver.
 
         machine   an empty state machine; a stored snapshot is restored into it
-        founders  the first members of the group, if this node is one of them; None for a node that is added later and
+        initial_voters  the first members of the group, if this node is one of them; None for a node that is added later and
                   waits until the leader contacts it
         """
         storage = self.store.group(group)
         marker = join(self._folder, REFILLING.format(group))
         may_have_lost_its_disk = storage.is_new or not self._had_journal
-        if founders is not None and len(founders.voters) > 1 and may_have_lost_its_disk:
+        if initial_voters is not None and len(initial_voters.voters) > 1 and may_have_lost_its_disk:
             replace_file(self.store.disk, marker, b"")  # first, because the next start finds a log and suspects nothing
-        if founders is not None and storage.is_new:
-            storage.found(founders)
+        if initial_voters is not None and storage.is_new:
+            storage.bootstrap(initial_voters)
 
         saved = storage.take()
         if saved.snapshot.index:

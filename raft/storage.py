@@ -268,7 +268,7 @@ class GroupStorage:
 
     # -- writing ------------------------------------------------------------------------------------------------
 
-    def found(self, membership: Membership) -> None:
+    def bootstrap(self, membership: Membership) -> None:
         """Store the first membership of a cluster, before anything else.  It must be the same on all members.
 
         Use this only for a node that has never run: a voter that forgot its vote might vote twice in one term.  This

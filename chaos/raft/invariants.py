@@ -100,7 +100,7 @@ class WatchedHost(Host):
         group: int,
         machine: StateMachine,
         *,
-        founders: Membership | None = None,
+        initial_voters: Membership | None = None,
         snapshot_entries: int = 10_000,
     ) -> Driver:
         """Join a group as Host does, and report the start."""
@@ -113,7 +113,7 @@ class WatchedHost(Host):
             return found[0]
 
         storage.take = taken  # type: ignore[method-assign]
-        driver = super().join(group, machine, founders=founders, snapshot_entries=snapshot_entries)
+        driver = super().join(group, machine, initial_voters=initial_voters, snapshot_entries=snapshot_entries)
         assert isinstance(driver, WatchedDriver)
         driver.report = self._report
         self._report.tell("started", driver.node, found[0])

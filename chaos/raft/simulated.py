@@ -59,7 +59,7 @@ class SimulatedCluster(Nodes):
         super().__init__(world)
         self.shape = shape
         self.members = list(range(1, nodes + 1))
-        self.founders = Membership.of(*self.members)
+        self.initial_voters = Membership.of(*self.members)
         self.broken: asyncio.Future[InvariantViolated] = asyncio.get_running_loop().create_future()
         self.report = Report(self._broken, world.note)
         self.hosts: dict[int, RaftHost] = {}  # the newest of each node, even if it is dead
@@ -87,8 +87,8 @@ class SimulatedCluster(Nodes):
         raft.dial({each: (name_of(each), PEERS) for each in IDS})
         await raft.listen(None, PEERS)
         table = ReplicatedTable()
-        founders = self.founders if node in self.founders.voters else None
-        driver = raft.join(GROUP, table, founders=founders, snapshot_entries=self.shape.snapshot_entries)
+        initial_voters = self.initial_voters if node in self.initial_voters.voters else None
+        driver = raft.join(GROUP, table, initial_voters=initial_voters, snapshot_entries=self.shape.snapshot_entries)
         self.hosts[node] = raft
         await asyncio.get_running_loop().create_server(lambda: Client(driver, table), None, CLIENTS)
         if (exit_code := await ending) == 0:
@@ -110,7 +110,7 @@ class SimulatedCluster(Nodes):
         await lose_disk(self, node, self.members, random, lag_s=4 * timeout_s, election_s=election_s, on_lost=on_lost)
 
     def all_vote(self) -> bool:
-        return all(node in self.hosts and not self.hosts[node].refills for node in self.founders.voters)
+        return all(node in self.hosts and not self.hosts[node].refills for node in self.initial_voters.voters)
 
     def _broken(self, violated: InvariantViolated) -> None:
         self.world.note(f"broken: {violated}")

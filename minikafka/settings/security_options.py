@@ -55,7 +55,7 @@ def lacking(
     return Option(name, kind, default, "", mutable=mutable, lacking=sentence, **more)
 
 
-def check_founding_users(text: str) -> None:
+def check_initial_users(text: str) -> None:
     parse_initial_users(text, Random(0))
 
 
@@ -169,7 +169,7 @@ AROUND_THEM = [
     Option("security.inter.broker.protocol", OneOf, "PLAINTEXT", "Brokers talk through the listener of this name.",
            mutable=False, choices=PROTOCOLS),
     Option("mini.add.scram", Password, "", "The users of a new cluster: SCRAM-SHA-256=[name=ann,password=secret] ...",
-           mutable=False, secret=True, ours=True, check=check_founding_users),
+           mutable=False, secret=True, ours=True, check=check_initial_users),
     silent("early.start.listeners", Text, ""),
 ]
 

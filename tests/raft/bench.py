@@ -20,8 +20,8 @@ def entries(*terms: int, first: int = 1) -> tuple[Entry, ...]:
 def server(*terms: int, term: int | None = None, voters=(1, 2, 3), vote=None, commit=0, settings=SETTINGS) -> Node:
     """Server 1 whose log holds entries of these terms; its own term is the last one's if not given."""
     term = term if term is not None else (terms[-1] if terms else 0)
-    founding = Snapshot(membership=voters if isinstance(voters, Membership) else Membership.of(*voters))
-    node = Node(1, SavedState(HardState(term, vote, commit), founding, entries(*terms)), settings, Random(0))
+    initial = Snapshot(membership=voters if isinstance(voters, Membership) else Membership.of(*voters))
+    node = Node(1, SavedState(HardState(term, vote, commit), initial, entries(*terms)), settings, Random(0))
     sent(node)
     return node
 

@@ -83,7 +83,7 @@ class Cluster:
         for group in range(self.groups):
             table = self.tables[node, group] = self.table()
             initial_voters = self.initial_voters if node in self.initial_voters.voters else None
-            raft.join(group, table, founders=initial_voters, **self.options)
+            raft.join(group, table, initial_voters=initial_voters, **self.options)
         self.failures[node] = await failed
 
     def driver(self, node, group=0):
