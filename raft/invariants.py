@@ -140,7 +140,7 @@ class Invariants:
     def sent(self, message: Message) -> None:
         """Record the term and vote that a sent message promises."""
         server = self.servers[message.sender]
-        if message.promises:
+        if message.waits_for_save:
             server.said_term = max(server.said_term, message.term)
         if isinstance(message, RequestVote):
             self._voted(server, message.sender, message.term, message.sender)

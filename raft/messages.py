@@ -13,8 +13,8 @@ The paper's RPCs are pairs of one-way messages here, since replies come late, tw
     ReadIndex               follower → leader             ReadIndexReply                                    [T] §6.4
 
 Every message names its `sender`, its receiver `to`, and the sender's `term`.  A process may run many groups, so
-frames.py adds the group.  `promises` marks the messages that claim something about the sender's disk.  They may be sent
-only when what they promise is durable (see `Ready` in ready.py).
+frames.py adds the group.  `waits_for_save` marks the messages that claim something about the sender's disk.  They may be
+sent only when what they claim is durable (see `Ready` in ready.py).
 
 Source: [R] Figure 2 and Figure 13.  Next: membership.py, log.py.
 """
@@ -96,7 +96,7 @@ class SavedState:
 class RequestPreVote:
     """`term` is the term that the sender would run in: its own + 1.  Nothing changes at the receiver."""
 
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -108,7 +108,7 @@ class RequestPreVote:
 class PreVoteReply:
     """`term` is the one asked for when granting, the voter's own when refusing."""
 
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -117,7 +117,7 @@ class PreVoteReply:
 
 @dataclass(slots=True)
 class RequestVote:
-    promises: ClassVar[bool] = True  # term, and the vote for itself
+    waits_for_save: ClassVar[bool] = True  # term, and the vote for itself
     sender: int
     to: int
     term: int
@@ -129,7 +129,7 @@ class RequestVote:
 
 @dataclass(slots=True)
 class VoteReply:
-    promises: ClassVar[bool] = True  # term and vote
+    waits_for_save: ClassVar[bool] = True  # term and vote
     sender: int
     to: int
     term: int
@@ -138,7 +138,7 @@ class VoteReply:
 
 @dataclass(slots=True)
 class AppendEntries:
-    promises: ClassVar[bool] = False  # a leader's entries may travel while its own disk still writes them: [T] §10.2.1
+    waits_for_save: ClassVar[bool] = False  # entries may travel while the leader's disk still writes them: [T] §10.2.1
     sender: int
     to: int
     term: int
@@ -156,7 +156,7 @@ class AppendReply:
     hint_term    the term of that entry; the leader can skip its own entries of later terms
     """
 
-    promises: ClassVar[bool] = True  # entries up to `index`
+    waits_for_save: ClassVar[bool] = True  # entries up to `index`
     sender: int
     to: int
     term: int
@@ -170,7 +170,7 @@ class AppendReply:
 class Heartbeat:
     """`commit` is never above what the receiver is known to hold.  `round` counts within the leader's term."""
 
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -180,7 +180,7 @@ class Heartbeat:
 
 @dataclass(slots=True)
 class HeartbeatReply:
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -191,7 +191,7 @@ class HeartbeatReply:
 class InstallSnapshot:
     """One chunk of a snapshot of `size` bytes; `checksum` (CRC-32) is over all of them."""
 
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -208,7 +208,7 @@ class InstallSnapshot:
 class SnapshotReply:
     """The follower has `offset` bytes of the snapshot at `last_index`.  The leader continues from there."""
 
-    promises: ClassVar[bool] = True  # the snapshot, once it is whole
+    waits_for_save: ClassVar[bool] = True  # the snapshot, once it is whole
     sender: int
     to: int
     term: int
@@ -220,7 +220,7 @@ class SnapshotReply:
 
 @dataclass(slots=True)
 class TimeoutNow:
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -230,7 +230,7 @@ class TimeoutNow:
 class ReadIndex:
     """The sender chooses `context`, and gets it back with the reply."""
 
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int
@@ -239,7 +239,7 @@ class ReadIndex:
 
 @dataclass(slots=True)
 class ReadIndexReply:
-    promises: ClassVar[bool] = False
+    waits_for_save: ClassVar[bool] = False
     sender: int
     to: int
     term: int

@@ -401,11 +401,12 @@ class Node:
         return Leadership(self.term, self.leader, self.role)
 
     def send(self, message: Message) -> None:
-        """Queue a message.  It waits for the save if it promises something, or if our term is not durable yet.
+        """Queue a message.
 
-        A message *promises* if it tells its receiver that something is on our disk, such as a vote or entries.
+        It waits for the save if it says that something is on our disk, such as a vote or entries, or if our term is not
+        durable yet.
         """
-        if message.promises or not self.term_is_durable:
+        if message.waits_for_save or not self.term_is_durable:
             self._after_save.append(message)
         else:
             self._at_once.append(message)

@@ -99,7 +99,7 @@ BUGS = [
 
     # Durability
     Bug("promise-sent-at-once", "A node does not hold back a vote or an acknowledgement for the save ([R] Figure 2).",
-        Change(Node.send, "message.promises or not self.term_is_durable", "False"),
+        Change(Node.send, "message.waits_for_save or not self.term_is_durable", "False"),
         verdict=f"{NOT_ON_A_MAJORITY}|restarted (in term|with vote)", needs=explorer, seed=0),
     Bug("leader-counts-unsaved", "A leader counts itself for entries that are not on its disk yet ([T] §10.2.1).",
         Change(Node.match_index, "self.log.saved", "self.log.last_index"),
