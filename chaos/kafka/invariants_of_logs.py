@@ -39,7 +39,7 @@ class Indexes:
                 continue
             for partition in node.broker.partitions.values():
                 log = partition.log
-                truncations = log.mark().truncations
+                truncations = log.end_position().truncations
                 if self._truncations.get(log) != truncations and log.offline is None:
                     self._truncations[log] = truncations
                     verify_derived(log, f"{log.name} on broker {number}")

@@ -330,7 +330,7 @@ def load_producers(log: PartitionLog) -> None:
     if replay_from < end_offset:
         for segment, _ in log.segments_from(replay_from):
             if log.recovered and segment.base_offset > log.snapshot_offset:
-                log.take_snapshot(segment.base_offset)  # in place of the one that was removed above
+                log.write_producer_snapshot(segment.base_offset)  # in place of the one that was removed above
             for position, batch in segment.batches(segment.locate(replay_from)):
                 if batch.producer_id >= 0:
                     records = segment.batch_bytes(position) if batch.is_control else b""

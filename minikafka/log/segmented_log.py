@@ -49,7 +49,7 @@ class Slice(NamedTuple):
 NOTHING = Slice(b"")
 
 
-class Mark(NamedTuple):
+class LogPosition(NamedTuple):
     """A position in the log."""
 
     offset: int
@@ -185,10 +185,10 @@ class SegmentedLog:
             self.fsync_folder()
         self.active.retire()
         self.unsynced.append(self.active)
-        self.take_snapshot(self.log_end_offset)
+        self.write_producer_snapshot(self.log_end_offset)
         self.start_segment(self.log_end_offset, now_ms)
 
-    def take_snapshot(self, offset: int) -> None:
+    def write_producer_snapshot(self, offset: int) -> None:
         """Save the state that belongs to a roll at `offset`.  PartitionLog overrides this."""
 
     def snapshot_path(self, offset: int) -> str:
@@ -380,16 +380,16 @@ class SegmentedLog:
 
     # -- durability ----------------------------------------------------------------------------------------------
 
-    def mark(self) -> Mark:
+    def end_position(self) -> LogPosition:
         """Return the current end of the log, for a later `sync` up to here."""
-        return Mark(self.log_end_offset, self.active, self._truncations)
+        return LogPosition(self.log_end_offset, self.active, self._truncations)
 
-    async def sync(self, mark: Mark) -> None:
-        """Make everything before `mark` durable, and move the recovery point there.
+    async def sync(self, up_to: LogPosition) -> None:
+        """Make everything before `up_to` durable, and move the recovery point there.
 
         While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
         """
-        target, active, truncations = mark
+        target, active, truncations = up_to
         if self.directory_changed:
             await self._fsync_folder_soon()
 
@@ -404,7 +404,7 @@ class SegmentedLog:
                 self.unsynced.remove(segment)
                 segment.flushed()
 
-        # Sync the active segment.  After a truncation, the mark no longer says what has been synced.
+        # Sync the active segment.  After a truncation, `up_to` no longer says what has been synced.
         if truncations != self._truncations:
             return
         if target > max(self.recovery_point, active.base_offset) and active in self.segments:

@@ -63,9 +63,9 @@ def end_transaction(log: PartitionLog, producer_id: int, kind: int) -> None:
     log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
 
 
-def flush(log: PartitionLog, full_only: bool = False) -> None:
+def flush(log: PartitionLog, skip_active: bool = False) -> None:
     with closing(SimulatedLoop(Random(1))) as loop:
-        loop.run_until_complete(log.flush(full_only))
+        loop.run_until_complete(log.flush(skip_active))
 
 
 def durable_files(log: PartitionLog) -> Image:
@@ -590,7 +590,7 @@ def test_a_flush_of_the_full_segments_leaves_out_the_active_one():
     append(log, "a")
     log.roll(NOW)
     append(log, "b")
-    flush(log, full_only=True)
+    flush(log, skip_active=True)
     assert (log.recovery_point, log.unflushed) == (1, 1)
 
 
@@ -652,7 +652,7 @@ def while_the_folder_is_synced(change) -> PartitionLog:
     append(log, "value")
 
     async def sync_and_change() -> None:
-        sync = asyncio.ensure_future(log.sync(log.mark()))
+        sync = asyncio.ensure_future(log.sync(log.end_position()))
         await asyncio.sleep(0)
         assert log.directory_changed
         change(log)
