@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from minikafka.log.partition_log import TimedOffset
+from minikafka.log.lookup import TimedOffset
 from minikafka.log.timestamp_check import check_step_below
 from minikafka.records.batch import BadBatch
 from minikafka.replication.partition import Partition

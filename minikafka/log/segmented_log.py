@@ -4,8 +4,8 @@
     |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
                                                     cached: where its newest batches begin
 
-This half of a log knows files and offsets.  Its subclass in partition_log.py knows what a batch means: producers,
-epochs, and who may write it.  Methods raise OSError, and the subclass decides what a failing disk means.
+This class knows files and offsets.  Its subclasses in base_log.py and partition_log.py know what a batch means: producers,
+epochs, and who may write it.  Methods raise OSError, and the subclasses decide what a failing disk means.
 
 When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced
 by the cleaner, and newer ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their
@@ -189,7 +189,7 @@ class SegmentedLog:
         self.start_segment(self.log_end_offset, now_ms)
 
     def write_producer_snapshot(self, offset: int) -> None:
-        """Save the state that belongs to a roll at `offset`.  PartitionLog overrides this."""
+        """Save the state that belongs to a roll at `offset`.  BaseLog overrides this."""
 
     def snapshot_path(self, offset: int) -> str:
         return join(self.folder, file_name(offset, SNAPSHOT))

@@ -3,8 +3,8 @@
 from random import Random
 from typing import Any
 
-from minikafka.log.partition_log import FOREVER, PartitionLog
-from minikafka.log.settings import LogSettings
+from minikafka.log.partition_log import PartitionLog
+from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from simulation.disk import DiskOptions, SimulatedDisk
