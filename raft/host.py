@@ -105,8 +105,8 @@ class Host:
         """Start this node's part in a group from its stored state, and return the driver.
 
         machine   an empty state machine; a stored snapshot is restored into it
-        initial_voters  the first members of the group, if this node is one of them; None for a node that is added later and
-                  waits until the leader contacts it
+        initial_voters  the first members of the group, if this node is one of them; None for a node that is added later
+                        and waits until the leader contacts it
         """
         storage = self.store.group(group)
         marker = join(self._folder, REFILLING.format(group))
