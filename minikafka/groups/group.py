@@ -125,7 +125,7 @@ class Member:
         return next(name for name, _ in self.protocols if name in candidates)
 
     @property
-    def waits(self) -> bool:
+    def is_awaiting_response(self) -> bool:
         """Whether the member waits for a response from the coordinator, and so cannot send heartbeats."""
         return self.join_reply is not None or self.sync_reply is not None
 
@@ -148,7 +148,7 @@ class Group:
     supporters        protocol -> how many members know it
     pending_members   member ids that were given out but have not been used to join yet
     pending_sync      members of this generation that have not asked for their assignment
-    storing           the leader's assignments are on their way into the log
+    is_storing_assignments   the leader's assignments are on their way into the log
     new_member_added  a member has joined since the initial delay was last extended
     state_since_ms    wall time; -1: not known (records of old brokers)
     subscribed_topics None: not known
@@ -171,7 +171,7 @@ class Group:
         self.static_members: dict[str, str] = {}  # instance id -> member id
         self.pending_members: dict[str, None] = {}
         self.pending_sync: dict[str, None] = {}
-        self.storing = False
+        self.is_storing_assignments = False
         self.new_member_added = False
         self.subscribed_topics: frozenset[str] | None = None
 
@@ -184,7 +184,7 @@ class Group:
         self.previous_state = self.state
         self.state = state
         self.state_since_ms = wall_ms
-        self.storing = False
+        self.is_storing_assignments = False
 
     # -- members ------------------------------------------------------------------------------------------------------
 
@@ -231,7 +231,7 @@ class Group:
             self.pending_sync[new_id] = None
         return member
 
-    def validated(self, member_id: str, group_instance_id: str | None) -> Member:
+    def validate_member(self, member_id: str, group_instance_id: str | None) -> Member:
         """Return the member with this id.
 
         Raises UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has taken over its instance id.
@@ -362,7 +362,7 @@ class Group:
             return None
         if generation < 0 and not member_id and group_instance_id is None:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
-        member = self.validated(member_id, group_instance_id)
+        member = self.validate_member(member_id, group_instance_id)
         if generation != self.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         if self.state is COMPLETING:
@@ -377,7 +377,7 @@ class Group:
         names_no_member = not member_id and group_instance_id is None
         if generation < 0 and (self.state is EMPTY or names_no_member):
             return
-        self.validated(member_id, group_instance_id)
+        self.validate_member(member_id, group_instance_id)
         if generation != self.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
 

@@ -227,7 +227,7 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
         check_ids(member_id, joining.caller)
         add_member(membership, group, joining, member_id)
         return
-    member = group.validated(member_id, request.group_instance_id)
+    member = group.validate_member(member_id, request.group_instance_id)
     if group.state is EMPTY:
         raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
     check_strings(joining)

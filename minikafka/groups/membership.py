@@ -140,14 +140,14 @@ class Membership:
     def prepare(self, group: Group) -> None:
         """Wait for the members' JoinGroups."""
         if group.state is COMPLETING:
-            self._answer_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
+            self._fail_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
         self.timers.cancel(("sync", group.group_id))
         was_empty = group.state is EMPTY
         group.become(PREPARING, self.now.wall_ms)
         if was_empty:  # consumers of an application start one by one; a delay lets one rebalance serve them all
             delay = self.settings.initial_rebalance_delay_ms
             group.new_member_added = False
-            self._wait_initially(group, delay, max(group.rebalance_timeout_ms - delay, 0))
+            self._wait_initial_delay(group, delay, max(group.rebalance_timeout_ms - delay, 0))
         elif group.all_joined:
             self.complete(group)
         else:
@@ -159,14 +159,14 @@ class Membership:
             ("join", group.group_id), self.now.now_ms + group.rebalance_timeout_ms, lambda: self.complete(group)
         )
 
-    def _wait_initially(self, group: Group, delay_ms: int, remaining_ms: int) -> None:
+    def _wait_initial_delay(self, group: Group, delay_ms: int, remaining_ms: int) -> None:
         """Wait for the initial delay.  Repeat it while new members arrive, up to the rebalance timeout."""
 
         def delay_ended() -> None:
             if group.new_member_added and remaining_ms:  # a member has joined during this delay, so more may follow
                 group.new_member_added = False
                 delay = min(self.settings.initial_rebalance_delay_ms, remaining_ms)
-                self._wait_initially(group, delay, max(remaining_ms - delay_ms, 0))
+                self._wait_initial_delay(group, delay, max(remaining_ms - delay_ms, 0))
             else:
                 self.complete(group)
 
@@ -190,7 +190,7 @@ class Membership:
             has_joined = member.join_reply is not None
             is_static = member.group_instance_id is not None
             if not has_joined and not is_static:  # a static member may be restarting
-                self._forget(group, member.member_id)
+                self.remove_member(group, member.member_id)
         if group.members and not group.elect_joined_leader():  # only static members are left, and none has joined
             self._wait_for_joins(group)
             return
@@ -215,7 +215,7 @@ class Membership:
         self.timers.set(
             ("sync", group.group_id),
             self.now.now_ms + group.rebalance_timeout_ms,
-            lambda: self._sync_overdue(group, generation),
+            lambda: self._expire_pending_syncs(group, generation),
         )
 
     def joined(self, group: Group, member: Member, *, with_members: bool = True) -> JoinGroupResponse:
@@ -245,7 +245,7 @@ class Membership:
     def sync(self, request: SyncGroupRequest, reply: SyncReply) -> None:
         """Answer a SyncGroup with the member's assignment, once that is committed.  Raises KafkaError."""
         group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
-        member = group.validated(request.member_id, request.group_instance_id)
+        member = group.validate_member(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         requested = request.protocol_type, request.protocol_name
@@ -265,7 +265,9 @@ class Membership:
         # Let the request wait, in place of an earlier one.  The leader's request brings the assignments.
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
         member.sync_reply = reply
-        if group.leader == member.member_id and not group.storing:  # `storing`: they are on their way into the log
+        if (
+            group.leader == member.member_id and not group.is_storing_assignments
+        ):  # `is_storing_assignments`: they are on their way into the log
             self._store_assignments(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
 
     def _store_assignments(self, group: Group, assignments: dict[str, bytes]) -> None:
@@ -277,7 +279,7 @@ class Membership:
             if group.state is not COMPLETING or group.generation != generation:
                 return  # the next rebalance has already begun
             if error is not ErrorCode.NONE:
-                self._answer_syncs(group, answer_for(error))
+                self._fail_syncs(group, answer_for(error))
                 self.rebalance(group)
                 return
             group.become(STABLE, self.now.wall_ms)
@@ -287,7 +289,7 @@ class Membership:
                     member.answer_sync(self.share(group, member))
                     self.keep_alive(group, member)
 
-        group.storing = True
+        group.is_storing_assignments = True
         self.write_group(group, assignments, stored)
 
     def share(self, group: Group, member: Member) -> SyncGroupResponse:
@@ -299,7 +301,7 @@ class Membership:
             assignment=member.assignment,
         )
 
-    def _answer_syncs(self, group: Group, error: ErrorCode) -> None:
+    def _fail_syncs(self, group: Group, error: ErrorCode) -> None:
         """Clear this generation's assignments, and answer all waiting SyncGroups with `error`."""
         for member in group.members.values():
             member.assignment = b""
@@ -311,12 +313,12 @@ class Membership:
         """Answer a waiting SyncGroup with FENCED_INSTANCE_ID, because another client has taken the instance id."""
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, assignment=b""))
 
-    def _sync_overdue(self, group: Group, generation: int) -> None:
+    def _expire_pending_syncs(self, group: Group, generation: int) -> None:
         """Remove the members that joined but sent no SyncGroup in time, and rebalance."""
         if group.generation != generation or group.state not in (COMPLETING, STABLE) or not group.pending_sync:
             return
         for member_id in list(group.pending_sync):
-            self._forget(group, member_id)
+            self.remove_member(group, member_id)
         self.prepare(group)
 
     # -- heartbeats and sessions --------------------------------------------------------------------------------------
@@ -327,7 +329,7 @@ class Membership:
         Also raises ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID.
         """
         group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
-        member = group.validated(request.member_id, request.group_instance_id)
+        member = group.validate_member(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
         self.keep_alive(group, member)
@@ -358,13 +360,13 @@ class Membership:
         if member is None:  # the id was given out, but its client has not joined with it
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
-        elif member.is_new or not member.waits:
+        elif member.is_new or not member.is_awaiting_response:
             text = "Member %.100r of group %.100r is removed, because its session has expired"
             logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
-            self._forget(group, member_id)
-            self._rebalance_after_removal(group)
+            self.remove_member(group, member_id)
+            self.rebalance_after_removal(group)
 
-    def _forget(self, group: Group, member_id: str) -> None:
+    def remove_member(self, group: Group, member_id: str) -> None:
         """Remove a member and answer its waiting requests, so that a live client starts over."""
         self.timers.cancel(("member", group.group_id, member_id))
         member = group.members.get(member_id)
@@ -373,7 +375,7 @@ class Membership:
             member.answer_sync(SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID, assignment=b""))
         group.remove(member_id)
 
-    def _rebalance_after_removal(self, group: Group) -> None:
+    def rebalance_after_removal(self, group: Group) -> None:
         if group.state in (STABLE, COMPLETING, PREPARING):
             self.rebalance(group)
 
@@ -395,7 +397,7 @@ class Membership:
         ]
         if group is not None and any(response.error_code == ErrorCode.NONE for response in responses):
             writes_before = len(self.writes)
-            self._rebalance_after_removal(group)
+            self.rebalance_after_removal(group)
             if len(self.writes) > writes_before:
                 # The empty group is being written.  A write without records ends when all earlier ones have.
                 self.writes.add([], self.now.now_ms, lambda error: reply(left(responses, answer_for(error))))
@@ -414,10 +416,10 @@ class Membership:
             member_id = static_member_id
         elif member_id not in group.pending_members:
             try:
-                group.validated(member_id, leaving.group_instance_id)
+                group.validate_member(member_id, leaving.group_instance_id)
             except KafkaError as error:
                 return error.code
-        self._forget(group, member_id)
+        self.remove_member(group, member_id)
         return ErrorCode.NONE
 
 

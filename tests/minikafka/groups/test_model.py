@@ -120,8 +120,8 @@ def waiting_members_expire(patch):
     """Let a member's session expire even while it waits for an answer."""
 
     def strict(self, group, member_id):
-        self._forget(group, member_id)
-        self._rebalance_after_removal(group)
+        self.remove_member(group, member_id)
+        self.rebalance_after_removal(group)
 
     patch.setattr(Membership, "_expire_member", strict)
     keep_alive = Membership.keep_alive
