@@ -28,9 +28,11 @@ from minikafka.groups.consumer_protocol.heartbeats import Heartbeats
 from minikafka.groups.describe import described, listed
 from minikafka.groups.group import Group, JoinReply, SyncReply
 from minikafka.groups.joining import Caller, Joining, join
+from minikafka.groups.leaving import leave
 from minikafka.groups.loading import Loading
-from minikafka.groups.membership import Membership, answer_for
+from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import FetchedGroup, Offsets
+from minikafka.groups.responses import client_error_for
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment
 from minikafka.groups.writes import InTransaction, OnOutcome
@@ -161,7 +163,7 @@ class GroupCoordinator:
         if isinstance(group, ConsumerGroup):
             self.heartbeats.evict(group, request, reply)
         else:
-            self.membership.leave(request, reply)
+            leave(self.membership, request, reply)
 
     def consumer_heartbeat(
         self,
@@ -266,7 +268,7 @@ class GroupCoordinator:
         self.membership.now = now
 
         def on_outcome(error: ErrorCode) -> None:
-            reply(DeleteGroupsResponse.Group(group_id=group_id, error_code=answer_for(error)))
+            reply(DeleteGroupsResponse.Group(group_id=group_id, error_code=client_error_for(error)))
 
         try:
             self.check()

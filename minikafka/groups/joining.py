@@ -21,7 +21,8 @@ from minikafka.groups.consumer_protocol.changes import make_classic
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, EMPTY, PREPARING, STABLE, Group, JoinReply, Member, Protocols
 from minikafka.groups.group_records import new_group_record
-from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, answer_for, logger
+from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, logger
+from minikafka.groups.responses import client_error_for, join_response
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
 from minikafka.wire.types import StringTooLong, fits_every_version
@@ -140,7 +141,7 @@ def change_protocol(membership: Membership, group: ConsumerGroup, joining: Joini
     def on_outcome(error: ErrorCode) -> None:
         try:
             if error is not ErrorCode.NONE:
-                raise KafkaError(answer_for(error))
+                raise KafkaError(client_error_for(error))
             join(membership, joining)
         except KafkaError as refused:
             joining.reply(JoinGroupResponse(error_code=refused.code))
@@ -237,7 +238,7 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
     is_unchanged = member.protocols == joining.protocols
     is_stable_follower = group.state is STABLE and group.leader != member_id
     if is_unchanged and (group.state is COMPLETING or is_stable_follower):
-        joining.reply(membership.joined(group, member))
+        joining.reply(join_response(group, member))
         return
     update_member(group, member, joining)
     membership.rebalance(group)
@@ -282,12 +283,12 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
         if member.join_reply is not joining.reply:
             return  # a rebalance has answered the request, or the client has given it up
         if error is not ErrorCode.NONE:
-            group.answer_join(member, JoinGroupResponse(error_code=answer_for(error)))
+            group.answer_join(member, JoinGroupResponse(error_code=client_error_for(error)))
             if group.state is STABLE and group.members.get(new_id) is member:
                 restore_old_id()
             return
         skips = joining.caller.version >= SKIP_ASSIGNMENT_SINCE
-        response = membership.joined(group, member, with_members=skips)
+        response = join_response(group, member, with_members=skips)
         if skips:
             response.skip_assignment = group.leader == new_id
         else:

@@ -1,4 +1,4 @@
-"""A rebalance, step by step: how members join, get their assignments, and leave.
+"""A rebalance, step by step: how the members of a consumer group get their partitions.
 
 The consumers of a *group* share the partitions of their topics.  One broker, the *coordinator*, knows the members.  One
 member, the group's *leader*, decides who reads which partitions.  A *rebalance* makes that decision again:
@@ -18,16 +18,9 @@ A group is PREPARING in step 1, COMPLETING in step 3, then STABLE, and EMPTY wit
 `group_instance_id`, under which it keeps its partitions through a restart.  This is the *classic* protocol; in the newer
 one (consumer_protocol/), the coordinator assigns the partitions itself.
 
-JoinGroup is handled by `join` in joining.py.  It adds the member to its group, keeps the request waiting, and calls
-`rebalance`, with which step 1 begins here.  The steps use these fields of a Group and a Member (group.py):
-
-    group.all_joined        the JoinGroup of every member is waiting, and no member is pending
-    group.pending_members   the member ids that were given out, but with which no client has joined yet
-    group.pending_sync      the members of this generation that have not sent SyncGroup yet
-    group.new_member_added  set by joining.py if a member arrives while a formerly empty group waits for more
-    member.is_new           set by joining.py for a member's first JoinGroup, and cleared here with the response
-    member.join_reply       the callback that answers its waiting JoinGroup, or None; `sync_reply` is that for SyncGroup
-    member.waits            one of these two requests is waiting
+joining.py handles JoinGroup.  It adds the member to its group, and calls `rebalance`, with which step 1 begins here.  The
+request waits meanwhile: `member.join_reply` is the callback that will answer it, as `member.sync_reply` is for SyncGroup.
+leaving.py handles LeaveGroup, and group.py has the classes Group and Member.
 
 Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 (initial delay), KIP-345.
 """
@@ -42,6 +35,7 @@ from uuid import UUID
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, Member, SyncReply
 from minikafka.groups.group_records import group_record
+from minikafka.groups.responses import client_error_for, join_response, sync_response
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment, Timers
 from minikafka.groups.writes import Writes
@@ -49,8 +43,6 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import (
     HeartbeatRequest,
     JoinGroupResponse,
-    LeaveGroupRequest,
-    LeaveGroupResponse,
     SyncGroupRequest,
     SyncGroupResponse,
 )
@@ -59,23 +51,6 @@ logger = logging.getLogger("minikafka.groups")
 
 NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
 """The session timeout that joining.py gives a new member until its first response: see `_expire_member`."""
-
-ANSWER_FOR_FAILED_WRITE = {
-    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.NOT_ENOUGH_REPLICAS: ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND: ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.REQUEST_TIMED_OUT: ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.NOT_LEADER_OR_FOLLOWER: ErrorCode.NOT_COORDINATOR,
-    ErrorCode.KAFKA_STORAGE_ERROR: ErrorCode.NOT_COORDINATOR,
-    ErrorCode.MESSAGE_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
-    ErrorCode.RECORD_LIST_TOO_LARGE: ErrorCode.UNKNOWN_SERVER_ERROR,
-}
-"""Errors of the log, translated for the clients of a group, which know nothing about that log."""
-
-
-def answer_for(error: ErrorCode) -> ErrorCode:
-    """Return the error that a client gets if the write of its change has failed with `error`."""
-    return ANSWER_FOR_FAILED_WRITE.get(error, error)
 
 
 class Membership:
@@ -93,40 +68,6 @@ class Membership:
         self.groups: dict[str, Group | ConsumerGroup] = {}
         self.timers = Timers()
         self.writes = Writes(settings.commit_timeout_ms)
-
-    def group(self, group_id: str, absent: ErrorCode) -> Group:
-        """Return a classic group.  Raises KafkaError(absent) if there is none with this id."""
-        group = self.classic(group_id)
-        if group is None:
-            raise KafkaError(absent)
-        return group
-
-    def classic(self, group_id: str) -> Group | None:
-        """Return the group with this id if it uses the classic protocol, and otherwise None."""
-        group = self.groups.get(group_id)
-        return group if isinstance(group, Group) else None
-
-    def of_any_protocol(self, group_id: str) -> Group | ConsumerGroup:
-        """Return a group.  Raises GROUP_ID_NOT_FOUND."""
-        if group_id not in self.groups:
-            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)
-        return self.groups[group_id]
-
-    def fresh_member_id(self, prefix: str) -> str:
-        return f"{prefix}-{UUID(int=self.random.getrandbits(128), version=4)}"
-
-    def remove_group(self, group: Group) -> None:
-        """Mark a group as Dead, remove it, and cancel its timers."""
-        group.become(DEAD, self.now.wall_ms)
-        self.groups.pop(group.group_id, None)
-        for timer in ("join", "sync"):
-            self.timers.cancel((timer, group.group_id))
-
-    def write_group(
-        self, group: Group, assignments: Mapping[str, bytes], on_result: Callable[[ErrorCode], None]
-    ) -> None:
-        """Write the group's generation and assignments to the log, and call `on_result` with the outcome."""
-        self.writes.add([group_record(group, assignments)], self.now.now_ms, on_result)
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
 
@@ -163,7 +104,7 @@ class Membership:
         """Wait for the initial delay.  Repeat it while new members arrive, up to the rebalance timeout."""
 
         def delay_ended() -> None:
-            if group.new_member_added and remaining_ms:  # a member has joined during this delay, so more may follow
+            if group.new_member_added and remaining_ms:  # joining.py has added a member meanwhile, so more may follow
                 group.new_member_added = False
                 delay = min(self.settings.initial_rebalance_delay_ms, remaining_ms)
                 self._wait_initial_delay(group, delay, max(remaining_ms - delay_ms, 0))
@@ -196,9 +137,9 @@ class Membership:
             return
 
         group.begin_generation(self.now.wall_ms)
-        text = "Group %.100r has rebalanced: generation %d has %d member%s"
         count = len(group.members)
         plural = "" if count == 1 else "s"
+        text = "Group %.100r has rebalanced: generation %d has %d member%s"
         logger.info(text, group.group_id, group.generation, count, plural, extra={"event": "rebalanced"})
         if group.state is EMPTY:
             # If this write fails, the next coordinator loads the old generation, whose members then time out.
@@ -207,10 +148,10 @@ class Membership:
 
         # Answer each JoinGroup, and wait for each member's SyncGroup.
         for member in group.members.values():
-            group.answer_join(member, self.joined(group, member))
+            group.answer_join(member, join_response(group, member))
             self.keep_alive(group, member)
-            member.is_new = False
-            group.pending_sync[member.member_id] = None  # this dict is an ordered set
+            member.is_new = False  # its first JoinGroup is answered
+            group.pending_sync[member.member_id] = None  # an ordered set of those whose SyncGroup is still missing
         generation = group.generation
         self.timers.set(
             ("sync", group.group_id),
@@ -218,40 +159,15 @@ class Membership:
             lambda: self._expire_pending_syncs(group, generation),
         )
 
-    def joined(self, group: Group, member: Member, *, with_members: bool = True) -> JoinGroupResponse:
-        """Return the JoinGroup response for the current generation.  The leader's response lists all members."""
-        members = []
-        if with_members and group.leader == member.member_id:
-            members = [
-                JoinGroupResponse.Member(
-                    member_id=each.member_id,
-                    group_instance_id=each.group_instance_id,
-                    metadata=each.metadata(group.protocol_name),
-                )
-                for each in group.members.values()
-            ]
-        return JoinGroupResponse(
-            error_code=ErrorCode.NONE,
-            generation_id=group.generation,
-            protocol_type=group.protocol_type,
-            protocol_name=group.protocol_name,
-            leader=group.leader or "",
-            member_id=member.member_id,
-            members=members,
-        )
-
     # -- 3 sync, 4 stable ---------------------------------------------------------------------------------------------
 
     def sync(self, request: SyncGroupRequest, reply: SyncReply) -> None:
         """Answer a SyncGroup with the member's assignment, once that is committed.  Raises KafkaError."""
-        group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
+        group = self.group(request.group_id, if_missing=ErrorCode.UNKNOWN_MEMBER_ID)
         member = group.validate_member(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
-        requested = request.protocol_type, request.protocol_name
-        for given, known in zip(requested, (group.protocol_type, group.protocol_name), strict=True):
-            if given is not None and known is not None and given != known:
-                raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+        _check_protocol(group, request)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
 
@@ -259,15 +175,13 @@ class Membership:
         if not group.pending_sync:
             self.timers.cancel(("sync", group.group_id))
         if group.state is STABLE:
-            reply(self.share(group, member))  # its *share* of the partitions
+            reply(sync_response(group, member))
             return
 
         # Let the request wait, in place of an earlier one.  The leader's request brings the assignments.
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
         member.sync_reply = reply
-        if (
-            group.leader == member.member_id and not group.is_storing_assignments
-        ):  # `is_storing_assignments`: they are on their way into the log
+        if group.leader == member.member_id and not group.is_storing_assignments:
             self._store_assignments(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
 
     def _store_assignments(self, group: Group, assignments: dict[str, bytes]) -> None:
@@ -279,27 +193,18 @@ class Membership:
             if group.state is not COMPLETING or group.generation != generation:
                 return  # the next rebalance has already begun
             if error is not ErrorCode.NONE:
-                self._fail_syncs(group, answer_for(error))
+                self._fail_syncs(group, client_error_for(error))
                 self.rebalance(group)
                 return
             group.become(STABLE, self.now.wall_ms)
             for member in group.members.values():
                 member.assignment = assignments.get(member.member_id, b"")
                 if member.sync_reply is not None:
-                    member.answer_sync(self.share(group, member))
+                    member.answer_sync(sync_response(group, member))
                     self.keep_alive(group, member)
 
         group.is_storing_assignments = True
         self.write_group(group, assignments, stored)
-
-    def share(self, group: Group, member: Member) -> SyncGroupResponse:
-        """Return the SyncGroup response with the assignment of `member`."""
-        return SyncGroupResponse(
-            error_code=ErrorCode.NONE,
-            protocol_type=group.protocol_type,
-            protocol_name=group.protocol_name,
-            assignment=member.assignment,
-        )
 
     def _fail_syncs(self, group: Group, error: ErrorCode) -> None:
         """Clear this generation's assignments, and answer all waiting SyncGroups with `error`."""
@@ -328,7 +233,7 @@ class Membership:
 
         Also raises ILLEGAL_GENERATION, UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID.
         """
-        group = self.group(request.group_id, ErrorCode.UNKNOWN_MEMBER_ID)
+        group = self.group(request.group_id, if_missing=ErrorCode.UNKNOWN_MEMBER_ID)
         member = group.validate_member(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
@@ -343,7 +248,7 @@ class Membership:
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
 
     def expect_join(self, group: Group, member_id: str, session_timeout_ms: int) -> None:
-        """Remember a member id that was given out.  Its client must join within the session timeout."""
+        """Remember a *pending* member: its client has got a member id, and must join with it in time."""
         group.pending_members[member_id] = None
         at_ms = self.now.now_ms + session_timeout_ms
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
@@ -379,52 +284,46 @@ class Membership:
         if group.state in (STABLE, COMPLETING, PREPARING):
             self.rebalance(group)
 
-    # -- leaving ------------------------------------------------------------------------------------------------------
+    # -- the groups of this coordinator --------------------------------------------------------------------------------
 
-    def leave(self, request: LeaveGroupRequest, reply: Callable[[LeaveGroupResponse], None]) -> None:
-        """Answer a LeaveGroup for one member or several.  Tools name static members only by their instance id.
-
-        If the group becomes empty, the response waits until the group's record is committed.
-        """
-        group = self.classic(request.group_id)
-        responses = [
-            LeaveGroupResponse.Member(
-                member_id=leaving.member_id,
-                group_instance_id=leaving.group_instance_id,
-                error_code=self._leave(group, leaving),
-            )
-            for leaving in request.members
-        ]
-        if group is not None and any(response.error_code == ErrorCode.NONE for response in responses):
-            writes_before = len(self.writes)
-            self.rebalance_after_removal(group)
-            if len(self.writes) > writes_before:
-                # The empty group is being written.  A write without records ends when all earlier ones have.
-                self.writes.add([], self.now.now_ms, lambda error: reply(left(responses, answer_for(error))))
-                return
-        reply(left(responses, ErrorCode.NONE))
-
-    def _leave(self, group: Group | None, leaving: LeaveGroupRequest.Member) -> ErrorCode:
-        """Remove one member, and return the error for its part of the response."""
+    def group(self, group_id: str, if_missing: ErrorCode) -> Group:
+        """Return a classic group.  Raises KafkaError(if_missing) if there is none with this id."""
+        group = self.classic(group_id)
         if group is None:
-            return ErrorCode.UNKNOWN_MEMBER_ID
-        member_id = leaving.member_id
-        if not member_id:
-            static_member_id = group.static_members.get(leaving.group_instance_id or "")
-            if static_member_id is None or leaving.group_instance_id is None:
-                return ErrorCode.UNKNOWN_MEMBER_ID
-            member_id = static_member_id
-        elif member_id not in group.pending_members:
-            try:
-                group.validate_member(member_id, leaving.group_instance_id)
-            except KafkaError as error:
-                return error.code
-        self.remove_member(group, member_id)
-        return ErrorCode.NONE
+            raise KafkaError(if_missing)
+        return group
+
+    def classic(self, group_id: str) -> Group | None:
+        """Return the group with this id if it uses the classic protocol, and otherwise None."""
+        group = self.groups.get(group_id)
+        return group if isinstance(group, Group) else None
+
+    def of_any_protocol(self, group_id: str) -> Group | ConsumerGroup:
+        """Return a group.  Raises GROUP_ID_NOT_FOUND."""
+        if group_id not in self.groups:
+            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)
+        return self.groups[group_id]
+
+    def fresh_member_id(self, prefix: str) -> str:
+        return f"{prefix}-{UUID(int=self.random.getrandbits(128), version=4)}"
+
+    def remove_group(self, group: Group) -> None:
+        """Mark a group as Dead, remove it, and cancel its timers."""
+        group.become(DEAD, self.now.wall_ms)
+        self.groups.pop(group.group_id, None)
+        for timer in ("join", "sync"):
+            self.timers.cancel((timer, group.group_id))
+
+    def write_group(
+        self, group: Group, assignments: Mapping[str, bytes], on_result: Callable[[ErrorCode], None]
+    ) -> None:
+        """Write the group's generation and assignments to the log, and call `on_result` with the outcome."""
+        self.writes.add([group_record(group, assignments)], self.now.now_ms, on_result)
 
 
-def left(members: list[LeaveGroupResponse.Member], error: ErrorCode) -> LeaveGroupResponse:
-    """Return the LeaveGroup response: the result for each of `members`, or only `error` if there is one."""
-    if error is not ErrorCode.NONE:
-        return LeaveGroupResponse(error_code=error)
-    return LeaveGroupResponse(error_code=ErrorCode.NONE, members=members)
+def _check_protocol(group: Group, request: SyncGroupRequest) -> None:
+    """Raise INCONSISTENT_GROUP_PROTOCOL if a SyncGroup names another protocol than the one that the group has chosen."""
+    requested = request.protocol_type, request.protocol_name
+    for given, known in zip(requested, (group.protocol_type, group.protocol_name), strict=True):
+        if given is not None and known is not None and given != known:
+            raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)

@@ -15,9 +15,10 @@ from collections.abc import Callable, Collection, Iterable
 from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
-from minikafka.groups.membership import Membership, answer_for
+from minikafka.groups.membership import Membership
 from minikafka.groups.offset_store import OffsetStore, read_value
 from minikafka.groups.pending_offsets import TopicPartition
+from minikafka.groups.responses import client_error_for
 from minikafka.groups.writes import InTransaction, OnOutcome
 from minikafka.records.coordinator import OffsetCommitValue
 from minikafka.records.marker import COMMIT, Marker, marker_record
@@ -96,7 +97,7 @@ class Offsets(OffsetStore):
         def answer(error: ErrorCode) -> None:
             """Reply, with the outcome of the write for each accepted partition."""
             for _, _, result in accepted:
-                result.error_code = answer_for(error)
+                result.error_code = client_error_for(error)
             reply(responses.response())
 
         # `apply` runs just before `answer`.  But a write that times out is answered first, and may still be applied later.
@@ -232,7 +233,7 @@ class Offsets(OffsetStore):
             if error is ErrorCode.NONE:
                 reply(self._fetched(requested, self.pending.partitions(requested.group_id)))
             else:
-                reply(FetchedGroup(group_id=requested.group_id, error_code=answer_for(error)))
+                reply(FetchedGroup(group_id=requested.group_id, error_code=client_error_for(error)))
 
         # A write without records ends when all earlier writes have ended.
         self.membership.writes.add([], self.membership.now.now_ms, answer)
@@ -318,7 +319,7 @@ class Offsets(OffsetStore):
             if error is ErrorCode.NONE:
                 reply(OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics))
             else:
-                reply(OffsetDeleteResponse(error_code=answer_for(error)))
+                reply(OffsetDeleteResponse(error_code=client_error_for(error)))
 
         self._write_tombstones(group_id, to_delete, answer)
 

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 from minikafka.groups.coordinator import REFUSALS, Phase
-from minikafka.groups.membership import answer_for
+from minikafka.groups.responses import client_error_for
 from minikafka.groups.timers import Moment, Timers
 from minikafka.groups.writes import OnOutcome, Writes
 from minikafka.records.batch import BadBatch, Buffer, read_records, walk
@@ -104,7 +104,7 @@ class TransactionCoordinator:
         if changed is current:
             respond(changed)
         else:
-            self._write(transactional_id, changed, lambda error: respond(answer_for(error) if error else changed))
+            self._write(transactional_id, changed, lambda error: respond(client_error_for(error) if error else changed))
 
     def _serve_waiting(self, transactional_id: str) -> None:
         """Decide the requests that wait for a transactional id, until one of them makes it busy again."""

@@ -29,7 +29,8 @@ from minikafka.groups.consumer_protocol.reconciliation import STABLE, Current, P
 from minikafka.groups.consumer_protocol.records import as_list, as_set
 from minikafka.groups.consumer_protocol.validation import JOIN, LEAVE, LEAVE_FOR_A_WHILE, TEXT_MAX, check_heartbeat
 from minikafka.groups.joining import Caller
-from minikafka.groups.membership import Membership, answer_for, left
+from minikafka.groups.membership import Membership
+from minikafka.groups.responses import client_error_for, leave_response
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest as Request
 from minikafka.wire.messages.groups import ConsumerGroupHeartbeatResponse as Response
@@ -70,7 +71,7 @@ class Heartbeats:
 
         def on_outcome(error: ErrorCode) -> None:
             if error:
-                reply(refusal(KafkaError(answer_for(error))))
+                reply(refusal(KafkaError(client_error_for(error))))
             else:
                 reply(response)
 
@@ -191,7 +192,7 @@ class Heartbeats:
             except KafkaError as error:
                 result.error_code = error.code
             results.append(result)
-        change.write(lambda error: reply(left(results, answer_for(error))))
+        change.write(lambda error: reply(leave_response(results, client_error_for(error))))
 
     def _remove(self, change: Change, member_id: str, why: str, event: str = "") -> None:
         logger.info("Member %.100r of group %.100r %s", member_id, change.group.group_id, why, extra={"event": event})

@@ -6,6 +6,7 @@ from minikafka.groups.coordinator import GroupCoordinator
 from minikafka.groups.group import STABLE, Group
 from minikafka.groups.loading import Loading
 from minikafka.groups.membership import Membership
+from minikafka.groups.responses import sync_response
 from minikafka.groups.timers import Timers
 from minikafka.groups.writes import Writes
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -99,7 +100,7 @@ def shares_are_given_out_before_they_are_stored(patch):
         for member in group.members.values():
             member.assignment = shares.get(member.member_id, b"")
             if member.sync_reply is not None:
-                member.answer_sync(self.share(group, member))
+                member.answer_sync(sync_response(group, member))
                 self.keep_alive(group, member)
         assert group.generation == generation
 
