@@ -24,7 +24,7 @@ from minikafka.broker import Broker
 from minikafka.cluster.directory_reports import DirectoryReports
 from minikafka.cluster.handover import hand_over
 from minikafka.cluster.metadata_follower import MetadataFollower
-from minikafka.controller import elections, image, isr, partitions, reassignments
+from minikafka.controller import elections, image, isr, partition_changes, partitions, reassignments
 from minikafka.controller.features import FEATURES, MINIKAFKA_VERSION
 from minikafka.groups import group_records
 from minikafka.groups.group import Group
@@ -324,14 +324,15 @@ BUGS = [
 
     # Moves
     Bug("move-completes-early", "A reassignment is completed although the new replicas are not in sync yet.",
-        Change(elections.completed, "if partition.is_reassigning and set(partition.target) <= set(partition.isr):",
+        Change(partition_changes.complete_if_in_sync,
+               "if partition.is_reassigning and set(partition.target) <= set(partition.isr):",
                "if partition.is_reassigning:\n    partition = partition._replace(isr=partition.target)"),
         verdict="in sync: broker", needs=while_moving(*KILLS), seed=3),
     Bug("move-drops-wrong-replicas", "A completed move drops the new replicas instead of the old ones.",
-        Change(elections.completed, "dropped=partition.removing", "dropped=partition.adding"),
+        Change(partition_changes.complete_if_in_sync, "dropped=partition.removing", "dropped=partition.adding"),
         verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=4),
     Bug("move-never-completes", "A reassignment waits for the old replicas to leave the in-sync set, which they never do.",
-        Change(elections.completed, "<= set(partition.isr)", "== set(partition.isr)"),
+        Change(partition_changes.complete_if_in_sync, "<= set(partition.isr)", "== set(partition.isr)"),
         verdict="every move to end", needs=while_moving(*KILLS), seed=5),
     Bug("directories-not-reordered", "A reassignment reorders the replicas, but not their log directories.",
         Change(reassignments.moving_to, "directories=directories",

@@ -10,7 +10,7 @@ Only the controller that has made the decision logs it.  Partitions with the sam
 import logging
 from collections import defaultdict
 
-from minikafka.controller import brokers, elections
+from minikafka.controller import brokers, elections, partition_changes
 from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, Delta, MetadataImage, PartitionRegistration
 from minikafka.topic_names import some_of
 
@@ -24,10 +24,10 @@ DECIDED_BY = {
     "leader elected": elections.elect,
     "unclean election": elections.elect,
     "no leader": elections.elect,
-    "out of sync": elections.change,
-    "in sync": elections.change,
-    "move began": elections.change,
-    "move ended": elections.end_reassignment,
+    "out of sync": partition_changes.change,
+    "in sync": partition_changes.change,
+    "move began": partition_changes.change,
+    "move ended": partition_changes.end_reassignment,
 }
 """For each kind of event, the function that decides it.  The lab's page links to that function."""
 

@@ -1,7 +1,7 @@
 """Changes of partitions under the rules of their topics, as brokers leave and return.  State in, records out.
 
-elections.py knows one partition and no topic.  This module gives it the topic's `min.insync.replicas`, whether unclean
-elections are allowed, and which broker is about to leave.  It also finds the partitions that an event affects:
+partition_changes.py knows one partition and no topic.  This module gives it the topic's `min.insync.replicas`, whether
+unclean elections are allowed, and which broker is about to leave.  It also finds the partitions that an event affects:
 
     broker fenced, stopping, a directory lost     every partition with it in the ISR          `leave`
     broker back                                   every partition without a leader            `elect_leaderless`
@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from minikafka.controller.assignments import default_directory
-from minikafka.controller.elections import Election, can_lead, change
+from minikafka.controller.elections import Election, can_lead
 from minikafka.controller.image import (
     LOST_DIRECTORY,
     MISSING_DIRECTORY,
@@ -29,6 +29,7 @@ from minikafka.controller.image import (
     ResourceType,
     Topic,
 )
+from minikafka.controller.partition_changes import change
 from minikafka.controller.state import ControllerState
 from minikafka.records.metadata import PartitionChangeRecord
 from minikafka.settings.effective import broker_layers, holding
@@ -82,7 +83,7 @@ def change_partition(
     rules: Rules | None = None,
     reassigned: PartitionRegistration | None = None,
 ) -> PartitionChangeRecord | None:
-    """Return the record of `elections.change` for one partition, under the rules of its topic.
+    """Return the record of `partition_changes.change` for one partition, under the rules of its topic.
 
     leaving   a broker that may not lead, because this decision is about to make it inactive
     coming    a broker that may lead, because this decision is about to make it active

@@ -9,8 +9,8 @@ leaves a partition with fewer copies.  This is the reassignment of [1,2,3] to [4
     the leader proposes broker 4    4,2,3                        4,2,3    4       broker 1 deletes its log
     or a cancellation instead       2,3,1                        1,2,3    1       broker 4 deletes its log
 
-This module only begins and cancels reassignments.  Nothing monitors one: `elections.change` completes it with the change
-of the ISR that makes this possible.  So a new controller has nothing to recover, and there is no timeout.
+This module only begins and cancels reassignments.  Nothing monitors one: `partition_changes.change` completes it
+with the change of the ISR that makes this possible.  So a new controller has nothing to recover, and there is no timeout.
 
 Source: KIP-455, KIP-860; Kafka `ReplicationControlManager.alterPartitionReassignments`, `PartitionReassignmentReplicas`.
 Next: replication/throttle.py limits the speed of the copying.
@@ -19,9 +19,9 @@ Next: replication/throttle.py limits the speed of the copying.
 from collections.abc import Callable, Sequence
 
 from minikafka.controller.assignments import check_assignment, default_directory
-from minikafka.controller.elections import end_reassignment
 from minikafka.controller.features import MINIKAFKA_VERSION, require_feature
 from minikafka.controller.image import MetadataImage, PartitionRegistration, Topic
+from minikafka.controller.partition_changes import end_reassignment
 from minikafka.controller.partitions import change_partition, unclean_allowed
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import PartitionChangeRecord

@@ -2,8 +2,9 @@
 
 import pytest
 
-from minikafka.controller.elections import Elected, Election, can_lead, change, elect, end_reassignment
+from minikafka.controller.elections import Elected, Election, can_lead, elect
 from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, MetadataImage, PartitionRegistration
+from minikafka.controller.partition_changes import change, end_reassignment
 from minikafka.records.metadata import PartitionChangeRecord
 
 TOPIC = bytes(15) + b"T"
