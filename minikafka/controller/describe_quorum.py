@@ -10,16 +10,12 @@ ticks.
 Source: KIP-595, KIP-836; Kafka `KafkaRaftClient.handleDescribeQuorumRequest`.
 """
 
-from __future__ import annotations
+from collections.abc import Iterable, Mapping
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
-
+from minikafka.controller.image import MetadataImage
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import DescribeQuorumRequest, DescribeQuorumResponse
-
-if TYPE_CHECKING:
-    from minikafka.controller.quorum import Quorum
+from raft.node import Node as RaftNode
 
 METADATA_TOPIC = "__cluster_metadata"
 LISTENER = "CONTROLLER"
@@ -33,10 +29,16 @@ Node = DescribeQuorumResponse.Node
 
 
 def describe_quorum(
-    quorum: Quorum, waiting: Iterable[tuple[int, int]], request: DescribeQuorumRequest
+    request: DescribeQuorumRequest,
+    raft: RaftNode,
+    epoch: int,
+    image: MetadataImage,
+    voters: Mapping[int, tuple[str, int]],
+    waiting: Iterable[tuple[int, int]],
 ) -> DescribeQuorumResponse:
     """Describe the active controller's metadata log.  Any other partition gets UNKNOWN_TOPIC_OR_PARTITION.
 
+    epoch     the Raft term in which this controller has become active
     waiting   each broker that waits for the next record, and the last offset it has read
     """
     response = DescribeQuorumResponse(error_message="", topics=[], nodes=[])
@@ -44,8 +46,8 @@ def describe_quorum(
         topic = Topic(topic_name=requested.topic_name, partitions=[])
         for each in requested.partitions:
             if requested.topic_name == METADATA_TOPIC and each.partition_index == 0:
-                topic.partitions.append(metadata_log(quorum, dict(waiting)))
-                response.nodes = controllers(quorum)
+                topic.partitions.append(metadata_log(raft, epoch, image, dict(waiting)))
+                response.nodes = controllers(voters)
             else:
                 topic.partitions.append(
                     Partition(
@@ -60,27 +62,26 @@ def describe_quorum(
     return response
 
 
-def metadata_log(quorum: Quorum, waiting: dict[int, int]) -> Partition:
+def metadata_log(raft: RaftNode, epoch: int, image: MetadataImage, waiting: dict[int, int]) -> Partition:
     """Return the state of the log as its leader sees it.  A broker without a waiting fetch has an unknown offset."""
-    raft = quorum.driver.node
     ends = {member: progress.match_index for member, progress in raft.progress.items()}
-    ends[quorum.me] = raft.log.last_index
-    observers = sorted(broker for broker in quorum.image.brokers if broker not in ends)
+    ends[raft.id] = raft.log.last_index
+    observers = sorted(broker for broker in image.brokers if broker not in ends)
     observer_ends = {broker: last_read + 1 for broker, last_read in waiting.items()}
     return Partition(
         partition_index=0,
         error_message="",
-        leader_id=quorum.me,
-        leader_epoch=quorum.term,
-        high_watermark=quorum.image.offset + 1,
+        leader_id=raft.id,
+        leader_epoch=epoch,
+        high_watermark=image.offset + 1,
         current_voters=[ReplicaState(replica_id=id, log_end_offset=ends[id] + 1) for id in sorted(ends)],
         observers=[ReplicaState(replica_id=id, log_end_offset=observer_ends.get(id, UNKNOWN)) for id in observers],
     )
 
 
-def controllers(quorum: Quorum) -> list[Node]:
+def controllers(voters: Mapping[int, tuple[str, int]]) -> list[Node]:
     """Return the address of each controller, from controller.quorum.voters."""
     return [
         Node(node_id=id, listeners=[Node.Listener(name=LISTENER, host=host, port=port)])
-        for id, (host, port) in sorted(quorum.voters.items())
+        for id, (host, port) in sorted(voters.items())
     ]

@@ -345,7 +345,7 @@ class Quorum:
             MetadataFetch(self, request, respond).attempt()
         elif isinstance(request, DescribeQuorumRequest):
             waiting = [(fetch.request.broker_id, fetch.request.offset) for fetch in self._fetching]
-            respond(describe_quorum(self, waiting, request))
+            respond(describe_quorum(request, self.driver.node, self.term, self.image, self.voters, waiting))
         else:
             self._propose(self.active.decide(request, self.now_ms()), respond)
 

@@ -6,7 +6,7 @@ from minikafka.controller.describe_quorum import metadata_log
 
 
 def test_an_observer_without_a_waiting_fetch_has_an_unknown_offset():
-    quorum = Mock(me=1, term=1, image=Mock(offset=9, brokers=[1, 2, 3, 4]))
-    quorum.driver.node = Mock(progress={}, log=Mock(last_index=9))
-    observers = metadata_log(quorum, waiting={2: 9, 3: -1}).observers
+    raft = Mock(id=1, progress={}, log=Mock(last_index=9))
+    image = Mock(offset=9, brokers=[1, 2, 3, 4])
+    observers = metadata_log(raft, 1, image, waiting={2: 9, 3: -1}).observers
     assert {each.replica_id: each.log_end_offset for each in observers} == {2: 10, 3: 0, 4: -1}
