@@ -18,16 +18,13 @@ import asyncio
 import struct
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import outage, wire
 from chaos.kafka.clients import TIMESTAMP_MS, Client, Environment, Workload
 from chaos.kafka.compression import CODECS
 from chaos.kafka.nemesis import Nemesis
-
-if TYPE_CHECKING:
-    from chaos.kafka.moves import Mover
 
 ACTIONS = ("delete_records", "alter_configs", "add_partitions", "recreate_topic", "elect_preferred")
 OWN_TOPIC = "scratch"
@@ -64,6 +61,12 @@ class Cluster(outage.Cluster, Protocol):
         """Demand from now on that no leader serves the records below `offset`."""
 
 
+class SecondOperator(Protocol):
+    """An operator who acts at the same time, such as `Mover` in moves.py."""
+
+    async def act_during(self, nemesis: Nemesis, faults: asyncio.Task[None]) -> None: ...
+
+
 class Operator(Client):
     """Acts on the `topics` of a scenario, and on a topic of its own.
 
@@ -89,7 +92,7 @@ class Operator(Client):
         self._records = 0
         self._is_flushed = False  # whether the brokers guarantee that all they acknowledge is durable
 
-    async def act_during(self, nemesis: Nemesis, timeout_s: float, mover: "Mover | None" = None) -> None:
+    async def act_during(self, nemesis: Nemesis, timeout_s: float, mover: SecondOperator | None = None) -> None:
         """Run the nemesis, and act until it has ended.  An action may fail because of the faults.  Raises Violated.
 
         mover   acts beside this operator
