@@ -58,7 +58,7 @@ class Environment(Protocol):
 
 @dataclass(frozen=True)
 class Workload:
-    """The settings of the clients' workload.  Times are in seconds, and `response_timeout_s` is the timeout for a response."""
+    """The settings of the clients' workload.  Times are in seconds."""
 
     think_s: tuple[float, float] = (0.005, 0.05)
     response_timeout_s: float = 1.5

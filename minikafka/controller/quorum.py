@@ -168,7 +168,7 @@ class Quorum:
     def start(self) -> None:
         """Take part in the quorum; the listener is open by now, so that the others can speak to us."""
         self.host.dial({voter: address for voter, address in self.voters.items() if voter != self.me})
-        self.driver = self.host.join(METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)))
+        self.driver = self.host.join(METADATA_GROUP, self, initial_voters=Membership.of(*sorted(self.voters)))
         self.driver.snapshot_due = self._snapshot_due
         self.driver.coalesces_ticks = True  # Raft's ticks share their wake-ups with the other timers
         if self.waits_for():

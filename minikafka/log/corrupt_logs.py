@@ -62,9 +62,9 @@ class CorruptLogs:
         elif name not in accepted and "*" not in accepted:
             raise KafkaError(
                 ErrorCode.KAFKA_STORAGE_ERROR,
-                f"{corruption.path} has lost records: {corruption.reason}.  It is copied again as soon as another replica leads, "
-                "which may need an unclean election.  If there is no other replica, put the files back and restart, or "
-                f"start with --override mini.accept.damaged.logs={name} to go on with what is left",
+                f"{corruption.path} has lost records: {corruption.reason}.  It is copied again as soon as another "
+                "replica leads, which may need an unclean election.  If there is no other replica, put the files back and "
+                f"restart, or start with --override mini.accept.damaged.logs={name} to go on with what is left",
             )
         else:
             logger.warning("%s goes on with what is left, as mini.accept.damaged.logs asks", name)

@@ -31,9 +31,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from itertools import chain
 from posixpath import join
+from typing import TYPE_CHECKING
 
 from minikafka.log import producer_snapshot
-from minikafka.log.base_log import METADATA, BaseLog
+from minikafka.log.base_log import METADATA
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
 from minikafka.log.closed_logs import UNKNOWN, ClosedLog, CorruptLog, derived_crc, segments_in
 from minikafka.log.file_names import files_of_log, offset_in
@@ -43,6 +44,9 @@ from minikafka.log.segment import SNAPSHOT, OldFormat, Segment
 from minikafka.records.batch import BadBatch, Batch
 from minikafka.wire.errors import ErrorCode, KafkaError
 
+if TYPE_CHECKING:
+    from minikafka.log.partition_log import PartitionLog
+
 logger = logging.getLogger("minikafka")
 
 EVERYTHING = 1 << 63  # an offset above all others
@@ -51,7 +55,7 @@ RECALLED_BYTES = 256 * 1024
 
 
 def open_log(
-    log: BaseLog,
+    log: PartitionLog,
     topic_id: bytes | None,
     now_ms: int,
     clean: bool,
@@ -72,7 +76,7 @@ def open_log(
 
 
 def _open_log(
-    log: BaseLog,
+    log: PartitionLog,
     topic_id: bytes | None,
     now_ms: int,
     clean: bool,
@@ -136,7 +140,7 @@ def _open_log(
     _drop_stray_snapshots(log)
 
 
-def _restore_first_epochs(log: BaseLog) -> None:
+def _restore_first_epochs(log: PartitionLog) -> None:
     """Read the leader epochs of the batches before the first known epoch.
 
     DeleteRecords drops epochs at once, but the log start offset is saved later.  So a crash may bring back
@@ -159,7 +163,7 @@ def _restore_first_epochs(log: BaseLog) -> None:
         log.epochs.note(epoch, start_offset)
 
 
-def _check_topic_id(log: BaseLog, topic_id: bytes) -> None:
+def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:
     """Raise INCONSISTENT_TOPIC_ID if the directory belongs to another topic.  If it names none, write `topic_id`."""
     path = join(log.folder, METADATA)
     try:
@@ -175,7 +179,7 @@ def _check_topic_id(log: BaseLog, topic_id: bytes) -> None:
 
 
 def _load_segments(
-    log: BaseLog,
+    log: PartitionLog,
     bases: list[int],
     now_ms: int,
     durable: int,
@@ -232,7 +236,9 @@ def _load_segments(
             log.unsynced.append(segment)
 
 
-def _load_trusted(log: BaseLog, segment: Segment, is_last: bool, closed: ClosedLog | None) -> tuple[bool, int | None]:
+def _load_trusted(
+    log: PartitionLog, segment: Segment, is_last: bool, closed: ClosedLog | None
+) -> tuple[bool, int | None]:
     """Load a durable segment, and recover it only if that fails.
 
     Returns whether it was intact, and its end offset.  That is None for a full segment whose batches were not read.
@@ -247,7 +253,7 @@ def _load_trusted(log: BaseLog, segment: Segment, is_last: bool, closed: ClosedL
         return _recover(log, segment, closed)
 
 
-def _is_compacted(log: BaseLog, bases: list[int], now_ms: int) -> bool:
+def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
     """Return whether records are missing inside any segment, either between two batches or within a batch."""
     for base_offset in bases:
         next_offset = base_offset
@@ -261,7 +267,7 @@ def _is_compacted(log: BaseLog, bases: list[int], now_ms: int) -> bool:
     return False
 
 
-def _recover(log: BaseLog, segment: Segment, closed: ClosedLog | None) -> tuple[bool, int]:
+def _recover(log: PartitionLog, segment: Segment, closed: ClosedLog | None) -> tuple[bool, int]:
     """Check every batch.  Return whether the segment was intact, and the offset after its last good batch."""
     end_offset = segment.base_offset
 
@@ -281,7 +287,7 @@ def _recover(log: BaseLog, segment: Segment, closed: ClosedLog | None) -> tuple[
     return not cut, end_offset
 
 
-def load_producers(log: BaseLog) -> None:
+def load_producers(log: PartitionLog) -> None:
     """Rebuild the producer state at the log's end from the newest valid snapshot and the batches after it.
 
     The replay must begin exactly at the snapshot, or it would miss markers and sequence numbers.  So it also reads the
@@ -333,7 +339,7 @@ def load_producers(log: BaseLog) -> None:
     log.producers.end_offset = end_offset
 
 
-def _batches_before(log: BaseLog, offset: int) -> list[Batch]:
+def _batches_before(log: PartitionLog, offset: int) -> list[Batch]:
     """Return the batches in about the last RECALLED_BYTES before `offset`, in order."""
     found: list[Batch] = []
     room = RECALLED_BYTES
@@ -347,12 +353,12 @@ def _batches_before(log: BaseLog, offset: int) -> list[Batch]:
     return found
 
 
-def _drop_stray_snapshots(log: BaseLog) -> None:
+def _drop_stray_snapshots(log: PartitionLog) -> None:
     """Remove all snapshots except the newest and those at the beginning of a segment."""
     drop_snapshots(log, {segment.base_offset for segment in log.segments} | {log.snapshot_offset})
 
 
-def drop_snapshots(log: BaseLog, wanted: Collection[int] = ()) -> None:
+def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
     """Remove all snapshots except those at the offsets in `wanted`."""
     for name in files_of_log(log.disk, log.folder):
         if name.endswith(SNAPSHOT) and offset_in(name) not in wanted:

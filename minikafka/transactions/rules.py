@@ -56,7 +56,7 @@ def owned_by(current: Transaction | None, producer: Identity) -> Transaction:
 def add_partitions(
     current: Transaction | None, producer: Identity, topic_partitions: Collection[TopicPartition], wall_ms: int
 ) -> Transaction:
-    """Return the state with `topic_partitions` in the transaction, which begins now unless it is open.  Raises as `owned_by`."""
+    """Return the state with the partitions in the transaction, which begins now unless it is open.  Raises as `owned_by`."""
     current = owned_by(current, producer)
     if current.state is not State.ONGOING:
         return current._replace(state=State.ONGOING, partitions=frozenset(topic_partitions), started_ms=wall_ms)

@@ -115,7 +115,7 @@ class Transactions(CoordinatorLogs[TransactionLog]):
         *,
         verify_only: bool = False,
     ) -> None:
-        """Add all of `topic_partitions` to a transaction or none, or only verify that they are in it.  Answer for each of them."""
+        """Add all the partitions to a transaction or none, or only verify that they are in it.  Answer for each of them."""
         unknown = {
             partition: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             for partition in topic_partitions
