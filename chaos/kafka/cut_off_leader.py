@@ -113,38 +113,38 @@ class ScriptedRun:
 async def begin(world: World, shape: Shape) -> ScriptedRun:
     """Start three brokers, create the topic, and wait for its leader."""
     cluster = SimulatedCluster(world, shape)
-    course = ScriptedRun(cluster)
+    run = ScriptedRun(cluster)
     for node in NODES:
         cluster.start(node)
-    await course.in_sync()
-    await course.create_topic()
-    await course.until("a leader", lambda: cluster.leader() is not None)
-    return course
+    await run.in_sync()
+    await run.create_topic()
+    await run.until("a leader", lambda: cluster.leader() is not None)
+    return run
 
 
 async def judge_course(world: World) -> None:
     """Run the steps, and check the logs.  Raises Violated."""
     shape = Shape(world.random("shape"), flushed=False)
     shape.settings |= SETTINGS
-    course = await begin(world, shape)
-    cluster = course.cluster
+    run = await begin(world, shape)
+    cluster = run.cluster
     first = cluster.leader()
     assert first is not None
-    one = await course.producer("one")
-    other = await course.producer("other")
-    await course.served(one, 0)
-    await course.in_sync()
+    one = await run.producer("one")
+    other = await run.producer("other")
+    await run.served(one, 0)
+    await run.in_sync()
     for node in NODES:
         if node != first:
             cluster.cut(first, node)
             cluster.cut(node, first)
-    assert await course.produce(first, one, 1) != 0, "a leader that is cut off commits nothing"
-    await course.until("another leader", lambda: cluster.leader() != first)
-    await course.served(other, 0)
+    assert await run.produce(first, one, 1) != 0, "a leader that is cut off commits nothing"
+    await run.until("another leader", lambda: cluster.leader() != first)
+    await run.served(other, 0)
     cluster.heal()
-    await course.in_sync()
-    await course.until("the preferred leader to lead again", lambda: cluster.leader() == first)
-    await course.served(one, 1)
-    await course.in_sync()
-    await course.until("the replicas to become the same", lambda: len({*cluster.logs(TOPIC, PARTITION).values()}) == 1)
-    course.history.verify({PARTITION: cluster.logs(TOPIC, PARTITION)})
+    await run.in_sync()
+    await run.until("the preferred leader to lead again", lambda: cluster.leader() == first)
+    await run.served(one, 1)
+    await run.in_sync()
+    await run.until("the replicas to become the same", lambda: len({*cluster.logs(TOPIC, PARTITION).values()}) == 1)
+    run.history.verify({PARTITION: cluster.logs(TOPIC, PARTITION)})

@@ -197,14 +197,14 @@ async def flushing_changed(world: World) -> object:
 
 async def _idle_follower_loses_power(world: World) -> None:
     """Let a follower lose a record while nothing is written.  Its leader still remembers it at the end of the log."""
-    course, (leader, follower, _) = await scenes.begin_quietly(world)
-    await course.served(await course.producer("ann"), 0)
-    course.cluster.power_loss(follower)
-    course.cluster.cut(follower, leader)  # so that it cannot fetch the record again
-    course.cluster.start(follower)
-    await watched(course.cluster, asyncio.sleep(scenes.FAILOVER_S))
-    course.cluster.heal()
-    await scenes.verify(course)
+    run, (leader, follower, _) = await scenes.begin_quietly(world)
+    await run.served(await run.producer("ann"), 0)
+    run.cluster.power_loss(follower)
+    run.cluster.cut(follower, leader)  # so that it cannot fetch the record again
+    run.cluster.start(follower)
+    await watched(run.cluster, asyncio.sleep(scenes.FAILOVER_S))
+    run.cluster.heal()
+    await scenes.verify(run)
 
 
 def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Scenario[object]:

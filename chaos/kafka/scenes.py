@@ -25,70 +25,70 @@ async def begin_quietly(world: World, settings: dict[str, object] | None = None)
         world.host(name_of(node)).disk.options = DiskOptions(stall=0.0)
     shape = Shape(world.random("shape"), flushed=False)
     shape.settings = {FLUSH_SETTING: NEVER, **(settings or {})}
-    course = await begin(world, shape)
-    return course, course.cluster.replicas(TOPIC)[PARTITION]
+    run = await begin(world, shape)
+    return run, run.cluster.replicas(TOPIC)[PARTITION]
 
 
 async def follower_behind(world: World) -> None:
     """Let the leader die while the follower that is next in the list of replicas lacks a record.  Raises Violated."""
-    course, (leader, successor, _) = await begin_quietly(world)
-    cluster = course.cluster
-    ann = await course.producer("ann")
-    await course.served(ann, 0)
-    await course.until("equal logs", lambda: len({*cluster.logs(TOPIC, PARTITION).values()}) == 1)
+    run, (leader, successor, _) = await begin_quietly(world)
+    cluster = run.cluster
+    ann = await run.producer("ann")
+    await run.served(ann, 0)
+    await run.until("equal logs", lambda: len({*cluster.logs(TOPIC, PARTITION).values()}) == 1)
     cluster.cut(leader, successor)
-    await course.produce(leader, ann, 1)
-    show_logs(course)
+    await run.produce(leader, ann, 1)
+    show_logs(run)
     cluster.kill(leader)
-    await course.until("another leader", lambda: cluster.leader() is not None)
+    await run.until("another leader", lambda: cluster.leader() is not None)
     cluster.heal()
     cluster.start(leader)
-    await verify(course)
+    await verify(run)
 
 
 async def leader_returns(world: World) -> None:
     """Let an isolated leader accept a record, and let its successor use that offset again.  Raises Violated."""
-    course, (leader, *followers) = await begin_quietly(world)
-    cluster = course.cluster
-    ann = await course.producer("ann")
-    bob = await course.producer("bob")
-    await course.served(ann, 0)
+    run, (leader, *followers) = await begin_quietly(world)
+    cluster = run.cluster
+    ann = await run.producer("ann")
+    bob = await run.producer("bob")
+    await run.served(ann, 0)
     world.network.partition([name_of(leader)], map(name_of, followers))
-    await course.produce(leader, ann, 1)
-    await course.until("another leader", lambda: cluster.leader() != leader)
-    await course.served(bob, 0)
-    show_logs(course)
+    await run.produce(leader, ann, 1)
+    await run.until("another leader", lambda: cluster.leader() != leader)
+    await run.served(bob, 0)
+    show_logs(run)
     cluster.heal()
-    await verify(course)
+    await verify(run)
 
 
 async def produce_times_out(world: World) -> None:
     """Let a produce time out although the leader has written its record, and send it again.  Raises Violated."""
-    course, (leader, _, follower) = await begin_quietly(world)
-    cluster = course.cluster
-    ann = await course.producer("ann")
+    run, (leader, _, follower) = await begin_quietly(world)
+    cluster = run.cluster
+    ann = await run.producer("ann")
     cluster.cut(leader, follower)
-    await course.produce(leader, ann, 0)
-    show_logs(course)
+    await run.produce(leader, ann, 0)
+    show_logs(run)
     cluster.heal()
-    await course.served(ann, 0)
-    await verify(course)
+    await run.served(ann, 0)
+    await verify(run)
 
 
 async def follower_loses_power(world: World) -> None:
     """Let the only follower in sync lose a record in a power failure, while its leader is isolated.  Raises Violated."""
-    course, (leader, follower, outdated) = await begin_quietly(world)
-    cluster = course.cluster
-    ann = await course.producer("ann")
+    run, (leader, follower, outdated) = await begin_quietly(world)
+    cluster = run.cluster
+    ann = await run.producer("ann")
     cluster.kill(outdated)
-    await course.served(ann, 0)
+    await run.served(ann, 0)
     world.network.isolate(name_of(leader))
     cluster.power_loss(follower)
     cluster.start(follower)
     cluster.start(outdated)
     await asyncio.sleep(FAILOVER_S)
     cluster.heal()
-    await verify(course)
+    await verify(run)
 
 
 async def proposal_takes_long(world: World) -> None:
@@ -98,41 +98,41 @@ async def proposal_takes_long(world: World) -> None:
         "broker.session.timeout.ms": 30_000,
         "controller.quorum.election.timeout.ms": 5000,
     }
-    course, (leader, *followers) = await begin_quietly(world, settings)
-    cluster = course.cluster
+    run, (leader, *followers) = await begin_quietly(world, settings)
+    cluster = run.cluster
     follower = next(each for each in followers if each != cluster.controller())
     broker = cluster.running_nodes[leader].broker
     assert broker is not None
     partition = broker.partition_named(TOPIC, PARTITION)
-    ann = await course.producer("ann")
+    ann = await run.producer("ann")
     cluster.cut(leader, follower)
-    await course.served(ann, 0)  # only after the follower has left the in-sync set
+    await run.served(ann, 0)  # only after the follower has left the in-sync set
 
     for node in NODES:
         cluster.host(node).disk.options = DiskOptions(fsync_s=(2.0, 2.0), stall=0.0)
     cluster.heal()
-    await course.until("a proposal", lambda: partition.proposal is not None)
+    await run.until("a proposal", lambda: partition.proposal is not None)
     cluster.cut(leader, follower)
     await asyncio.sleep(1.0)  # now only the proposal makes the leader wait for this follower
-    await course.produce(leader, ann, 1)
+    await run.produce(leader, ann, 1)
     await watched(cluster, asyncio.sleep(FAILOVER_S))
 
     for node in NODES:
         cluster.host(node).disk.options = DiskOptions(stall=0.0)
     cluster.heal()
-    await course.served(ann, 1)
-    await verify(course)
+    await run.served(ann, 1)
+    await verify(run)
 
 
-def show_logs(course: ScriptedRun) -> None:
+def show_logs(run: ScriptedRun) -> None:
     """Add the records in the log of each broker to the trace."""
-    for broker, log in course.cluster.logs(TOPIC, PARTITION).items():
+    for broker, log in run.cluster.logs(TOPIC, PARTITION).items():
         values = " ".join(record.value.decode() for record in wire.records_of(log))
-        course.cluster.world.note(f"the log of broker {broker} holds {values or 'nothing'}")
+        run.cluster.world.note(f"the log of broker {broker} holds {values or 'nothing'}")
 
 
-async def verify(course: ScriptedRun) -> None:
+async def verify(run: ScriptedRun) -> None:
     """Wait until all replicas are in sync, and check their logs.  Raises Violated."""
-    await course.in_sync()
-    show_logs(course)
-    course.history.verify({PARTITION: course.cluster.logs(TOPIC, PARTITION)})
+    await run.in_sync()
+    show_logs(run)
+    run.history.verify({PARTITION: run.cluster.logs(TOPIC, PARTITION)})

@@ -33,14 +33,14 @@ LOOK_S = 0.05
 class Harness:
     """The brokers, and what their clients were promised.  Its methods raise Violated."""
 
-    course: ScriptedRun
+    run: ScriptedRun
     story: Story
     promised: dict[int, tuple[str, str]] = field(default_factory=dict)
     """For an offset, its record, and whether that was "acknowledged" or "read"."""
 
     @property
     def cluster(self) -> SimulatedCluster:
-        return self.course.cluster
+        return self.run.cluster
 
     async def until(self, reached: Callable[[], bool], otherwise: str) -> None:
         """Wait until `reached()` is true.  `otherwise` says what a client sees if that does not happen."""
@@ -54,7 +54,7 @@ class Harness:
         """Send one record with acks=all, and return whether it is acknowledged."""
         batch = wire.batch_of([value.encode()], 1_700_000_000_000)
         request = wire.produce_request(TOPIC, PARTITION, batch, PRODUCE_MS)
-        error, offset = wire.produce(await self.course.ask(broker, wire.PRODUCE, request))
+        error, offset = wire.produce(await self.run.ask(broker, wire.PRODUCE, request))
         if not error:
             self.promised.setdefault(offset, (value, "acknowledged"))
         outcome = ERRORS.get(error, f"error {error}") if error else f"acknowledged at offset {offset}"
@@ -90,7 +90,7 @@ class Harness:
         """Let a consumer read all that a leader has.  Each record that was acknowledged or read must be there."""
         await asyncio.sleep(0.6)  # the high watermark rises only with the next fetch of the followers
         request = wire.fetch_request(TOPIC, PARTITION, -1, 0, 0, 65536)
-        fetched = wire.fetch(await self.course.ask(broker, wire.FETCH, request))
+        fetched = wire.fetch(await self.run.ask(broker, wire.FETCH, request))
         found = {record.offset: record.value.decode() for record in wire.records_of(fetched.records)}
         self.story.say(f"A consumer reads from broker {broker}: {', '.join(map(repr, found.values())) or 'nothing'}.")
         for offset, (value, how) in self.promised.items():
