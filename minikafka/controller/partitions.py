@@ -85,10 +85,10 @@ def change_partition(
 ) -> PartitionChangeRecord | None:
     """Return the record of `partition_changes.change` for one partition, under the rules of its topic.
 
-    leaving   a broker that may not lead, because this decision is about to make it inactive
-    coming    a broker that may lead, because this decision is about to make it active
-    election  None: online, or unclean where the topic allows it
-    rules     the topic's rules; a caller that changes many partitions looks them up once
+    leaving    a broker that may not lead, because this decision is about to make it inactive
+    unfencing  a broker that may lead, because this decision is about to make it active
+    election   None: online, or unclean where the topic allows it
+    rules      the topic's rules; a caller that changes many partitions looks them up once
     """
     partition = topic.partitions[index]
     is_requested = election is Election.UNCLEAN  # by an operator, and not by the topic's setting

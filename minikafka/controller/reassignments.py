@@ -38,7 +38,7 @@ Listed = ListPartitionReassignmentsResponse.Topic
 
 
 def alter_reassignments(state: ControllerState, request: AlterPartitionReassignmentsRequest, now_ms: int) -> Decision:
-    """Begin, redirect or cancel moves.  Each partition gets its own result, and the response does not wait for copying."""
+    """Begin, redirect or cancel reassignments.  Each partition gets its own result, before anything is copied."""
     changes: dict[tuple[str, int], PartitionChangeRecord | None] = {}
 
     def alter(name: str, index: int, target: Sequence[int] | None) -> None:

@@ -140,18 +140,18 @@ class Member:
 class Group:
     """A group of the older ("classic") protocol.
 
-    generation        counts the rebalances; a request with another generation is out of date
-    protocol_type     None if the group only has offsets, and has had no members so far
-    protocol_name     the assignment strategy of this generation
-    leader            the member that computes the assignments
-    awaiting_join     how many members have a waiting JoinGroup
-    supporters        protocol -> how many members know it
-    pending_members   member ids that were given out but have not been used to join yet
-    pending_sync      members of this generation that have not asked for their assignment
-    is_storing_assignments   the leader's assignments are on their way into the log
-    new_member_added  a member has joined since the initial delay was last extended
-    state_since_ms    wall time; -1: not known (records of old brokers)
-    subscribed_topics None: not known
+    generation              counts the rebalances; a request with another generation is out of date
+    protocol_type           None if the group only has offsets, and has had no members so far
+    protocol_name           the assignment strategy of this generation
+    leader                  the member that computes the assignments
+    awaiting_join           how many members have a waiting JoinGroup
+    supporters              protocol -> how many members know it
+    pending_members         member ids that were given out but have not been used to join yet
+    pending_sync            members of this generation that have not asked for their assignment
+    is_storing_assignments  the leader's assignments are on their way into the log
+    new_member_added        a member has joined since the initial delay was last extended
+    state_since_ms          wall time; -1: not known (records of old brokers)
+    subscribed_topics       None: not known
     """
 
     type = "classic"

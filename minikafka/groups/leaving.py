@@ -9,10 +9,7 @@ from minikafka.groups.group import Group
 from minikafka.groups.membership import Membership
 from minikafka.groups.responses import client_error_for, leave_response
 from minikafka.wire.errors import ErrorCode, KafkaError
-from minikafka.wire.messages.groups import (
-    LeaveGroupRequest,
-    LeaveGroupResponse,
-)
+from minikafka.wire.messages.groups import LeaveGroupRequest, LeaveGroupResponse
 
 
 def leave(membership: Membership, request: LeaveGroupRequest, reply: Callable[[LeaveGroupResponse], None]) -> None:

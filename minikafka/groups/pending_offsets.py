@@ -41,9 +41,8 @@ class PendingOffsets:
     def supersede(self, group_id: str, partition: TopicPartition) -> None:
         """Let a commit outside of any transaction win over the offsets that are pending now."""
         if partition in self.partitions(group_id):
-            self.by_group[group_id][partition] = dict.fromkeys(
-                self.by_group[group_id][partition]
-            )  # all values become None
+            values = self.by_group[group_id][partition]
+            self.by_group[group_id][partition] = dict.fromkeys(values)  # all values become None
 
     def delete(self, group_id: str, partition: TopicPartition) -> None:
         """Forget the pending offsets of a partition whose offset is deleted, so that no OffsetFetch waits for them."""

@@ -115,9 +115,8 @@ class Segment:
         self.max_timestamp = -1  # ms, of all batches
         self.max_timestamp_offset = base_offset  # the last offset of the first batch that has it
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
-        self.timestamps_unchecked_from: int | None = (
-            0  # from this position on, headers may be wrong: see timestamp_check.py
-        )
+        # From this position on, the times in the headers may be wrong: see timestamp_check.py.
+        self.timestamps_unchecked_from: int | None = 0
         self.hidden: list[tuple[int, int]] = []  # ascending: a timestamp that a header hides, and a position before it
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()

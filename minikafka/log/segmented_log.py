@@ -80,9 +80,7 @@ class SegmentedLog:
         self.directory_changes = 0  # how often the names in the directory have changed
         self._durable_directory_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
-        self.batch_positions: dict[
-            int, int
-        ] = {}  # base offset -> position in the active segment, of its newest batches
+        self.batch_positions: dict[int, int] = {}  # of the active segment's newest batches, by base offset
         self._random = random
         self._jitter_ms = 0  # a random time by which this log rolls early, so that not all logs roll at once
         self._truncations = 0
