@@ -63,7 +63,7 @@ def instances_are_not_fenced(patch):
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         return self.members[member_id]
 
-    patch.setattr(Group, "validated", careless)
+    patch.setattr(Group, "validate_member", careless)
 
 
 def sessions_do_not_begin_with_a_new_coordinator(patch):
