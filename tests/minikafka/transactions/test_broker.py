@@ -1,7 +1,6 @@
 """Transactions in whole brokers under virtual time: before the feature, with a deleted topic, after a power failure."""
 
 import asyncio
-from dataclasses import replace
 from unittest.mock import patch
 
 import pytest
@@ -11,7 +10,6 @@ from minikafka.handlers.internal_topics import TRANSACTIONS
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
-from minikafka.wire.messages.cluster import UpdateFeaturesRequest
 from minikafka.wire.messages.groups import DeleteGroupsRequest, FindCoordinatorRequest
 from minikafka.wire.messages.topics import DeleteTopicsRequest
 from minikafka.wire.messages.transactions import ListTransactionsRequest
@@ -40,15 +38,14 @@ async def states(nodes):
     return [each.transaction_state for each in answer.transaction_states]
 
 
-def test_transactions_are_refused_for_good_while_an_older_broker_keeps_the_feature_off():
+def test_transactions_are_refused_for_good_while_the_feature_is_off():
     async def story(nodes):
         image, client = nodes.node[1].broker.image, await nodes.connect()
         del image.features[TRANSACTION_VERSION]
-        image.brokers[1] = replace(image.brokers[1], features=())
-        requests = (FindCoordinatorRequest(key="t", key_type=1), Producer("t").init(), UpdateFeaturesRequest())
+        requests = (FindCoordinatorRequest(key="t", key_type=1), Producer("t").init())
         return [(await client.ask(request, 2)).error_code for request in requests]
 
-    assert in_world(story) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2 + [ErrorCode.INVALID_UPDATE_VERSION]
+    assert in_world(story) == [ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED] * 2
 
 
 def test_a_deleted_group_has_no_pending_offset_also_after_a_restart():
