@@ -6,7 +6,7 @@ from zlib import crc32
 
 from chaos.planted import Change
 from minikafka.compaction.cleaner import Cleaner
-from minikafka.groups.membership import Membership
+from minikafka.groups import membership
 from minikafka.groups.offset_store import OffsetStore
 from minikafka.groups.timers import Timers
 from minikafka.log.partition_log import PartitionLog
@@ -123,7 +123,7 @@ def second_argument(_, second, *others):
 
 LOOPS = {
     "deadlines": Loop(Coordinating, WaitingFetch, "_due", later_fetches_end),
-    "a coordinator's timers": Loop(Coordinating, Membership, "joined", another_group_rebalances, second_argument),
+    "a coordinator's timers": Loop(Coordinating, membership, "join_response", another_group_rebalances),
     "fetches that wait for a partition": Loop(Coordinating, WaitingFetch, "committed", another_fetch_gets_the_record),
     "retention": Loop(Busy, PartitionLog, "delete_due_segments", the_job_goes_on),
     "the check of timestamps": Loop(Busy, PartitionLog, "check_expired_step", the_job_goes_on),

@@ -25,7 +25,7 @@ class Groups(Twin):
         self.store = Store(self.disk, "raft", segment_bytes=300)
         for group in map(self.store.group, GROUPS):
             if group.is_new:
-                group.found(MEMBERS)
+                group.bootstrap(MEMBERS)
         self.saved = {group: self.store.group(group).take() for group in GROUPS}
 
     async def stop(self):

@@ -42,9 +42,12 @@ PLANTED_BUGS = {
     "LOST_DISK, progress": ("three nodes", Change(Host._forget_progress, "driver.forget_progress(peer)", "pass")),
     "LOST_DISK, replica": ("the last leader", Change(DataFolders._find_or_create, "not led_elsewhere", "False")),
     "LOST_DISK, no exit": ("the only replica", Change(empty_replica, "return broker", "pass")),
-    "POWER": ("DeleteRecords and retention", Change(SegmentedLog.delete_oldest, "if self.names_changed:", "if False:")),
+    "POWER": (
+        "DeleteRecords and retention",
+        Change(SegmentedLog.delete_oldest, "if self.directory_changed:", "if False:"),
+    ),
     "FAIRNESS": ("loading groups", Change(CoordinatorLog.load, "await turns.give()  # after", "#")),
-    "FULL_DISK": ("DeleteRecords", Change(PartitionLog._failed, "isinstance(error, NoRoom)", "False")),
+    "FULL_DISK": ("DeleteRecords", Change(PartitionLog._handle_disk_error, "isinstance(error, NoRoom)", "False")),
     "FULL_DISK, offline": (
         "three nodes on one disk",
         Change(Broker.log_failed, "isinstance(error.__cause__, NoRoom)", "False"),
@@ -62,7 +65,7 @@ PLANTED_BUGS = {
     "CLOCKS, controller": ("one node", Change(Sessions.excuse, " + stood_still_ms", "")),
     "CLOCKS, leader": ("a paused leader", Change(Partition.excuse_followers, " + paused_ms", "")),
     "CLOCKS, idle": ("an idle leader", Change(Partition.excuse_followers, "now_ms if has_all else ", "")),
-    "CLOCKS, segments": ("deleted files", Change(SegmentedLog.remove_doomed, "min(when_ms, latest_ms)", "when_ms")),
+    "CLOCKS, segments": ("deleted files", Change(SegmentedLog.delete_renamed, "min(when_ms, latest_ms)", "when_ms")),
     "CLOCKS, roll": ("deleted files", Change(PartitionLog.roll_if_due, "= min(", "= max(")),
     "CLOCKS, topics": ("deleted files", Change(OpenLogs.monotonic_ms, "monotonic_us", "now_us")),
     "CLOCKS, sleep": (

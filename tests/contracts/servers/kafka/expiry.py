@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from chaos.kafka.clients import Pace
+from chaos.kafka.clients import Workload
 from chaos.kafka.transactions.clients import GROUP, Ledger, SessionEnded, Transactor
 from chaos.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
 from tests.contracts.cases import Scenario
@@ -48,7 +48,7 @@ async def restart(subject):
 
 async def in_transaction(subject, name):
     """Return a producer with an open transaction, whose only record has the value `name`."""
-    client = Transactor(name, subject, Pace(), Random(0), Ledger(subject.world.host("n1").clock.now_ms))
+    client = Transactor(name, subject, Workload(), Random(0), Ledger(subject.world.host("n1").clock.now_ms))
     producer_id, epoch = await client.call(client.coordinator, client.session.init(TIMEOUT_S * 1000))
     client.session = client.session._replace(producer_id=producer_id, epoch=epoch)
     await client.write(PLACE, [(b"key", name.encode())])

@@ -7,7 +7,7 @@ from random import Random
 from typing import ClassVar
 from unittest.mock import patch
 
-from chaos.kafka.clients import Pace
+from chaos.kafka.clients import Workload
 from chaos.kafka.transactions.clients import GROUP, Ledger, Transactor
 from chaos.kafka.transactions.wire import fetch_committed, plain_commit, stable_offset
 from minikafka.broker import Broker
@@ -148,7 +148,7 @@ async def a_frozen_follower_is_awaited_once(subject):
 
 async def markers_are_on_their_way(subject):
     await started_with_items(subject)
-    client = Transactor("client", subject, Pace(), Random(0), Ledger(lambda: EPOCH_MS))
+    client = Transactor("client", subject, Workload(), Random(0), Ledger(lambda: EPOCH_MS))
     async with within(RECOVERY_S, "the transaction"):
         await client.call(("plain", GROUP), plain_commit("plain", PLACE, 1))
         await client.start("t", protocol=2)
