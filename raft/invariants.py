@@ -140,7 +140,7 @@ class Invariants:
     def sent(self, message: Message) -> None:
         """Record the term and vote that a sent message promises."""
         server = self.servers[message.sender]
-        if message.promises:
+        if message.waits_for_save:
             server.said_term = max(server.said_term, message.term)
         if isinstance(message, RequestVote):
             self._voted(server, message.sender, message.term, message.sender)
@@ -163,7 +163,7 @@ class Invariants:
         check(snapshot.index >= server.applied, f"server {id} goes back from {server.applied} to {snapshot.index}")
         server.applied = snapshot.index
 
-    def read_asked(self, context: bytes) -> None:
+    def read_requested(self, context: bytes) -> None:
         self.reads[context] = self.committed.last_index
 
     def read_answered(self, context: bytes, index: int) -> None:

@@ -18,16 +18,13 @@ import asyncio
 import struct
 from collections.abc import Callable
 from random import Random
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import outage, wire
-from chaos.kafka.clients import TIMESTAMP_MS, Client, Pace, Place
+from chaos.kafka.clients import TIMESTAMP_MS, Client, Environment, Workload
 from chaos.kafka.compression import CODECS
 from chaos.kafka.nemesis import Nemesis
-
-if TYPE_CHECKING:
-    from chaos.kafka.moves import Mover
 
 ACTIONS = ("delete_records", "alter_configs", "add_partitions", "recreate_topic", "elect_preferred")
 OWN_TOPIC = "scratch"
@@ -64,6 +61,12 @@ class Cluster(outage.Cluster, Protocol):
         """Demand from now on that no leader serves the records below `offset`."""
 
 
+class SecondOperator(Protocol):
+    """An operator who acts at the same time, such as `Mover` in moves.py."""
+
+    async def act_during(self, nemesis: Nemesis, faults: asyncio.Task[None]) -> None: ...
+
+
 class Operator(Client):
     """Acts on the `topics` of a scenario, and on a topic of its own.
 
@@ -72,14 +75,14 @@ class Operator(Client):
 
     def __init__(
         self,
-        place: Place,
-        pace: Pace,
+        environment: Environment,
+        workload: Workload,
         random: Random,
         cluster: Cluster,
         topics: list[str],
         give_up: Callable[[Random], Deletion],
     ) -> None:
-        super().__init__("operator", place, pace, random)
+        super().__init__("operator", environment, workload, random)
         self.cluster = cluster
         self.topics = topics
         self.give_up = give_up
@@ -89,17 +92,17 @@ class Operator(Client):
         self._records = 0
         self._is_flushed = False  # whether the brokers guarantee that all they acknowledge is durable
 
-    async def act_during(self, nemesis: Nemesis, timeout_s: float, mover: "Mover | None" = None) -> None:
+    async def act_during(self, nemesis: Nemesis, timeout_s: float, mover: SecondOperator | None = None) -> None:
         """Run the nemesis, and act until it has ended.  An action may fail because of the faults.  Raises Violated.
 
         mover   acts beside this operator
         """
-        self._is_flushed = nemesis.weather.flushed
+        self._is_flushed = nemesis.fault_profile.flushed
         faults = asyncio.create_task(nemesis.run())
         moves = asyncio.create_task(mover.act_during(nemesis, faults)) if mover else faults
         try:
             while not faults.done():
-                await asyncio.sleep(self.random.uniform(0, nemesis.weather.between_s[1]))
+                await asyncio.sleep(self.random.uniform(0, nemesis.fault_profile.between_s[1]))
                 action = self.random.choice(("delete_records", *ACTIONS))
                 if await getattr(self, action)():
                     self.cluster.met("operator", action)
@@ -228,7 +231,7 @@ class Operator(Client):
             self._records += 1
             value = b"operator:%d" % self._records
             batch = wire.batch_of([value], TIMESTAMP_MS)
-            body = wire.produce_request(OWN_TOPIC, partition, batch, self.pace.produce_timeout_ms)
+            body = wire.produce_request(OWN_TOPIC, partition, batch, self.workload.produce_timeout_ms)
             response = await self.ask(state.leader, wire.PRODUCE, body) if state.leader >= 0 else None
             if response is None or wire.produce(response)[0]:
                 return False

@@ -45,7 +45,7 @@ MAY_BE_REPEATED = {
 FATAL = {OUT_OF_RANGE: "OFFSET_OUT_OF_RANGE", OUT_OF_ORDER_SEQUENCE: "OUT_OF_ORDER_SEQUENCE_NUMBER"}
 
 
-class Place(Protocol):
+class Environment(Protocol):
     """The run as its clients see it.  It tells them how to reach the cluster, and when to stop."""
 
     over: bool
@@ -57,11 +57,11 @@ class Place(Protocol):
 
 
 @dataclass(frozen=True)
-class Pace:
-    """The settings of the clients' workload.  Times are in seconds, and `answer_s` is the timeout for a response."""
+class Workload:
+    """The settings of the clients' workload.  Times are in seconds."""
 
     think_s: tuple[float, float] = (0.005, 0.05)
-    answer_s: float = 1.5
+    response_timeout_s: float = 1.5
     retry_s: tuple[float, float] = (0.02, 0.15)
     batch_records: int = 3
     record_bytes: int = 20
@@ -77,10 +77,10 @@ class Pace:
 class Client:
     """What all clients do: find the leader, keep a connection to it, and drop connections that fail."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random) -> None:
+    def __init__(self, name: str, environment: Environment, workload: Workload, random: Random) -> None:
         self.name = name
-        self.place = place
-        self.pace = pace
+        self.environment = environment
+        self.workload = workload
         self.random = random
         self.leaders: dict[int, LeaderAndIsr] = {}
         self._connections: dict[int, Connection] = {}
@@ -89,8 +89,8 @@ class Client:
         """Return the connection to a broker, and open it if necessary.  Raises OSError, TimeoutError."""
         found = self._connections.get(node)
         if found is None:
-            async with asyncio.timeout(self.pace.answer_s):
-                found = Connection(await self.place.connect(node), self.name)
+            async with asyncio.timeout(self.workload.response_timeout_s):
+                found = Connection(await self.environment.connect(node), self.name)
             self._connections[node] = found
         return found
 
@@ -104,17 +104,19 @@ class Client:
             self.drop(node)
 
     async def ask(
-        self, node: int, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+        self, node: int, key: int, body: bytes, response_timeout_s: float | None = None, version: int | None = None
     ) -> wire.Reader | None:
         """Send a request and return its response.  If none comes, drop the connection and return None."""
         try:
-            return await (await self.connection(node)).ask(key, body, answer_s or self.pace.answer_s, version)
+            return await (await self.connection(node)).ask(
+                key, body, response_timeout_s or self.workload.response_timeout_s, version
+            )
         except LOST:
             self.drop(node)
             return None
 
     async def ask_anyone(self, key: int, body: bytes) -> wire.Reader | None:
-        return await self.ask(self.random.choice(self.place.nodes()), key, body)
+        return await self.ask(self.random.choice(self.environment.nodes()), key, body)
 
     async def refresh(self) -> None:
         """Ask a random broker for the leaders.  Ignore leader epochs older than those we know (KIP-320)."""
@@ -146,7 +148,7 @@ class Client:
             raise Violated(f"{self.name} {what}: error {error}")
 
     async def pause(self) -> None:
-        await asyncio.sleep(self.random.uniform(*self.pace.retry_s))
+        await asyncio.sleep(self.random.uniform(*self.workload.retry_s))
 
 
 @dataclass
@@ -163,14 +165,21 @@ class Producer(Client):
     """Sends to one partition until `draining` is set.  Then everything that it has sent must be acknowledged."""
 
     def __init__(
-        self, name: str, place: Place, pace: Pace, random: Random, partition: int, idempotent: bool, history: History
+        self,
+        name: str,
+        environment: Environment,
+        workload: Workload,
+        random: Random,
+        partition: int,
+        idempotent: bool,
+        history: History,
     ) -> None:
-        super().__init__(name, place, pace, random)
+        super().__init__(name, environment, workload, random)
         self.history = history
         self.sent: Sent = history.producer(name, partition, idempotent)
         self.partition = partition
         self.idempotent = idempotent
-        self.acks = wire.ALL if idempotent else pace.acks
+        self.acks = wire.ALL if idempotent else workload.acks
         self.sent.ordered = self.acks == wire.ALL
         self.identity = (-1, -1)
         self.window: list[Batch] = []
@@ -185,7 +194,7 @@ class Producer(Client):
         try:
             if self.idempotent:
                 await self._init_producer_id()
-            while not self.place.over:
+            while not self.environment.over:
                 await self._round()
         finally:
             self.close()
@@ -238,32 +247,34 @@ class Producer(Client):
                 if self.random.random() < 0.5:
                     break
             if not in_flight:
-                if self.place.over or self.place.draining:
-                    await asyncio.sleep(self.pace.think_s[1])
+                if self.environment.over or self.environment.draining:
+                    await asyncio.sleep(self.workload.think_s[1])
                     return True
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
                 continue
             # Read the response to the oldest batch.
             try:
-                async with asyncio.timeout(self.pace.answer_s):
+                async with asyncio.timeout(self.workload.response_timeout_s):
                     error, offset = wire.produce(await connection.receive())
             except LOST:
                 self.broken = True
                 return False
             ok = self._on_response(in_flight.pop(0), error, offset) and ok
             if ok and self.random.random() < 0.5:
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         return False
 
     def _next(self, waiting: list[Batch], limit: int) -> Batch | None:
         """Return the next batch to send: a retry if one waits, or else a new batch if the window has room."""
         if waiting:
             return waiting.pop(0)
-        if self.place.draining or len(self.window) >= limit:
+        if self.environment.draining or len(self.window) >= limit:
             return None
         first = len(self.sent.values)
-        count = self.random.randint(1, self.pace.batch_records)
-        values = [f"{self.name}:{first + each}:".encode().ljust(self.pace.record_bytes, b".") for each in range(count)]
+        count = self.random.randint(1, self.workload.batch_records)
+        values = [
+            f"{self.name}:{first + each}:".encode().ljust(self.workload.record_bytes, b".") for each in range(count)
+        ]
         self.sent.values += values
         batch = Batch(first, values)
         self.window.append(batch)
@@ -274,8 +285,8 @@ class Producer(Client):
         if batch.attempts > 0:
             self.retried += 1
         batch.attempts += 1
-        data = wire.batch_of(batch.values, self._timestamp_ms(batch), identity, self.pace.codec)
-        body = wire.produce_request(TOPIC, self.partition, data, self.pace.produce_timeout_ms, self.acks)
+        data = wire.batch_of(batch.values, self._timestamp_ms(batch), identity, self.workload.codec)
+        body = wire.produce_request(TOPIC, self.partition, data, self.workload.produce_timeout_ms, self.acks)
         connection.send(wire.PRODUCE, body)
 
     def _timestamp_ms(self, batch: Batch) -> int:
@@ -303,8 +314,10 @@ class Producer(Client):
 class Reading(Client):
     """A client that reads records, and keeps its position in each partition."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
-        super().__init__(name, place, pace, random)
+    def __init__(
+        self, name: str, environment: Environment, workload: Workload, random: Random, partitions: int, history: History
+    ) -> None:
+        super().__init__(name, environment, workload, random)
         self.history = history
         self.positions = dict.fromkeys(range(partitions), 0)
         self.read = self.resumed = 0
@@ -315,19 +328,21 @@ class Reading(Client):
         self.positions[partition] = record.offset + 1
         self.read += 1
 
-    async def fetch(self, partition: int, led: LeaderAndIsr) -> bool:
+    async def fetch(self, partition: int, state: LeaderAndIsr) -> bool:
         """Fetch from the current position.  Return False if the leader must be looked up again.  Raises Violated."""
         offset = self.positions[partition]
         before = self.history.known_end(partition)
-        body = wire.fetch_request(TOPIC, partition, led.epoch, offset, self.pace.fetch_wait_ms, self.pace.fetch_bytes)
-        response = await self.ask(led.leader, wire.FETCH, body)
+        body = wire.fetch_request(
+            TOPIC, partition, state.epoch, offset, self.workload.fetch_wait_ms, self.workload.fetch_bytes
+        )
+        response = await self.ask(state.leader, wire.FETCH, body)
         if response is None:
             return False
         fetched = wire.fetch(response)
         if fetched.error == OUT_OF_RANGE and offset < self.history.deleted[partition]:
             self.positions[partition] = self.history.deleted[partition]
             return True
-        if fetched.error == OUT_OF_RANGE and led.epoch < self.history.read_in[partition]:
+        if fetched.error == OUT_OF_RANGE and state.epoch < self.history.read_in[partition]:
             # This former leader is isolated.  A real client sees that by the epoch of its offset (KIP-320).
             return False
         if fetched.error:
@@ -335,9 +350,9 @@ class Reading(Client):
                 text = f"consumer {self.name} meets error {fetched.error} at offset {offset} of {partition}"
                 raise Violated(_fatal(text, "consumer", partition, fetched.error))
             return False
-        self.history.read_in[partition] = max(self.history.read_in[partition], led.epoch)
-        if before[0] == led.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
-            self.history.was_told_end(partition, led.epoch, fetched.high_watermark, led.leader, before)
+        self.history.read_in[partition] = max(self.history.read_in[partition], state.epoch)
+        if before[0] == state.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
+            self.history.was_told_end(partition, state.epoch, fetched.high_watermark, state.leader, before)
         for record in wire.records_of(fetched.records):
             if record.offset >= fetched.high_watermark:
                 text = f"{record} was given to a consumer, the high watermark is {fetched.high_watermark}"
@@ -353,28 +368,30 @@ class Reading(Client):
 class Consumer(Reading):
     """Reads every partition, asks where it ends, commits its position, and now and then resumes from the commit."""
 
-    def __init__(self, name: str, place: Place, pace: Pace, random: Random, partitions: int, history: History) -> None:
-        super().__init__(name, place, pace, random, partitions, history)
+    def __init__(
+        self, name: str, environment: Environment, workload: Workload, random: Random, partitions: int, history: History
+    ) -> None:
+        super().__init__(name, environment, workload, random, partitions, history)
         self.commits = {partition: Commits() for partition in range(partitions)}
         self.coordinator: int | None = None
 
     async def run(self) -> None:
         try:
-            while not self.place.over:
+            while not self.environment.over:
                 for partition in self.positions:
                     await self._step(partition)
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         finally:
             self.close()
 
     async def _step(self, partition: int) -> None:
         state = await self.leader_of(partition)
         chance = self.random.random()
-        if chance < self.pace.group_chance:
+        if chance < self.workload.group_chance:
             await self._in_group(partition)
             return
         action: Callable[[int, LeaderAndIsr], Awaitable[bool]] = (
-            self._list_offsets if chance < self.pace.group_chance + 0.2 else self.fetch
+            self._list_offsets if chance < self.workload.group_chance + 0.2 else self.fetch
         )
         if not await action(partition, state):
             await self.pause()

@@ -19,7 +19,7 @@ from typing import Protocol
 
 from chaos.frame import Violated, wait_until
 from chaos.kafka import admin, wire
-from chaos.kafka.clients import Client, Pace, Place
+from chaos.kafka.clients import Client, Environment, Workload
 from chaos.kafka.nemesis import Nemesis
 from chaos.violations import Severity, found_now
 from tooling.plurals import listed
@@ -48,8 +48,10 @@ class Cluster(admin.Cluster, Protocol):
 class Mover(Client):
     """Moves the partitions of `topics`, and those of the other operator's topic, which is deleted now and then."""
 
-    def __init__(self, place: Place, pace: Pace, random: Random, cluster: Cluster, topics: list[str]) -> None:
-        super().__init__("mover", place, pace, random)
+    def __init__(
+        self, environment: Environment, workload: Workload, random: Random, cluster: Cluster, topics: list[str]
+    ) -> None:
+        super().__init__("mover", environment, workload, random)
         self.cluster = cluster
         self.topics = topics
         self._may_have_one_copy = False
@@ -60,14 +62,14 @@ class Mover(Client):
 
     async def act_during(self, nemesis: Nemesis, faults: asyncio.Task[None]) -> None:
         """Act until the task `faults`, which runs `nemesis`, has ended, and a move was accepted.  Then lift the throttles."""
-        self._may_have_one_copy = nemesis.weather.flushed
+        self._may_have_one_copy = nemesis.fault_profile.flushed
         try:
             actions = ["add_broker", "move"]
             while actions or not faults.done() or not self._accepted:
                 action = actions.pop(0) if actions else self.random.choice(("move", "move", *ACTIONS))
                 if await getattr(self, action)():
                     self.cluster.met("operator", action)
-                await asyncio.sleep(self.random.uniform(0, nemesis.weather.between_s[1]))
+                await asyncio.sleep(self.random.uniform(0, nemesis.fault_profile.between_s[1]))
             for side in SIDES:
                 while not await admin.configure(self, BROKER_RESOURCE, "", f"{side}.replication.throttled.rate", None):
                     await self.pause()

@@ -24,7 +24,7 @@ from minikafka.broker import Broker
 from minikafka.cluster.directory_reports import DirectoryReports
 from minikafka.cluster.handover import hand_over
 from minikafka.cluster.metadata_follower import MetadataFollower
-from minikafka.controller import elections, image, isr, partitions, reassignments
+from minikafka.controller import elections, image, isr, partition_changes, partitions, reassignments
 from minikafka.controller.features import FEATURES, MINIKAFKA_VERSION
 from minikafka.groups import group_records
 from minikafka.groups.group import Group
@@ -77,9 +77,9 @@ def under(*faults: str, flushed: bool | None = None, group: bool = False) -> Sce
     async def judge(world: World) -> object:
         flushes = world.random("profile").random() < 0.5 if flushed is None else flushed
         plan = drawn_plan(world.random("plan"), flushes)
-        plan = replace(plan, weather=replace(plan.weather, faults=faults, strikes=8, overlap=0.6))
+        plan = replace(plan, fault_profile=replace(plan.fault_profile, faults=faults, strikes=8, overlap=0.6))
         if not group:
-            plan = replace(plan, pace=replace(plan.pace, group_chance=0.0), group=MemberSettings())
+            plan = replace(plan, workload=replace(plan.workload, group_chance=0.0), group=MemberSettings())
         return await kafka_run(world, plan, Shape(world.random("shape"), flushes))
 
     return without_transactions(judge)
@@ -93,7 +93,7 @@ def after(incident: str, layout: Layout | None = None) -> Scenario[object]:
 async def name_used_again(world: World) -> object:
     """Run a seed without faults or groups.  At its end, the operator creates a topic again around a kill."""
     plan = replace(drawn_plan(world.random("plan"), flushed=False), group=MemberSettings(), operator=True)
-    plan = replace(plan, weather=replace(plan.weather, strikes=0))
+    plan = replace(plan, fault_profile=replace(plan.fault_profile, strikes=0))
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
@@ -102,7 +102,7 @@ async def min_isr_of_one(world: World) -> object:
     plan = replace(
         drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=MemberSettings()
     )
-    plan = replace(plan, weather=replace(plan.weather, faults=("stop",), min_isr=1))
+    plan = replace(plan, fault_profile=replace(plan.fault_profile, faults=("stop",), min_isr=1))
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False, min_isr=1))
 
 
@@ -120,18 +120,29 @@ async def follower_down(world: World) -> object:
 async def calm(world: World) -> object:
     """Run a seed without faults, in which a batch has up to five records."""
     plan = drawn_plan(world.random("plan"), flushed=False)
-    pace = replace(plan.pace, batch_records=5)
-    plan = replace(plan, pace=pace, weather=replace(plan.weather, strikes=0), group=MemberSettings())
+    workload = replace(plan.workload, batch_records=5)
+    plan = replace(
+        plan, workload=workload, fault_profile=replace(plan.fault_profile, strikes=0), group=MemberSettings()
+    )
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
 async def static_members(world: World) -> object:
     """Run a seed with a few pauses, and a group of static members.  Such a member ends without LeaveGroup."""
     plan = drawn_plan(world.random("plan"), flushed=False)
-    weather = replace(plan.weather, faults=("pause",), strikes=2)
+    fault_profile = replace(plan.fault_profile, faults=("pause",), strikes=2)
     group = MemberSettings(members=3, static=True, between_s=(0.1, 0.5))
-    pace = replace(plan.pace, think_s=(0.05, 0.2))
-    plan = replace(plan, partitions=3, producers=2, consumers=0, pace=pace, weather=weather, group=group, calm_s=10.0)
+    workload = replace(plan.workload, think_s=(0.05, 0.2))
+    plan = replace(
+        plan,
+        partitions=3,
+        producers=2,
+        consumers=0,
+        workload=workload,
+        fault_profile=fault_profile,
+        group=group,
+        calm_s=10.0,
+    )
     return await kafka_run(world, plan, Shape(world.random("shape"), flushed=False))
 
 
@@ -148,7 +159,10 @@ async def stopped_in_turn(world: World) -> object:
     shape.stops = "each in turn"
     shape.settings |= {"leader.imbalance.check.interval.seconds": 300, "replica.fetch.max.bytes": 200}
     plan = replace(
-        plan, pace=replace(plan.pace, acks=1), weather=replace(plan.weather, strikes=0), group=MemberSettings()
+        plan,
+        workload=replace(plan.workload, acks=1),
+        fault_profile=replace(plan.fault_profile, strikes=0),
+        group=MemberSettings(),
     )
     return await kafka_run(world, plan, shape)
 
@@ -159,7 +173,7 @@ async def lost_disk(world: World) -> object:
     shape = Shape(world.random("shape"), flushed=False)
     shape.loses_disk = True
     return await kafka_run(
-        world, replace(plan, weather=replace(plan.weather, strikes=0), group=MemberSettings()), shape
+        world, replace(plan, fault_profile=replace(plan.fault_profile, strikes=0), group=MemberSettings()), shape
     )
 
 
@@ -168,8 +182,12 @@ async def nothing_set(world: World) -> object:
     plan = drawn_plan(world.random("plan"), flushed=True)
     shape = Shape(world.random("shape"), flushed=True)
     shape.set_flush_interval(None)
-    weather = replace(plan.weather, faults=("power_loss_of_all",), strikes=3, between_s=(1.0, 2.0), overlap=0.0)
-    return await kafka_run(world, replace(plan, weather=weather, operator=True, group=MemberSettings()), shape)
+    fault_profile = replace(
+        plan.fault_profile, faults=("power_loss_of_all",), strikes=3, between_s=(1.0, 2.0), overlap=0.0
+    )
+    return await kafka_run(
+        world, replace(plan, fault_profile=fault_profile, operator=True, group=MemberSettings()), shape
+    )
 
 
 async def flushing_changed(world: World) -> object:
@@ -179,14 +197,14 @@ async def flushing_changed(world: World) -> object:
 
 async def _idle_follower_loses_power(world: World) -> None:
     """Let a follower lose a record while nothing is written.  Its leader still remembers it at the end of the log."""
-    course, (leader, follower, _) = await scenes.begin_quietly(world)
-    await course.served(await course.producer("ann"), 0)
-    course.cluster.power_loss(follower)
-    course.cluster.cut(follower, leader)  # so that it cannot fetch the record again
-    course.cluster.start(follower)
-    await watched(course.cluster, asyncio.sleep(scenes.FAILOVER_S))
-    course.cluster.heal()
-    await scenes.verify(course)
+    run, (leader, follower, _) = await scenes.begin_quietly(world)
+    await run.served(await run.producer("ann"), 0)
+    run.cluster.power_loss(follower)
+    run.cluster.cut(follower, leader)  # so that it cannot fetch the record again
+    run.cluster.start(follower)
+    await watched(run.cluster, asyncio.sleep(scenes.FAILOVER_S))
+    run.cluster.heal()
+    await scenes.verify(run)
 
 
 def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Scenario[object]:
@@ -199,8 +217,12 @@ def while_moving(*faults: str, lasts_s: tuple[float, float] = (0.1, 1.0)) -> Sce
         plan = replace(
             drawn_plan(world.random("plan"), flushed=False), replicas=2, topic_settings=(), group=MemberSettings()
         )
-        weather = replace(plan.weather, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4))
-        return await kafka_run(world, replace(plan, weather=weather, operator=True, moves=True, calm_s=10.0), shape)
+        fault_profile = replace(
+            plan.fault_profile, faults=faults, min_isr=1, strikes=3, lasts_s=lasts_s, between_s=(0.1, 0.4)
+        )
+        return await kafka_run(
+            world, replace(plan, fault_profile=fault_profile, operator=True, moves=True, calm_s=10.0), shape
+        )
 
     return without_transactions(judge, keep=MINIKAFKA_VERSION)
 
@@ -302,14 +324,15 @@ BUGS = [
 
     # Moves
     Bug("move-completes-early", "A reassignment is completed although the new replicas are not in sync yet.",
-        Change(elections.completed, "if partition.moving and set(partition.target) <= set(partition.isr):",
-               "if partition.moving:\n    partition = partition._replace(isr=partition.target)"),
+        Change(partition_changes.complete_if_in_sync,
+               "if partition.is_reassigning and set(partition.target) <= set(partition.isr):",
+               "if partition.is_reassigning:\n    partition = partition._replace(isr=partition.target)"),
         verdict="in sync: broker", needs=while_moving(*KILLS), seed=3),
     Bug("move-drops-wrong-replicas", "A completed move drops the new replicas instead of the old ones.",
-        Change(elections.completed, "dropped=partition.removing", "dropped=partition.adding"),
+        Change(partition_changes.complete_if_in_sync, "dropped=partition.removing", "dropped=partition.adding"),
         verdict="has ended on the brokers", needs=while_moving(*KILLS), seed=4),
     Bug("move-never-completes", "A reassignment waits for the old replicas to leave the in-sync set, which they never do.",
-        Change(elections.completed, "<= set(partition.isr)", "== set(partition.isr)"),
+        Change(partition_changes.complete_if_in_sync, "<= set(partition.isr)", "== set(partition.isr)"),
         verdict="every move to end", needs=while_moving(*KILLS), seed=5),
     Bug("directories-not-reordered", "A reassignment reorders the replicas, but not their log directories.",
         Change(reassignments.moving_to, "directories=directories",
@@ -360,7 +383,7 @@ BUGS = [
         Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),
         verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=5),
     Bug("session-never-expires", "A member that sends no more heartbeats stays in its group, and keeps its partitions.",
-        Change(Membership._expire_member, "member.is_new or not member.waits:", "False:"),
+        Change(Membership._expire_member, "member.is_new or not member.is_awaiting_response:", "False:"),
         verdict="to commit where partitions end", needs=without_transactions(static_members), seed=2),
     Bug("generation-forgotten", "A new coordinator counts a group's generations from 0 again.",
         Change(group_records.group_from, "= value.generation", "= 0"),

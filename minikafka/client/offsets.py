@@ -105,7 +105,7 @@ async def available_offsets(
                 except KafkaError as error:
                     errors[partition] = error
         await asyncio.gather(*(ask(leader, timestamps) for leader, timestamps in by_leader.items()))
-        failed = [partition for asked in by_leader.values() for partition in asked if partition in errors]
+        failed = [partition for requested in by_leader.values() for partition in requested if partition in errors]
         return any(errors[partition].code.retriable for partition in failed)
 
     # Ask all leaders at once, so that a silent one holds up no other.  Repeat that while a failover may be under way.
@@ -121,9 +121,11 @@ async def available_offsets(
     return offsets, errors
 
 
-async def offsets_at(cluster: Cluster, places: Iterable[TopicPartition], when: int) -> dict[TopicPartition, int]:
-    """Return the offset of each partition in `places` for one time in ms, or for LATEST or EARLIEST."""
-    found = await find_offsets(cluster, dict.fromkeys(places, when))
+async def offsets_at(
+    cluster: Cluster, topic_partitions: Iterable[TopicPartition], when: int
+) -> dict[TopicPartition, int]:
+    """Return the offset of each partition in `topic_partitions` for one time in ms, or for LATEST or EARLIEST."""
+    found = await find_offsets(cluster, dict.fromkeys(topic_partitions, when))
     return {partition: each.offset for partition, each in found.items()}
 
 

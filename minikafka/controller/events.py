@@ -10,7 +10,7 @@ Only the controller that has made the decision logs it.  Partitions with the sam
 import logging
 from collections import defaultdict
 
-from minikafka.controller import brokers, elections
+from minikafka.controller import brokers, elections, partition_changes
 from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, Delta, MetadataImage, PartitionRegistration
 from minikafka.topic_names import some_of
 
@@ -24,10 +24,10 @@ DECIDED_BY = {
     "leader elected": elections.elect,
     "unclean election": elections.elect,
     "no leader": elections.elect,
-    "out of sync": elections.change,
-    "in sync": elections.change,
-    "move began": elections.change,
-    "move ended": elections.end_move,
+    "out of sync": partition_changes.change,
+    "in sync": partition_changes.change,
+    "move began": partition_changes.change,
+    "move ended": partition_changes.end_reassignment,
 }
 """For each kind of event, the function that decides it.  The lab's page links to that function."""
 
@@ -64,9 +64,9 @@ def tell(delta: Delta, image: MetadataImage) -> None:
             elected[new.leader].append(f"{name} (epoch {new.leader_epoch})")
             if _may_lose_records(old, new):
                 unclean.append(name)
-        if new.moving and new.target != old.target:
+        if new.is_reassigning and new.target != old.target:
             began.append(f"{name} (to {list(new.target)})")
-        elif not new.moving and (old.moving or new.replicas != old.replicas):
+        elif not new.is_reassigning and (old.is_reassigning or new.replicas != old.replicas):
             ended.append(f"{name} (on {list(new.replicas)})")
         for broker in new.replicas:
             if broker in old.isr and broker not in new.isr:

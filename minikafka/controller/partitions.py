@@ -1,7 +1,7 @@
 """Changes of partitions under the rules of their topics, as brokers leave and return.  State in, records out.
 
-elections.py knows one partition and no topic.  This module gives it the topic's `min.insync.replicas`, whether unclean
-elections are allowed, and which broker is about to leave.  It also finds the partitions that an event affects:
+partition_changes.py knows one partition and no topic.  This module gives it the topic's `min.insync.replicas`, whether
+unclean elections are allowed, and which broker is about to leave.  It also finds the partitions that an event affects:
 
     broker fenced, stopping, a directory lost     every partition with it in the ISR          `leave`
     broker back                                   every partition without a leader            `elect_leaderless`
@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from minikafka.controller.assignments import default_directory
-from minikafka.controller.elections import Election, can_lead, change
+from minikafka.controller.elections import Election, can_lead
 from minikafka.controller.image import (
     LOST_DIRECTORY,
     MISSING_DIRECTORY,
@@ -29,6 +29,7 @@ from minikafka.controller.image import (
     ResourceType,
     Topic,
 )
+from minikafka.controller.partition_changes import change
 from minikafka.controller.state import ControllerState
 from minikafka.records.metadata import PartitionChangeRecord
 from minikafka.settings.effective import broker_layers, holding
@@ -75,19 +76,19 @@ def change_partition(
     *,
     isr: Iterable[int] | None = None,
     leaving: int | None = None,
-    coming: int | None = None,
+    unfencing: int | None = None,
     unclean_stopped: Iterable[int] = (),
     election: Election | None = None,
     leader_recovery_state: int | None = None,
     rules: Rules | None = None,
     reassigned: PartitionRegistration | None = None,
 ) -> PartitionChangeRecord | None:
-    """Return the record of `elections.change` for one partition, under the rules of its topic.
+    """Return the record of `partition_changes.change` for one partition, under the rules of its topic.
 
-    leaving   a broker that may not lead, because this decision is about to make it inactive
-    coming    a broker that may lead, because this decision is about to make it active
-    election  None: online, or unclean where the topic allows it
-    rules     the topic's rules; a caller that changes many partitions looks them up once
+    leaving    a broker that may not lead, because this decision is about to make it inactive
+    unfencing  a broker that may lead, because this decision is about to make it active
+    election   None: online, or unclean where the topic allows it
+    rules      the topic's rules; a caller that changes many partitions looks them up once
     """
     partition = topic.partitions[index]
     is_requested = election is Election.UNCLEAN  # by an operator, and not by the topic's setting
@@ -101,13 +102,13 @@ def change_partition(
     # If only a replica without a log is left, it gets a log directory in which its broker creates an empty one.
     if election is Election.UNCLEAN and partition.leader == NO_LEADER:
         before = reassigned or partition
-        empty = empty_replica(state, before, coming, is_requested)
+        empty = empty_replica(state, before, unfencing, is_requested)
         if empty is not None:
             reassigned = before.with_directory(empty.id, default_directory(empty))
             unclean_stopped = (*unclean_stopped, empty.id)
 
-    # The image does not show this decision yet, so correct it for `coming` and `leaving`.
-    in_image = can_lead(state.image, reassigned or partition, coming)
+    # The image does not show this decision yet, so correct it for `unfencing` and `leaving`.
+    in_image = can_lead(state.image, reassigned or partition, unfencing)
 
     def may_lead(replica: int) -> bool:
         """Return whether a replica may lead once this decision is applied."""
@@ -128,7 +129,7 @@ def change_partition(
 
 
 def empty_replica(
-    state: ControllerState, partition: PartitionRegistration, coming: int | None, is_requested: bool
+    state: ControllerState, partition: PartitionRegistration, unfencing: int | None, is_requested: bool
 ) -> Broker | None:
     """Return the broker that may lead with a new, empty log because no running replica has its log, or None.
 
@@ -136,7 +137,7 @@ def empty_replica(
     election, it waits for any broker that is down and may still have them.
     """
     brokers = [state.image.brokers[replica] for replica in partition.replicas if replica in state.image.brokers]
-    running = [broker for broker in brokers if broker.active or broker.id == coming]
+    running = [broker for broker in brokers if broker.active or broker.id == unfencing]
     awaited = running if is_requested else brokers
     for broker in awaited:
         if broker.has_online(partition.directory_of(broker.id)):
@@ -151,7 +152,7 @@ def empty_replica(
     return None
 
 
-def forget_damage(state: ControllerState, broker_id: int) -> list[PartitionChangeRecord]:
+def forget_corrupt(state: ControllerState, broker_id: int) -> list[PartitionChangeRecord]:
     """Return the records by which the corrupt logs of a starting broker count as missing, until it reports them again."""
     return [
         PartitionChangeRecord(
@@ -210,10 +211,10 @@ def _selected(
                 yield topic, index, rules
 
 
-def elect_leaderless(state: ControllerState, coming: int | None = None) -> list[PartitionChangeRecord]:
-    """Return the records that elect leaders for partitions without one.  The broker `coming` counts as active."""
+def elect_leaderless(state: ControllerState, unfencing: int | None = None) -> list[PartitionChangeRecord]:
+    """Return the records that elect leaders for partitions without one.  The broker `unfencing` counts as active."""
     changes = (
-        change_partition(state, topic, index, coming=coming, rules=rules)
+        change_partition(state, topic, index, unfencing=unfencing, rules=rules)
         for topic, index, rules in _selected(state, lambda partition: partition.leader == NO_LEADER)
     )
     return [record for record in changes if record is not None]

@@ -168,7 +168,7 @@ class Quorum:
     def start(self) -> None:
         """Take part in the quorum; the listener is open by now, so that the others can speak to us."""
         self.host.dial({voter: address for voter, address in self.voters.items() if voter != self.me})
-        self.driver = self.host.join(METADATA_GROUP, self, founders=Membership.of(*sorted(self.voters)))
+        self.driver = self.host.join(METADATA_GROUP, self, initial_voters=Membership.of(*sorted(self.voters)))
         self.driver.snapshot_due = self._snapshot_due
         self.driver.coalesces_ticks = True  # Raft's ticks share their wake-ups with the other timers
         if self.waits_for():
@@ -345,7 +345,7 @@ class Quorum:
             MetadataFetch(self, request, respond).attempt()
         elif isinstance(request, DescribeQuorumRequest):
             waiting = [(fetch.request.broker_id, fetch.request.offset) for fetch in self._fetching]
-            respond(describe_quorum(self, waiting, request))
+            respond(describe_quorum(request, self.driver.node, self.term, self.image, self.voters, waiting))
         else:
             self._propose(self.active.decide(request, self.now_ms()), respond)
 

@@ -9,8 +9,8 @@ leaves a partition with fewer copies.  This is the reassignment of [1,2,3] to [4
     the leader proposes broker 4    4,2,3                        4,2,3    4       broker 1 deletes its log
     or a cancellation instead       2,3,1                        1,2,3    1       broker 4 deletes its log
 
-This module only begins and cancels reassignments.  Nothing monitors one: `elections.change` completes it with the change
-of the ISR that makes this possible.  So a new controller has nothing to recover, and there is no timeout.
+This module only begins and cancels reassignments.  Nothing monitors one: `partition_changes.change` completes it
+with the change of the ISR that makes this possible.  So a new controller has nothing to recover, and there is no timeout.
 
 Source: KIP-455, KIP-860; Kafka `ReplicationControlManager.alterPartitionReassignments`, `PartitionReassignmentReplicas`.
 Next: replication/throttle.py limits the speed of the copying.
@@ -19,9 +19,9 @@ Next: replication/throttle.py limits the speed of the copying.
 from collections.abc import Callable, Sequence
 
 from minikafka.controller.assignments import check_assignment, default_directory
-from minikafka.controller.elections import end_move
 from minikafka.controller.features import MINIKAFKA_VERSION, require_feature
 from minikafka.controller.image import MetadataImage, PartitionRegistration, Topic
+from minikafka.controller.partition_changes import end_reassignment
 from minikafka.controller.partitions import change_partition, unclean_allowed
 from minikafka.controller.state import ControllerState, Decision, decided
 from minikafka.records.metadata import PartitionChangeRecord
@@ -38,7 +38,7 @@ Listed = ListPartitionReassignmentsResponse.Topic
 
 
 def alter_reassignments(state: ControllerState, request: AlterPartitionReassignmentsRequest, now_ms: int) -> Decision:
-    """Begin, redirect or cancel moves.  Each partition gets its own result, and the response does not wait for copying."""
+    """Begin, redirect or cancel reassignments.  Each partition gets its own result, before anything is copied."""
     changes: dict[tuple[str, int], PartitionChangeRecord | None] = {}
 
     def alter(name: str, index: int, target: Sequence[int] | None) -> None:
@@ -86,9 +86,9 @@ def cancelled(state: ControllerState, topic: Topic, index: int) -> PartitionRegi
     Raises NO_REASSIGNMENT_IN_PROGRESS, or INVALID_REPLICA_ASSIGNMENT if no other replica is in sync.
     """
     partition = topic.partitions[index]
-    if not partition.moving:
+    if not partition.is_reassigning:
         raise KafkaError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
-    reverted = end_move(partition, dropped=partition.adding)
+    reverted = end_reassignment(partition, dropped=partition.adding)
     if not reverted.isr and not unclean_allowed(state, topic.name):
         raise KafkaError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
@@ -108,21 +108,21 @@ def answer_each(
     While the cluster may have nodes that cannot move partitions, each partition gets UNSUPPORTED_VERSION instead.
     """
 
-    def result(name: str, asked: AlterPartitionReassignmentsRequest.Topic.Partition) -> Altered.Partition:
+    def result(name: str, requested: AlterPartitionReassignmentsRequest.Topic.Partition) -> Altered.Partition:
         try:
             require_feature(image, MINIKAFKA_VERSION, "Moving a partition")
-            alter(name, asked.partition_index, asked.replicas)
+            alter(name, requested.partition_index, requested.replicas)
         except KafkaError as error:
             return Altered.Partition(
-                partition_index=asked.partition_index, error_code=error.code, error_message=str(error)
+                partition_index=requested.partition_index, error_code=error.code, error_message=str(error)
             )
-        return Altered.Partition(partition_index=asked.partition_index, error_message=None)
+        return Altered.Partition(partition_index=requested.partition_index, error_message=None)
 
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=request.allow_replication_factor_change,
         error_message=None,
         responses=[
-            Altered(name=topic.name, partitions=[result(topic.name, asked) for asked in topic.partitions])
+            Altered(name=topic.name, partitions=[result(topic.name, requested) for requested in topic.partitions])
             for topic in request.topics
         ],
     )
@@ -144,7 +144,7 @@ def list_reassignments(state: ControllerState, request: ListPartitionReassignmen
         moving = []
         for index in indexes:
             partition = image.partition(topic.id, index)
-            if partition is not None and partition.moving:
+            if partition is not None and partition.is_reassigning:
                 moving.append(
                     Listed.Partition(
                         partition_index=index,

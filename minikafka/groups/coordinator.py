@@ -28,9 +28,11 @@ from minikafka.groups.consumer_protocol.heartbeats import Heartbeats
 from minikafka.groups.describe import described, listed
 from minikafka.groups.group import Group, JoinReply, SyncReply
 from minikafka.groups.joining import Caller, Joining, join
+from minikafka.groups.leaving import leave
 from minikafka.groups.loading import Loading
-from minikafka.groups.membership import Membership, answer_for
+from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import FetchedGroup, Offsets
+from minikafka.groups.responses import client_error_for
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment
 from minikafka.groups.writes import InTransaction, OnOutcome
@@ -161,7 +163,7 @@ class GroupCoordinator:
         if isinstance(group, ConsumerGroup):
             self.heartbeats.evict(group, request, reply)
         else:
-            self.membership.leave(request, reply)
+            leave(self.membership, request, reply)
 
     def consumer_heartbeat(
         self,
@@ -199,14 +201,18 @@ class GroupCoordinator:
         self.offsets.commit(request, version, exists, reply, transaction)
 
     def end_transaction(
-        self, producer_id: int, producer_epoch: int, marker: Marker, now: Moment, settled: OnOutcome
+        self, producer_id: int, producer_epoch: int, marker: Marker, now: Moment, on_result: OnOutcome
     ) -> None:
-        """Write the marker of a transaction that has committed offsets here, and call `settled` with the outcome."""
+        """Write the marker of a transaction that has committed offsets here, and call `on_result` with the outcome."""
         self.membership.now = now
-        self.offsets.end_transaction(producer_id, producer_epoch, marker, settled)
+        self.offsets.end_transaction(producer_id, producer_epoch, marker, on_result)
 
     def fetch_offsets(
-        self, asked: OffsetFetchRequest.Group, require_stable: bool, now: Moment, reply: Callable[[FetchedGroup], None]
+        self,
+        requested: OffsetFetchRequest.Group,
+        require_stable: bool,
+        now: Moment,
+        reply: Callable[[FetchedGroup], None],
     ) -> None:
         """Answer with the committed offsets of one group: for the topics asked, or for all topics if `topics` is None.
 
@@ -223,13 +229,13 @@ class GroupCoordinator:
 
         try:
             self.check()
-            group = self.groups.get(asked.group_id)
+            group = self.groups.get(requested.group_id)
             if isinstance(group, ConsumerGroup):
-                group.check_fetch(asked.member_id, asked.member_epoch)
+                group.check_fetch(requested.member_id, requested.member_epoch)
         except KafkaError as error:
-            reply(FetchedGroup(group_id=asked.group_id, error_code=error.code))
+            reply(FetchedGroup(group_id=requested.group_id, error_code=error.code))
             return
-        self.offsets.fetch(asked, require_stable, respond)
+        self.offsets.fetch(requested, require_stable, respond)
 
     def delete_offsets(
         self,
@@ -262,7 +268,7 @@ class GroupCoordinator:
         self.membership.now = now
 
         def on_outcome(error: ErrorCode) -> None:
-            reply(DeleteGroupsResponse.Group(group_id=group_id, error_code=answer_for(error)))
+            reply(DeleteGroupsResponse.Group(group_id=group_id, error_code=client_error_for(error)))
 
         try:
             self.check()

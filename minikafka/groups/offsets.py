@@ -15,9 +15,10 @@ from collections.abc import Callable, Collection, Iterable
 from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group_records import offset_record
-from minikafka.groups.membership import Membership, answer_for
+from minikafka.groups.membership import Membership
 from minikafka.groups.offset_store import OffsetStore, read_value
 from minikafka.groups.pending_offsets import TopicPartition
+from minikafka.groups.responses import client_error_for
 from minikafka.groups.writes import InTransaction, OnOutcome
 from minikafka.records.coordinator import OffsetCommitValue
 from minikafka.records.marker import COMMIT, Marker, marker_record
@@ -96,7 +97,7 @@ class Offsets(OffsetStore):
         def answer(error: ErrorCode) -> None:
             """Reply, with the outcome of the write for each accepted partition."""
             for _, _, result in accepted:
-                result.error_code = answer_for(error)
+                result.error_code = client_error_for(error)
             reply(responses.response())
 
         # `apply` runs just before `answer`.  But a write that times out is answered first, and may still be applied later.
@@ -197,10 +198,10 @@ class Offsets(OffsetStore):
                 if topic == deletion.topic:
                     committed_again.add((group_id, (topic, index)))
 
-    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, settled: OnOutcome) -> None:
+    def end_transaction(self, producer_id: int, producer_epoch: int, marker: Marker, on_result: OnOutcome) -> None:
         """Write the marker of a transaction.  COMMIT makes the producer's pending offsets visible, and ABORT drops them.
 
-        settled   is called with the outcome of the write, to answer the request
+        on_result  is called with the outcome of the write, to answer the request
         """
 
         def apply(replicated: bool) -> None:
@@ -211,12 +212,12 @@ class Offsets(OffsetStore):
                     self._ensure_group(group_id)
 
         transaction = InTransaction(producer_id, producer_epoch, is_marker=True)
-        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, settled, apply, transaction)
+        self.membership.writes.add([marker_record(marker)], self.membership.now.now_ms, on_result, apply, transaction)
 
     # -- fetch --------------------------------------------------------------------------------------------------------
 
     def fetch(
-        self, asked: OffsetFetchRequest.Group, require_stable: bool, reply: Callable[[FetchedGroup], None]
+        self, requested: OffsetFetchRequest.Group, require_stable: bool, reply: Callable[[FetchedGroup], None]
     ) -> None:
         """Answer with the committed offsets, and with -1 for a partition that has none.
 
@@ -224,15 +225,15 @@ class Offsets(OffsetStore):
                          A partition with a pending offset is answered with UNSTABLE_OFFSET_COMMIT.
         """
         if not require_stable:
-            reply(self._fetched(asked))
+            reply(self._fetched(requested))
             return
 
         def answer(error: ErrorCode) -> None:
             """Reply with the offsets as they are now, or with the error."""
             if error is ErrorCode.NONE:
-                reply(self._fetched(asked, self.pending.places(asked.group_id)))
+                reply(self._fetched(requested, self.pending.partitions(requested.group_id)))
             else:
-                reply(FetchedGroup(group_id=asked.group_id, error_code=answer_for(error)))
+                reply(FetchedGroup(group_id=requested.group_id, error_code=client_error_for(error)))
 
         # A write without records ends when all earlier writes have ended.
         self.membership.writes.add([], self.membership.now.now_ms, answer)
@@ -318,7 +319,7 @@ class Offsets(OffsetStore):
             if error is ErrorCode.NONE:
                 reply(OffsetDeleteResponse(error_code=ErrorCode.NONE, topics=topics))
             else:
-                reply(OffsetDeleteResponse(error_code=answer_for(error)))
+                reply(OffsetDeleteResponse(error_code=client_error_for(error)))
 
         self._write_tombstones(group_id, to_delete, answer)
 

@@ -34,6 +34,7 @@ from posixpath import join
 from typing import TYPE_CHECKING
 
 from minikafka.log import producer_snapshot
+from minikafka.log.base_log import METADATA
 from minikafka.log.checkpoints import made_by_kafka, read_partition_metadata, write_partition_metadata
 from minikafka.log.closed_logs import UNKNOWN, ClosedLog, CorruptLog, derived_crc, segments_in
 from minikafka.log.file_names import files_of_log, offset_in
@@ -48,7 +49,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("minikafka")
 
-METADATA = "partition.metadata"
 EVERYTHING = 1 << 63  # an offset above all others
 RECALLED_BYTES = 256 * 1024
 """How much of the log before a snapshot is searched for the last batches of its producers."""
@@ -330,12 +330,12 @@ def load_producers(log: PartitionLog) -> None:
     if replay_from < end_offset:
         for segment, _ in log.segments_from(replay_from):
             if log.recovered and segment.base_offset > log.snapshot_offset:
-                log.take_snapshot(segment.base_offset)  # in place of the one that was removed above
+                log.write_producer_snapshot(segment.base_offset)  # in place of the one that was removed above
             for position, batch in segment.batches(segment.locate(replay_from)):
                 if batch.producer_id >= 0:
                     records = segment.batch_bytes(position) if batch.is_control else b""
                     indexed = segment.base_offset not in log.recovered
-                    log.take_producer(segment, batch, batch.base_offset, records, indexed)
+                    log.update_producer(segment, batch, batch.base_offset, records, indexed)
     log.producers.end_offset = end_offset
 
 

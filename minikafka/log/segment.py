@@ -115,7 +115,8 @@ class Segment:
         self.max_timestamp = -1  # ms, of all batches
         self.max_timestamp_offset = base_offset  # the last offset of the first batch that has it
         self.first_timestamp = -1  # ms, the largest in the first batch; -1 when not known
-        self.unchecked_from: int | None = 0  # from this position on, headers may be wrong: see timestamp_check.py
+        # From this position on, the times in the headers may be wrong: see timestamp_check.py.
+        self.timestamps_unchecked_from: int | None = 0
         self.hidden: list[tuple[int, int]] = []  # ascending: a timestamp that a header hides, and a position before it
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
@@ -153,7 +154,7 @@ class Segment:
         self.index.start_afresh()
         self.time_index.start_afresh()
         self.active = True
-        self.unchecked_from = None
+        self.timestamps_unchecked_from = None
 
     def load(self) -> None:
         """Load a full segment.  Raises OSError, and BadIndex for a bad or missing index; call `recover` then."""
@@ -193,7 +194,7 @@ class Segment:
             for position, batch in self.batches():
                 if not self._may_follow(batch, next_offset):
                     raise BadBatch(f"{self.path} has the offset {batch.base_offset} at position {position}")
-                self.note(position, batch.size, batch.last_offset, batch.max_timestamp)
+                self.index_batch(position, batch.size, batch.last_offset, batch.max_timestamp)
                 next_offset = batch.last_offset + 1
         self.index.resume()
         self.time_index.resume()
@@ -217,7 +218,7 @@ class Segment:
         """Return whether the offsets of `batch` are possible from `next_offset` on.  No checksum covers a base offset."""
         return next_offset <= batch.base_offset <= batch.last_offset <= self.base_offset + RELATIVE_MAX
 
-    def let_go(self) -> None:
+    def close_files(self) -> None:
         """Close the segment's open files."""
         for path in self.names():
             self.files.close(path)
@@ -233,7 +234,7 @@ class Segment:
 
     def flushed(self) -> None:
         """Note that this full segment is durable.  Raises OSError."""
-        self.let_go()
+        self.close_files()
         if self.disk.exists(self.unflushed_path):
             self.disk.unlink(self.unflushed_path)
 
@@ -263,7 +264,7 @@ class Segment:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def append(self, data: Buffer) -> None:
-        """Write whole batches at the end.  The caller must then call `note` for each of them.
+        """Write whole batches at the end.  The caller must then call `index_batch` for each of them.
 
         Raises NoRoom or another OSError.  A partial write is truncated, unless that fails too.
         """
@@ -280,7 +281,7 @@ class Segment:
             raise NoRoom(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
         self.size += size
 
-    def note(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
+    def index_batch(self, position: int, size: int, last_offset: int, max_timestamp: int) -> None:
         """Update the timestamps for the batch at `position`, and add index entries if they are due."""
         if max_timestamp > self.max_timestamp:
             self.max_timestamp = max_timestamp
@@ -378,7 +379,7 @@ class Segment:
         end_offset = offset
         if position < self.size:
             end_offset = min(offset, read_header(self._read(HEADER_SIZE, position)).base_offset)
-            self.cut(position)
+            self.truncate_file(position)
             self.index.truncate_to(offset)
             self.time_index.truncate_to(offset)
             self.transactions.truncate_to(offset)
@@ -395,7 +396,7 @@ class Segment:
         self.activate()
         return end_offset
 
-    def cut(self, size: int) -> None:
+    def truncate_file(self, size: int) -> None:
         """Truncate the file to `size` bytes.  Existing views of it stay valid.
 
         The change is durable at once.  Otherwise a power failure could mix the removed bytes with later appends.
@@ -413,7 +414,7 @@ class Segment:
             file.truncate(size)
             file.fsync_now()
         self.size = size
-        self.unchecked_from = 0
+        self.timestamps_unchecked_from = 0
         self.hidden = []
 
     def copy_to(self, path: str, start: int, end: int) -> None:
@@ -451,19 +452,19 @@ class Segment:
         good_bytes = 0
         next_offset = self.base_offset
         for batch, data in self.good_batches():
-            self.note(good_bytes, batch.size, batch.last_offset, batch.max_timestamp)
+            self.index_batch(good_bytes, batch.size, batch.last_offset, batch.max_timestamp)
             on_batch(batch, data)
             good_bytes += batch.size
             next_offset = batch.last_offset + 1
 
-        cut = self.size - good_bytes
-        if cut:
+        truncated_bytes = self.size - good_bytes
+        if truncated_bytes:
             self._check_format(good_bytes)
             if end_offset not in (None, next_offset):
                 raise BadBatch(f"{self.path} cannot be read from position {good_bytes} on")
-            self.cut(good_bytes)
+            self.truncate_file(good_bytes)
         self.transactions.clear()
-        return cut
+        return truncated_bytes
 
     def _check_format(self, position: int) -> None:
         """Raise OldFormat if the unreadable bytes at `position` are a valid message set of an earlier format."""

@@ -4,15 +4,15 @@
     |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
                                                     cached: where its newest batches begin
 
-This half of a log knows files and offsets.  Its subclass in partition_log.py knows what a batch means: producers,
-epochs, and who may write it.  Methods raise OSError, and the subclass decides what a failing disk means.
+This class knows files and offsets.  Its subclasses in base_log.py and partition_log.py know what a batch means: producers,
+epochs, and who may write it.  Methods raise OSError, and the subclasses decide what a failing disk means.
 
 When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced
 by the cleaner, and newer ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their
-readers can finish.  In between, they are *doomed*.
+readers can finish.
 
 An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
-created, renamed or removed files (`name_changes`), and syncs the directory only if there are new changes.
+created, renamed or removed files (`directory_changes`), and syncs the directory only if there are new changes.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """
@@ -31,12 +31,12 @@ from durable.disk import Disk
 from durable.folder_names import fsync_dir_soon
 from durable.real_disk import is_real
 from minikafka.log.open_files import OpenFiles
-from minikafka.log.retention import SegmentFacts
+from minikafka.log.retention import SegmentSummary
 from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file_name
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.records.batch import Batch, Buffer
 
-PLACES_MAX = 4096  # how many positions of the newest batches are cached
+BATCH_POSITIONS_MAX = 4096  # how many positions of the newest batches are cached
 SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
 
 
@@ -49,7 +49,7 @@ class Slice(NamedTuple):
 NOTHING = Slice(b"")
 
 
-class Mark(NamedTuple):
+class LogPosition(NamedTuple):
     """A position in the log."""
 
     offset: int
@@ -77,10 +77,10 @@ class SegmentedLog:
         self.first_dirty_offset = 0  # the cleaner has compacted what is below
         self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
         self.unsynced: list[Segment] = []  # full, but not durable
-        self.name_changes = 0  # how often the names in the directory have changed
-        self._durable_name_changes = 0
+        self.directory_changes = 0  # how often the names in the directory have changed
+        self._durable_directory_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
-        self.places: dict[int, int] = {}  # base offset -> position in the active segment, of its newest batches
+        self.batch_positions: dict[int, int] = {}  # of the active segment's newest batches, by base offset
         self._random = random
         self._jitter_ms = 0  # a random time by which this log rolls early, so that not all logs roll at once
         self._truncations = 0
@@ -106,9 +106,9 @@ class SegmentedLog:
         return bool(self.unsynced)
 
     @property
-    def names_changed(self) -> bool:
+    def directory_changed(self) -> bool:
         """Whether the names in the directory may not be durable."""
-        return self._durable_name_changes < self.name_changes
+        return self._durable_directory_changes < self.directory_changes
 
     # -- at the end: the next segment ----------------------------------------------------------------------------
 
@@ -130,8 +130,8 @@ class SegmentedLog:
         segment.create()
         self.segments.append(segment)
         self.active = segment
-        self.name_changes += 1
-        self.places.clear()
+        self.directory_changes += 1
+        self.batch_positions.clear()
         jitter = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
         self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
 
@@ -178,16 +178,16 @@ class SegmentedLog:
         # tail that a crash has lost for records that the cleaner has removed.
         if self.settings.compact or self.first_dirty_offset:
             self.disk.open(self.active.unflushed_path, "w").close()
-            self.name_changes += 1
-        if self.names_changed:
+            self.directory_changes += 1
+        if self.directory_changed:
             self.fsync_folder()
         self.active.retire()
         self.unsynced.append(self.active)
-        self.take_snapshot(self.log_end_offset)
+        self.write_producer_snapshot(self.log_end_offset)
         self.start_segment(self.log_end_offset, now_ms)
 
-    def take_snapshot(self, offset: int) -> None:
-        """Save the state that belongs to a roll at `offset`.  PartitionLog overrides this."""
+    def write_producer_snapshot(self, offset: int) -> None:
+        """Save the state that belongs to a roll at `offset`.  BaseLog overrides this."""
 
     def snapshot_path(self, offset: int) -> str:
         return join(self.folder, file_name(offset, SNAPSHOT))
@@ -213,7 +213,7 @@ class SegmentedLog:
     def _position(self, segment: Segment, offset: int) -> int:
         """Return the position of the first batch that ends at or after `offset`."""
         if segment is self.active:
-            position = self.places.get(offset)
+            position = self.batch_positions.get(offset)
             if position is not None:
                 return position
         return segment.locate(offset)
@@ -262,18 +262,18 @@ class SegmentedLog:
 
     # -- truncating at the end -----------------------------------------------------------------------------------
 
-    def cut(self, offset: int) -> None:
+    def truncate_files(self, offset: int) -> None:
         """Truncate at `offset`, or before the batch that contains it.  It must be above the first base offset."""
         while self.segments[-1].base_offset >= offset:
             self.drop(self.segments.pop())
-        if self.names_changed:
+        if self.directory_changed:
             self.fsync_folder()
         self.active = self.segments[-1]
-        self.places.clear()
+        self.batch_positions.clear()
         self.log_end_offset = self.active.truncate_to(offset)
         self._after_truncation()
 
-    def cut_all(self, offset: int) -> None:
+    def reset_files(self, offset: int) -> None:
         """Remove all segments, and start an empty log at `offset`."""
         while self.segments:
             self.drop(self.segments.pop())
@@ -291,23 +291,23 @@ class SegmentedLog:
 
     def drop(self, segment: Segment) -> None:
         """Remove a segment's files now.  Views of them stay valid."""
-        segment.let_go()
+        segment.close_files()
         for path in segment.names():
             self.disk.unlink(path)
-        self.name_changes += 1
+        self.directory_changes += 1
 
     # -- deleting at the front -----------------------------------------------------------------------------------
 
-    def facts(self, count_max: int = FOREVER) -> list[SegmentFacts]:
+    def segment_summaries(self, count_max: int = FOREVER) -> list[SegmentSummary]:
         """Return what retention needs to know of the oldest `count_max` segments."""
         successors = self.segments[1:][:count_max]  # a segment ends where the next one begins
         ends = [segment.base_offset for segment in successors] + [self.log_end_offset]
-        facts = []
+        summaries = []
         for segment, end in zip(self.segments[:count_max], ends, strict=False):
             is_active = segment is self.active
-            is_checked = segment.unchecked_from is None
-            facts.append(SegmentFacts(segment.size, segment.newest_ms, end, is_active, is_checked))
-        return facts
+            is_checked = segment.timestamps_unchecked_from is None
+            summaries.append(SegmentSummary(segment.size, segment.newest_ms, end, is_active, is_checked))
+        return summaries
 
     def delete_oldest(self, count: int, when_ms: int) -> None:
         """Rename the files of the `count` oldest segments; they are removed at `when_ms`.
@@ -316,7 +316,7 @@ class SegmentedLog:
         find a hole behind it, and would remove the rest of the log.
         """
         for segment in self.segments[:count]:
-            if self.names_changed:
+            if self.directory_changed:
                 self.fsync_folder()
             self._schedule_deletion(segment, when_ms)
         del self.segments[:count]
@@ -342,20 +342,20 @@ class SegmentedLog:
             self.disk.rename(path, path + DELETED)
             renamed.append(path + DELETED)
         self._to_remove.append((when_ms, renamed, segment.size))
-        self.name_changes += 1
+        self.directory_changes += 1
 
-    def let_go(self) -> None:
+    def close_files(self) -> None:
         """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
         self._truncations += 1  # this ends a running sync, whose paths may soon belong to a new log
         for segment in self.segments:
-            segment.let_go()
+            segment.close_files()
 
     @property
     def deleted_bytes(self) -> int:
         """Bytes in the segments that are deleted, but not yet removed from the disk."""
         return sum(size for _, _, size in self._to_remove)
 
-    def remove_doomed(self, now_ms: int, count_max: int = FOREVER) -> int:
+    def delete_renamed(self, now_ms: int, count_max: int = FOREVER) -> int:
         """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
         if not self._to_remove:
             return 0
@@ -378,17 +378,17 @@ class SegmentedLog:
 
     # -- durability ----------------------------------------------------------------------------------------------
 
-    def mark(self) -> Mark:
+    def end_position(self) -> LogPosition:
         """Return the current end of the log, for a later `sync` up to here."""
-        return Mark(self.log_end_offset, self.active, self._truncations)
+        return LogPosition(self.log_end_offset, self.active, self._truncations)
 
-    async def sync(self, mark: Mark) -> None:
-        """Make everything before `mark` durable, and move the recovery point there.
+    async def sync(self, up_to: LogPosition) -> None:
+        """Make everything before `up_to` durable, and move the recovery point there.
 
         While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
         """
-        target, active, truncations = mark
-        if self.names_changed:
+        target, active, truncations = up_to
+        if self.directory_changed:
             await self._fsync_folder_soon()
 
         # Sync the full segments.
@@ -402,7 +402,7 @@ class SegmentedLog:
                 self.unsynced.remove(segment)
                 segment.flushed()
 
-        # Sync the active segment.  After a truncation, the mark no longer says what has been synced.
+        # Sync the active segment.  After a truncation, `up_to` no longer says what has been synced.
         if truncations != self._truncations:
             return
         if target > max(self.recovery_point, active.base_offset) and active in self.segments:
@@ -423,9 +423,9 @@ class SegmentedLog:
         for segment in self.unsynced:
             segment.flushed()
         self.unsynced.clear()
-        if self.names_changed:
+        if self.directory_changed:
             self.fsync_folder()
-            self._durable_name_changes = self.name_changes
+            self._durable_directory_changes = self.directory_changes
         self.recovery_point = self.log_end_offset
 
     def fsync_folder(self) -> None:
@@ -437,7 +437,7 @@ class SegmentedLog:
 
     async def _fsync_folder_soon(self) -> None:
         """Do what `fsync_folder` does, but let other tasks run.  Names that they change meanwhile stay in doubt."""
-        changes = self.name_changes
+        changes = self.directory_changes
         truncations = self._truncations
         try:
             await _fsync_dir(self.disk, self.folder)
@@ -448,7 +448,7 @@ class SegmentedLog:
         if self.folder_made:
             await _fsync_dir(self.disk, dirname(self.folder) or ".")
             self.folder_made = False
-        self._durable_name_changes = max(self._durable_name_changes, changes)
+        self._durable_directory_changes = max(self._durable_directory_changes, changes)
 
 
 async def _fsync_dir(disk: Disk, path: str) -> None:

@@ -95,14 +95,14 @@ class Verification:
         return registration.leader
 
     def _request(self, partitions: list[TopicPartition]) -> AddPartitionsToTxnRequest:
-        asked = AddPartitionsToTxnRequest.Transaction(
+        requested = AddPartitionsToTxnRequest.Transaction(
             transactional_id=self.transactional_id,
             producer_id=self.producer.producer_id,
             producer_epoch=self.producer.epoch,
             verify_only=not self.add,
             topics=[AddPartitionsToTxnRequest.Topic(name=name, partitions=each) for name, each in by_topic(partitions)],
         )
-        return AddPartitionsToTxnRequest(transactions=[asked])
+        return AddPartitionsToTxnRequest(transactions=[requested])
 
     def _decided(self, guard: Guard, errors: Errors) -> None:
         """Pass on the coordinator's verdict.  Ask again if a marker has ended the transaction in the meantime."""
@@ -118,9 +118,9 @@ class Verification:
             self.verified(refused)
 
 
-def errors_in(response: AddPartitionsToTxnResponse | None, places: list[TopicPartition]) -> Errors:
-    """Return the coordinator's response for each of `places`; COORDINATOR_NOT_AVAILABLE where it has given none."""
-    errors = dict.fromkeys(places, ErrorCode.COORDINATOR_NOT_AVAILABLE)
+def errors_in(response: AddPartitionsToTxnResponse | None, topic_partitions: list[TopicPartition]) -> Errors:
+    """Return the coordinator's response for each of `topic_partitions`; COORDINATOR_NOT_AVAILABLE where it has given none."""
+    errors = dict.fromkeys(topic_partitions, ErrorCode.COORDINATOR_NOT_AVAILABLE)
     if response is None:
         return errors
     for transaction in response.results_by_transaction:

@@ -20,7 +20,7 @@ from random import Random
 
 from chaos.kafka import wire
 from chaos.kafka.checker import History
-from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Pace, Place, Reading
+from chaos.kafka.clients import MAY_BE_REPEATED, TOPIC, Environment, Reading, Workload
 from chaos.kafka.groups import wire as group_wire
 from chaos.kafka.groups.checker import GroupHistory
 from chaos.kafka.wire import Membership
@@ -69,17 +69,17 @@ class Member(Reading):
     def __init__(
         self,
         name: str,
-        place: Place,
-        pace: Pace,
+        environment: Environment,
+        workload: Workload,
         random: Random,
-        ways: MemberSettings,
+        member_settings: MemberSettings,
         history: History,
         group: GroupHistory,
     ) -> None:
-        super().__init__(name, place, pace, random, len(group.consumed), history)
-        self.ways = ways
+        super().__init__(name, environment, workload, random, len(group.consumed), history)
+        self.member_settings = member_settings
         self.group = group
-        self.me = Membership(instance=name if ways.static else None)
+        self.me = Membership(instance=name if member_settings.static else None)
         self.held_as = self.me  # the membership that got `owned`; `me` is reset when the member is evicted
         self.before: list[tuple[Membership, int, int]] = []  # (membership, partition, offset) one generation ago
         self.owned: list[int] = []
@@ -90,7 +90,7 @@ class Member(Reading):
 
     async def run(self) -> None:
         try:
-            while not self.leaving and not self.place.over:
+            while not self.leaving and not self.environment.over:
                 if await self._join() and await self._resume():
                     await self._consume()
                 else:
@@ -102,7 +102,7 @@ class Member(Reading):
     # -- asking the coordinator ---------------------------------------------------------------------------------------
 
     async def _ask(
-        self, key: int, body: bytes, answer_s: float | None = None, version: int | None = None
+        self, key: int, body: bytes, response_timeout_s: float | None = None, version: int | None = None
     ) -> tuple[int, wire.Reader] | None:
         """Ask the coordinator; return its node and its response.  If none comes, forget the coordinator and return None."""
         if self.coordinator is None:
@@ -110,7 +110,7 @@ class Member(Reading):
         node = self.coordinator
         if node is None:
             return None
-        response = await self.ask(node, key, body, answer_s, version)
+        response = await self.ask(node, key, body, response_timeout_s, version)
         if response is None:
             self.coordinator = None
             return None
@@ -134,8 +134,8 @@ class Member(Reading):
         if self.owned:
             self.before = [(self.held_as, partition, self.positions[partition]) for partition in self.owned]
         self.owned = []
-        waits_s = self.ways.rebalance_s + self.pace.answer_s
-        body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.ways.timeouts)
+        waits_s = self.member_settings.rebalance_s + self.workload.response_timeout_s
+        body = group_wire.join_group_request(self.group.name, TOPIC, self.me, self.member_settings.timeouts)
         result = await self._ask(wire.JOIN_GROUP, body, waits_s)
         if result is None:
             return False
@@ -147,7 +147,7 @@ class Member(Reading):
             return False
         self.me = replace(self.me, generation=joined.generation, member=joined.member)
         assignments = self._assign(joined.members) if joined.members else {}
-        asked = self.group.mark()
+        sent_at = self.group.mark()
         body = group_wire.sync_group_request(self.group.name, self.me, assignments)
         result = await self._ask(wire.SYNC_GROUP, body, waits_s)
         if result is None:
@@ -157,7 +157,7 @@ class Member(Reading):
         if not self._in_step(error, "asks for its share"):
             return False
         self.owned, self.held_as = group_wire.partitions_of(assignment), self.me
-        self.group.was_given(node, asked, self.me.generation, self.name, self.owned)
+        self.group.was_given(node, sent_at, self.me.generation, self.name, self.owned)
         self.joined += 1
         return True
 
@@ -193,17 +193,17 @@ class Member(Reading):
 
     async def _consume(self) -> None:
         """Read and commit until the group begins another generation, or the member leaves."""
-        while not self.leaving and not self.place.over and await self._heartbeat():
+        while not self.leaving and not self.environment.over and await self._heartbeat():
             if self.owned and not await self._step(self.random.choice(self.owned)):
                 return
-            await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+            await asyncio.sleep(self.random.uniform(*self.workload.think_s))
         if self.random.random() < 0.5:  # sometimes there is time to commit before the partitions are taken away
             for partition in self.owned:
                 await self._commit(partition)
 
     async def _step(self, partition: int) -> bool:
         """Fetch or commit.  Return False if the member must join again."""
-        if self.random.random() < self.ways.commit_chance:
+        if self.random.random() < self.member_settings.commit_chance:
             return await self._commit(partition)
         if not await self.fetch(partition, await self.leader_of(partition)):
             await self.pause()
@@ -218,7 +218,7 @@ class Member(Reading):
         now = asyncio.get_running_loop().time()
         if now < self._heartbeat_at:
             return True
-        self._heartbeat_at = now + self.ways.heartbeat_s
+        self._heartbeat_at = now + self.member_settings.heartbeat_s
         result = await self._ask(wire.HEARTBEAT, group_wire.heartbeat_request(self.group.name, self.me))
         if result is None:
             return True
@@ -232,12 +232,12 @@ class Member(Reading):
         """
         if self.me.generation < 0:
             return False
-        if self.before and self.random.random() < self.ways.late_chance:
+        if self.before and self.random.random() < self.member_settings.late_chance:
             await self._commit_as(*self.random.choice(self.before))
         return await self._commit_as(self.me, partition, self.positions[partition])
 
     async def _commit_as(self, by: Membership, partition: int, offset: int) -> bool:
-        asked = self.group.mark()
+        sent_at = self.group.mark()
         commit = self.group.commits(partition, by.generation, offset)
         body = wire.offset_commit_request(self.group.name, TOPIC, partition, offset, by)
         result = await self._ask(wire.OFFSET_COMMIT, body)
@@ -246,7 +246,7 @@ class Member(Reading):
         node, response = result
         error = wire.offset_commit(response)
         if not error:
-            self.group.was_committed(node, asked, partition, commit)
+            self.group.was_committed(node, sent_at, partition, commit)
         elif error in OUT_OF_STEP:
             self.group.was_refused(partition, commit)
             if by != self.me:
@@ -266,23 +266,23 @@ class Member(Reading):
                 self._in_step(group_wire.error_of(result[1]), "leaves")
 
 
-class Crew:
+class GroupMembers:
     """All members of one group, over time.  `kind` is their class, which decides their protocol."""
 
     def __init__(
         self,
-        place: Place,
-        pace: Pace,
+        environment: Environment,
+        workload: Workload,
         random: Random,
-        ways: MemberSettings,
+        member_settings: MemberSettings,
         history: History,
         group: GroupHistory,
         kind: type[Member],
     ) -> None:
-        self.place = place
-        self.pace = pace
+        self.environment = environment
+        self.workload = workload
         self.random = random
-        self.ways = ways
+        self.member_settings = member_settings
         self.history = history
         self.group = group
         self.kind = kind
@@ -295,15 +295,15 @@ class Crew:
     async def run(self) -> None:
         """Start and end members until the run is over.  Raises Violated."""
         try:
-            for _ in range(self.ways.members):
+            for _ in range(self.member_settings.members):
                 self._start()
-            while not self.place.over:
-                pause = self.random.uniform(*self.ways.between_s)
+            while not self.environment.over:
+                pause = self.random.uniform(*self.member_settings.between_s)
                 ended, _ = await asyncio.wait(self.members, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 for task in ended:
                     self._ended(task)
                     task.result()
-                if not ended and not self.place.draining:
+                if not ended and not self.environment.draining:
                     if not self._is_starved():
                         await self._change_members()
                 elif not self.members:
@@ -324,10 +324,10 @@ class Crew:
     def _start(self, name: str = "") -> None:
         member = self.kind(
             name or f"{self.group.name}{self.started}",
-            self.place,
-            self.pace,
+            self.environment,
+            self.workload,
             Random(self.random.getrandbits(64)),
-            self.ways,
+            self.member_settings,
             self.history,
             self.group,
         )
@@ -347,7 +347,7 @@ class Crew:
 
     async def _change_members(self) -> None:
         """Kill and replace a member, let one leave, or add one."""
-        actions = ["kill", "leave"] if len(self.members) > self.ways.members else ["kill", "leave", "add"]
+        actions = ["kill", "leave"] if len(self.members) > self.member_settings.members else ["kill", "leave", "add"]
         action = self.random.choice(actions)
         self.counts[action] = self.counts.get(action, 0) + 1
         if action == "add":
@@ -358,4 +358,4 @@ class Crew:
             member.leaving = True
             return
         await self._kill(task)
-        self._start(member.name if self.ways.static else "")
+        self._start(member.name if self.member_settings.static else "")

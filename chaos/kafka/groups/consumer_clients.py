@@ -1,4 +1,4 @@
-"""A member of the consumer protocol.  The `Crew` of clients.py starts and ends these members too.
+"""A member of the consumer protocol.  The `GroupMembers` of clients.py starts and ends these members too.
 
     heartbeat -> commit and give up what was revoked -> resume what is new -> read or commit -> heartbeat ...
 
@@ -54,11 +54,11 @@ class ConsumerMember(Member):
         self._reset(new_id=True)
         self._subscribe(SUBSCRIPTIONS[:2])
         try:
-            while not self.leaving and not self.place.over:
+            while not self.leaving and not self.environment.over:
                 await self._heartbeat()
                 await self._give_up_revoked()
                 await self._work()
-                await asyncio.sleep(self.random.uniform(*self.pace.think_s))
+                await asyncio.sleep(self.random.uniform(*self.workload.think_s))
             await self._leave()
         finally:
             self.group.is_out(self.me.member)
@@ -78,7 +78,9 @@ class ConsumerMember(Member):
 
     def _subscribe(self, choices: tuple[tuple[str | None, str], ...]) -> None:
         assignor = self.random.choice(("uniform", "range"))
-        self.subscription = Subscription(*self.random.choice(choices), assignor, self.ways.timeouts.rebalance_ms)
+        self.subscription = Subscription(
+            *self.random.choice(choices), assignor, self.member_settings.timeouts.rebalance_ms
+        )
         self.reported = None
 
     async def _call(self, request: Request) -> tuple[int, int, Any] | None:
@@ -93,11 +95,11 @@ class ConsumerMember(Member):
         now = asyncio.get_running_loop().time()
         if now < self._heartbeat_at:
             return True
-        self._heartbeat_at = now + self.ways.heartbeat_s
+        self._heartbeat_at = now + self.member_settings.heartbeat_s
         await self._change_sometimes()
 
         # Send only what has changed.
-        reported, self.reported, asked = self.reported, None, self.group.marks()
+        reported, self.reported, sent_at = self.reported, None, self.group.marks()
         owned = None if reported == self.held else Assignment(self.topic_id, tuple(sorted(self.held)))
         subscription = self.subscription if reported is None else None
         result = await self._call(consumer_wire.heartbeat(self.group.name, self.me, subscription, owned))
@@ -108,7 +110,7 @@ class ConsumerMember(Member):
             self._reset(new_id=False)
         elif self._in_step(error, "sends a heartbeat"):
             self._take(epoch, assignment)
-            self.group.holds(node, asked, self.me.member, epoch, sorted(self.held))
+            self.group.holds(node, sent_at, self.me.member, epoch, sorted(self.held))
         return True
 
     def _take(self, epoch: int, assignment: Assignment | None) -> None:
@@ -124,16 +126,16 @@ class ConsumerMember(Member):
 
     async def _change_sometimes(self) -> None:
         """Change the subscription, or restart a static member.  Towards the end of the run, every member reads the topic."""
-        if self.place.draining:
+        if self.environment.draining:
             if not self.subscription.topic and not self.subscription.pattern:
                 self._subscribe(SUBSCRIPTIONS[:2])
         elif self.random.random() < CHANGE_CHANCE:
             self._subscribe(SUBSCRIPTIONS)
-        elif self.ways.static and self.random.random() < CHANGE_CHANCE:
+        elif self.member_settings.static and self.random.random() < CHANGE_CHANCE:
             await self._leave()
 
     async def _leave(self) -> None:
-        last = replace(self.me, generation=LEAVE_FOR_A_WHILE if self.ways.static else LEAVE)
+        last = replace(self.me, generation=LEAVE_FOR_A_WHILE if self.member_settings.static else LEAVE)
         self._reset(new_id=True)
         await self._call(consumer_wire.heartbeat(self.group.name, last, None, None))
 
@@ -144,7 +146,9 @@ class ConsumerMember(Member):
         revoked = self.held.difference(self.assigned.partitions)
         now = asyncio.get_running_loop().time()
         if revoked and self.give_up_at is None:
-            self.give_up_at = now + self.ways.rebalance_s * (0 if self.place.draining else self.random.choice(DELAYS))
+            self.give_up_at = now + self.member_settings.rebalance_s * (
+                0 if self.environment.draining else self.random.choice(DELAYS)
+            )
         if self.give_up_at is None or now < self.give_up_at:
             return
         read = sorted(revoked.intersection(self.owned))
@@ -171,7 +175,7 @@ class ConsumerMember(Member):
         if by is not self.me and by.generation >= self.me.generation:
             return True
         history = self.group.of[partition]
-        asked = history.mark()
+        sent_at = history.mark()
         commit = history.commits(partition, by.generation, offset)
         result = await self._call(consumer_wire.commit(self.group.name, by, TOPIC, partition, offset))
         if result is not None:
@@ -179,5 +183,5 @@ class ConsumerMember(Member):
             if error in REFUSED_COMMIT:
                 history.was_refused(partition, commit)
             elif self._in_step(error, "commits"):
-                history.was_committed(node, asked, partition, commit)
+                history.was_committed(node, sent_at, partition, commit)
         return True

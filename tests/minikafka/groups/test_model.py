@@ -6,6 +6,7 @@ from minikafka.groups.coordinator import GroupCoordinator
 from minikafka.groups.group import STABLE, Group
 from minikafka.groups.loading import Loading
 from minikafka.groups.membership import Membership
+from minikafka.groups.responses import sync_response
 from minikafka.groups.timers import Timers
 from minikafka.groups.writes import Writes
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -62,7 +63,7 @@ def instances_are_not_fenced(patch):
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         return self.members[member_id]
 
-    patch.setattr(Group, "validated", careless)
+    patch.setattr(Group, "validate_member", careless)
 
 
 def sessions_do_not_begin_with_a_new_coordinator(patch):
@@ -99,7 +100,7 @@ def shares_are_given_out_before_they_are_stored(patch):
         for member in group.members.values():
             member.assignment = shares.get(member.member_id, b"")
             if member.sync_reply is not None:
-                member.answer_sync(self.share(group, member))
+                member.answer_sync(sync_response(group, member))
                 self.keep_alive(group, member)
         assert group.generation == generation
 
@@ -120,8 +121,8 @@ def waiting_members_expire(patch):
     """Let a member's session expire even while it waits for an answer."""
 
     def strict(self, group, member_id):
-        self._forget(group, member_id)
-        self._rebalance_after_removal(group)
+        self.remove_member(group, member_id)
+        self.rebalance_after_removal(group)
 
     patch.setattr(Membership, "_expire_member", strict)
     keep_alive = Membership.keep_alive
@@ -133,12 +134,12 @@ def waiting_members_expire(patch):
 def acknowledged_offsets_are_not_written(patch):
     add = Writes.add
 
-    def lazy(self, records, now_ms, settled, ended=None, transaction=None):
+    def lazy(self, records, now_ms, on_result, ended=None, transaction=None):
         if len(records) == 1 and records[0].key[:2] == b"\0\1" and ended is not None:
             ended(True)
-            settled(ErrorCode.NONE)
+            on_result(ErrorCode.NONE)
         else:
-            add(self, records, now_ms, settled, *([ended] if ended else []))
+            add(self, records, now_ms, on_result, *([ended] if ended else []))
 
     patch.setattr(Writes, "add", lazy)
 

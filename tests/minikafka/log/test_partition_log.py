@@ -63,9 +63,9 @@ def end_transaction(log: PartitionLog, producer_id: int, kind: int) -> None:
     log.append_as_leader(marker, 0, NOW, Origin.COORDINATOR)
 
 
-def flush(log: PartitionLog, full_only: bool = False) -> None:
+def flush(log: PartitionLog, skip_active: bool = False) -> None:
     with closing(SimulatedLoop(Random(1))) as loop:
-        loop.run_until_complete(log.flush(full_only))
+        loop.run_until_complete(log.flush(skip_active))
 
 
 def durable_files(log: PartitionLog) -> Image:
@@ -132,11 +132,11 @@ def test_a_marker_for_an_older_epoch_of_its_producer_is_refused():
 
 
 def test_the_cache_of_positions_is_bounded(monkeypatch):
-    monkeypatch.setattr(partition_log, "PLACES_MAX", 2)
+    monkeypatch.setattr(partition_log, "BATCH_POSITIONS_MAX", 2)
     log = open_log(disk(), LARGE)
     for _ in range(5):
         append(log, "x")
-    assert len(log.places) <= 2
+    assert len(log.batch_positions) <= 2
     assert offsets(log, 1) == [1, 2, 3, 4]
 
 
@@ -409,7 +409,7 @@ def test_old_segments_are_renamed_and_removed_later():
     assert delete_old_segments(log, NOW + 104) == 1
     assert (log.log_start_offset, bases(log)[0]) == (first_of_second, first_of_second)
     assert sum(name.endswith(".deleted") for name in on.listdir(FOLDER)) >= 3
-    assert [log.remove_doomed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
+    assert [log.delete_renamed(NOW + age_ms) for age_ms in (1103, 1104)] == [0, 1]
     assert [name for name in on.listdir(FOLDER) if name.endswith(".deleted")] == []
 
 
@@ -590,7 +590,7 @@ def test_a_flush_of_the_full_segments_leaves_out_the_active_one():
     append(log, "a")
     log.roll(NOW)
     append(log, "b")
-    flush(log, full_only=True)
+    flush(log, skip_active=True)
     assert (log.recovery_point, log.unflushed) == (1, 1)
 
 
@@ -637,7 +637,7 @@ def test_a_log_may_be_deleted_during_the_fsync_of_its_topic_id():
     async def flush_and_delete() -> None:
         flushing = asyncio.ensure_future(log.flush())
         await asyncio.sleep(0)
-        log.let_go()
+        log.close_files()
         log.disk.rename(FOLDER, f"{FOLDER}-delete")
         await flushing
 
@@ -652,9 +652,9 @@ def while_the_folder_is_synced(change) -> PartitionLog:
     append(log, "value")
 
     async def sync_and_change() -> None:
-        sync = asyncio.ensure_future(log.sync(log.mark()))
+        sync = asyncio.ensure_future(log.sync(log.end_position()))
         await asyncio.sleep(0)
-        assert log.names_changed
+        assert log.directory_changed
         change(log)
         await sync
 
@@ -665,12 +665,12 @@ def while_the_folder_is_synced(change) -> PartitionLog:
 
 
 def test_a_name_that_changes_during_the_fsync_of_the_folder_stays_in_doubt():
-    assert not while_the_folder_is_synced(lambda log: None).names_changed
-    assert while_the_folder_is_synced(lambda log: log.roll(NOW)).names_changed
+    assert not while_the_folder_is_synced(lambda log: None).directory_changed
+    assert while_the_folder_is_synced(lambda log: log.roll(NOW)).directory_changed
 
 
 def test_a_log_may_be_deleted_during_the_fsync_of_its_folder():
-    log = while_the_folder_is_synced(lambda log: (log.let_go(), log.disk.rename(FOLDER, f"{FOLDER}-delete")))
+    log = while_the_folder_is_synced(lambda log: (log.close_files(), log.disk.rename(FOLDER, f"{FOLDER}-delete")))
     assert (log.recovery_point, log.disk.exists(FOLDER)) == (0, False)
 
 

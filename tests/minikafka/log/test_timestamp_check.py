@@ -118,7 +118,7 @@ def test_an_unchecked_segment_is_deleted_by_size_but_not_by_age():
     assert log.delete_due_segments(NOW + 5000, 4, needs_room=False) == 0
     log.settings = replace(SETTINGS, retention_bytes=0)
     assert log.delete_due_segments(NOW + 5000, 4, needs_room=False) == 1
-    assert segment.unchecked_from == 0
+    assert segment.timestamps_unchecked_from == 0
 
 
 def test_a_batch_that_arrives_after_a_check_is_checked_too():
@@ -213,8 +213,10 @@ def test_a_lookup_by_time_finds_the_records_that_a_header_hides(codec, segment_b
 
         found = []
         for timestamp in (NOW, NOW + 1, NOW + 101, MAX_TIMESTAMP, NOW + 301):
-            asked = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)
-            request = ListOffsetsRequest(replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[asked])])
+            requested = ListOffsetsRequest.Topic.Partition(partition_index=0, timestamp=timestamp)
+            request = ListOffsetsRequest(
+                replica_id=-1, topics=[ListOffsetsRequest.Topic(name="t", partitions=[requested])]
+            )
             answer = (await client.ask(request, 7)).topics[0].partitions[0]
             found.append((answer.offset, answer.timestamp))
         return found

@@ -17,9 +17,9 @@ from tests.waiting import eventually
 ONE_OFFSETS_PARTITION = {"offsets_topic_num_partitions": 1, "offsets_topic_replication_factor": 3}
 
 
-async def answers(client: Client, *asked: tuple[object, int]) -> list:
+async def answers(client: Client, *requests: tuple[object, int]) -> list:
     """Send all these requests at once, then read the answers."""
-    sent = [(APIS[request.__api_key__], version, client.send(request, version)) for request, version in asked]
+    sent = [(APIS[request.__api_key__], version, client.send(request, version)) for request, version in requests]
     read = []
     for api, version, correlation_id in sent:
         frame = await client.frame()
@@ -79,7 +79,7 @@ def test_an_offset_is_known_as_soon_as_its_commit_was_sent():
         read = await answers(
             client, commit("readers", 1), committed("readers"), commit("readers", 2), committed("readers")
         )
-        return [read[place].topics[0].partitions[0].committed_offset for place in (1, 3)]
+        return [read[position].topics[0].partitions[0].committed_offset for position in (1, 3)]
 
     assert in_world(story, nodes=3, **ONE_OFFSETS_PARTITION) == [1, 2]
 
