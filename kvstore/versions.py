@@ -8,7 +8,12 @@ the dots that it has seen.  A dot that the vector covers and that is not among t
 rule decides `write` and `surviving`; the time of day takes no part.  A vector clock with dots is called a dotted version
 vector.
 
-A read gives the vector to the client, which sends it back as the *context* of its next write.
+A read gives the vector to the client, which sends it back as the *context* of its next write:
+
+    write               its context     the siblings afterwards          the vector
+    "milk" through a    {}              (a, 1) "milk"                    {a: 1}
+    "eggs" through b    {}              (a, 1) "milk", (b, 2) "eggs"     {a: 1, b: 2}     its client had not seen "milk"
+    "both" through a    {a: 1, b: 2}    (a, 3) "both"                    {a: 3, b: 2}     its client had read both
 
 A new counter is one more than the highest in the vector, as in a Lamport clock.  So entries can be compared by age, and
 the least recently used ones are pruned when a vector grows too long.
@@ -30,14 +35,7 @@ counter      the actor's highest counter; it alone decides which dots are covere
 last_used    the key's highest counter at the time when a sibling of this actor was last read or written; it decides
              which entries are pruned, and is never below `counter`
 
-To follow the rules, read only `counter`.  Here is why pruning needs more, in a vector with room for three entries:
-
-    {a: (1, 1), b: (2, 2), c: (3, 3)}    the siblings are (a, 1) and (c, 3)
-    {a: (1, 3), b: (2, 2), c: (3, 3)}    a client reads them, which counts as a use of a and c
-    {a: (1, 3), c: (3, 3), d: (4, 4)}    it replaces them through d, and b is pruned
-
-By its counter, a would have been pruned.  But only a's entry proves that (a, 1) was replaced, so a replica that still
-holds that sibling would bring it back.
+To follow the rules, read only `counter`.  The part "Pruning" says why `last_used` is needed.
 """
 Dot = tuple[int, int]
 """The name of one write: its actor and its counter."""
@@ -175,6 +173,15 @@ def _highest_counter(vector: Vector) -> int:
 
 
 # Pruning
+#
+# Here is why pruning goes by `last_used`, in a vector with room for three entries:
+#
+#     {a: (1, 1), b: (2, 2), c: (3, 3)}    the siblings are (a, 1) and (c, 3)
+#     {a: (1, 3), b: (2, 2), c: (3, 3)}    a client reads them, which counts as a use of a and c
+#     {a: (1, 3), c: (3, 3), d: (4, 4)}    it replaces them through d, and b is pruned
+#
+# By its counter, a would have been pruned.  But only a's entry proves that (a, 1) was replaced, so a replica that still
+# holds that sibling would bring it back.
 
 
 def _mark_as_used(vector: Vector, siblings: tuple[Sibling, ...]) -> int:

@@ -1,6 +1,21 @@
 """One Raft server as a state machine: messages and ticks in, `Ready` out.  It has no disk, no socket, no clock.
 
-The paper's Figure 2, and where it is here:
+The caller does the work, in this loop.  Its order makes Raft safe: no vote or acknowledgement leaves before it is durable.
+
+    node.step(message), node.tick() or node.propose(command)
+    ready = node.ready()
+    send ready.messages_at_once       they claim nothing about the disk
+    save ready.entries and ready.hard_state, which is the term, the vote and the commit index
+    send ready.messages
+    apply ready.committed to the state machine
+    node.advance(ready)
+
+The log has two rows of indexes.  `ready` moves the middle ones, and `advance` the left ones:
+
+    saved    ≤  taken     ≤  last_index     durable; handed out to be saved; appended
+    applied  ≤  applying  ≤  committed      applied; handed out to be applied; on a majority of the disks
+
+This file has the state and that loop.  The paper's Figure 2 is here:
 
     State                       `Node.__init__`, log.py (the entries), progress.py (what a leader knows of each follower)
     RequestVote RPC             election.answer_vote, rules.grants_vote
@@ -10,7 +25,7 @@ The paper's Figure 2, and where it is here:
     Rules: candidates           election.py
     Rules: leaders              replication.py, rules.commit_index
 
-Beyond the figure: pre-vote and the lease (election.py), CheckQuorum (`Node.tick`), snapshots.py, reading.py,
+Beyond the figure: pre-vote (election.py), CheckQuorum (`Node.tick`), snapshots.py, reading.py,
 transfer.py, reconfiguration.py.  Each is a module of functions that take a `Node`.  `RULES` says which role handles
 which message.
 
@@ -180,6 +195,7 @@ class Node:
         """Handle a message from another server: compare the terms, and then apply the rule for our role and its type."""
         if message.to != self.id:
             return
+        # While a leader is heard, requests for votes are ignored.  Otherwise one isolated server could depose it ([R] §6).
         if isinstance(message, RequestVote | RequestPreVote) and election.protects_leader(self, message):
             return
         if message.term < self.term:
@@ -488,7 +504,8 @@ class Node:
     def acknowledged_round(self, server: int) -> int:
         """Return the last heartbeat round that `server` answered.
 
-        A read waits for the next round.  The leader confirms that round in advance, so a single voter can read at once.
+        A deposed leader must not serve a read.  So a read waits until a majority has answered the next round of heartbeats.
+        The leader itself counts as having answered that round, so a single voter can read at once.
         """
         return self.round + 1 if server == self.id else self.progress[server].acknowledged_round
 

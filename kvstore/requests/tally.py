@@ -32,7 +32,7 @@ class Tally:
         """Whether a node that is believed to work has not answered yet."""
         return not self.waiting <= self.given_up
 
-    def give_up(self, name: str) -> str | None:
+    def next_fallback_for(self, name: str) -> str | None:
         """Stop counting on a node, and return the fallback that is to be asked in its place, if there is one.
 
         A new owner of a moving range needs no fallback.  The old owner stands in for it, and hands its copy over later.

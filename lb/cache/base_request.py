@@ -91,7 +91,7 @@ class BaseRequest:
 
     def may_reuse(self, entry: Entry) -> bool:
         """Return False if the lifetime of `entry` is only a guess and this request names its user."""
-        return not (entry.freshness.is_heuristic and self.is_personal())
+        return entry.freshness.has_explicit_lifetime or not self.is_personal()
 
     def is_url_shareable(self) -> bool:
         """Return False if an earlier response for this URL could not be shared, so that waiting would be useless."""

@@ -7,9 +7,15 @@
 A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  Requests and responses
 both have them.  To *validate* a stored response is to ask the backend whether it is still right.
 
-Many backends forget to mark a user's own responses as private, and any field of a request may be a credential.  So the cache
-stores only what a backend offers to it, unless `guess_lifetimes` is set.  Even then it guesses nothing about a request that
-is visibly *personal*, such as one with a cookie.  personal.py has the rule for those.
+Many backends forget to mark a user's own responses as private.  So the more a request shows of its user, the more the
+response must say before it is stored.  A request is *personal* if it has a credential, such as a cookie (personal.py).
+
+    the request          its response must ...                                       checked by
+    any                  not forbid it, and be of use                                `may_store`
+    any                  ask to be cached, unless `guess_lifetimes` is set           `is_offered`
+    personal             name a lifetime or say `public`                             `may_store`
+    personal             also address shared caches, or name the credential in Vary  the caller, with `is_for_all`
+    with Authorization   say `public` or `s-maxage`                                  `may_store`
 
 Sources: RFC 9111 §3 (storing), §4.2 (freshness), §5.2 (directives); RFC 5861 (the two stale windows); RFC 9213 (CDNs).
 """
@@ -87,8 +93,8 @@ class Freshness:
     """What the fields of a stored response allow.  Times are in seconds."""
 
     lifetime: float
-    is_heuristic: bool  # the response names no lifetime, so `lifetime` is a guess, or 0
-    is_for_all: bool  # it addresses shared caches, so it may be stored even if its request was personal
+    has_explicit_lifetime: bool  # if the response names none, `lifetime` is a guess, or 0
+    is_for_all: bool  # it addresses shared caches: it has a directive of FOR_SHARED_CACHES
     must_revalidate: bool  # it is never served stale
     while_revalidating: int  # the window of stale-while-revalidate, which begins when the lifetime ends
     if_error: int  # the window of stale-if-error, which begins then too
@@ -101,11 +107,13 @@ class Freshness:
 
     def serves_while_revalidating(self, age: float, request: RequestDirectives) -> bool:
         """Return whether the stale response may answer a request at once, if it is validated in the background."""
+        # A client that names its own limits of age gets exactly those (`satisfies`), and not the backend's window.
         has_limits = request.max_age < inf or request.min_fresh or request.max_stale
         return not has_limits and age < self.lifetime + self.while_revalidating
 
     def serves_on_error(self, age: float, request: RequestDirectives) -> bool:
         """Return whether the response may answer a request whose fetch has failed."""
+        # Both sides may allow a stale response.  The backend's window does not override the client's max-age.
         backend_window = self.if_error if age < request.max_age else 0
         client_window = self._allowed_staleness(request.stale_if_error)
         window = max(backend_window, client_window)
@@ -116,7 +124,7 @@ class Freshness:
 
         A response that has never been declared fresh may be somebody else's, so no client can ask for it unvalidated.
         """
-        if self.must_revalidate or self.is_heuristic or not self.lifetime:
+        if self.must_revalidate or not self.has_explicit_lifetime or not self.lifetime:
             return 0
         return staleness
 
@@ -146,18 +154,18 @@ def freshness_of(head: ResponseHead, directives: Directives, date: int, may_gues
     may_guess   whether a response that names no lifetime gets a guessed one
     """
     lifetime = _explicit_lifetime(directives, date)
-    is_heuristic = lifetime is None
+    is_explicit = lifetime is not None
     if lifetime is None:
         lifetime = _guessed_lifetime(head, date) if may_guess else 0.0
 
     is_for_all = not FOR_SHARED_CACHES.isdisjoint(directives)
     must_revalidate = directives.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(directives)
     if must_revalidate:
-        return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating=0, if_error=0)
+        return Freshness(lifetime, is_explicit, is_for_all, must_revalidate, while_revalidating=0, if_error=0)
 
     while_revalidating = seconds(directives.get(b"stale-while-revalidate", b""))
     if_error = seconds(directives.get(b"stale-if-error", b""))
-    return Freshness(lifetime, is_heuristic, is_for_all, must_revalidate, while_revalidating, if_error)
+    return Freshness(lifetime, is_explicit, is_for_all, must_revalidate, while_revalidating, if_error)
 
 
 def _explicit_lifetime(directives: Directives, date: int) -> float | None:
@@ -191,7 +199,7 @@ def is_offered(head: ResponseHead, directives: Directives, freshness: Freshness)
     An explicit lifetime of 0 asks for a validation before each use, but here only with an ETag.  The pages of two users may
     have the same Last-Modified, so a 304 could confirm the wrong user's page.
     """
-    asks_for_validation = not freshness.is_heuristic and b"etag" in head.values
+    asks_for_validation = freshness.has_explicit_lifetime and b"etag" in head.values
     has_window = freshness.while_revalidating or freshness.if_error
     return bool(freshness.lifetime or has_window or b"public" in directives or asks_for_validation)
 
@@ -220,7 +228,7 @@ def may_store(
     # The response to one user is shared only if the backend says so.
     if authorized and ALLOW_AUTHORIZATION.isdisjoint(directives):
         return False
-    is_declared_shareable = not freshness.is_heuristic and (freshness.lifetime or is_public)
+    is_declared_shareable = freshness.has_explicit_lifetime and (freshness.lifetime or is_public)
     if personal and not is_declared_shareable:
         return False
 

@@ -28,7 +28,7 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
     sample = names.findall(lines)
     sample_bytes = sum(len(name) + len(value) for name, value in sample)
     stays_fresh = int(age) + 1 <= entry.freshness.lifetime  # to the end of this second of its age
-    if sample_bytes <= SAMPLE_BYTES_MAX and stays_fresh and not entry.freshness.is_heuristic:
+    if sample_bytes <= SAMPLE_BYTES_MAX and stays_fresh and entry.freshness.has_explicit_lifetime:
         entry.hit = Hit(int(age), names, sample, head)
 
 

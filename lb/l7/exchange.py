@@ -2,10 +2,11 @@
 
 A request passes through a chain of *steps*, from the client (*downstream*) to a backend (*upstream*):
 
-    client ◀─▶ Exchange ◀─▶ IdempotentRequest ◀─▶ cache ◀─▶ Forward ◀─▶ backend
+    client ◀─▶ Exchange ◀─▶ IdempotentRequest, or the cache, or neither ◀─▶ Forward ◀─▶ backend
 
     Exchange            checks the client's address and the rate limits, and finds the *route*, which names a pool of backends
-    IdempotentRequest   executes a request with an Idempotency-Key only once; this step and the cache are optional
+    IdempotentRequest   executes a request with an Idempotency-Key only once
+    the cache           answers from stored responses if it can
     Forward             chooses a backend of the pool, sends the request, and retries it on another if that fails
 
 The Exchange takes the request through `start`, `admitted` and `_send_upstream`, and the response
@@ -68,7 +69,7 @@ class Exchange:
         self._downstream = downstream
         self.frontend = frontend  # the listener, with its `settings` and its pools
         self.caller = caller  # the peer of the connection, which may be another proxy
-        self.handling: Handling = frontend.settings  # a route that matches replaces these with its own settings
+        self.handling: Handling = frontend.settings  # the pool, limits and edits: the listener's, or its route's
         self._began = frontend.now()
 
         # The request
@@ -119,6 +120,8 @@ class Exchange:
     def admitted(self) -> None:
         """Go on with a request that the rate limits have let pass: refuse it, answer it here, or send it upstream."""
         head = self.head
+
+        # The first route that matches becomes `self.handling`.  A path that could get round a route is refused.
         failure = follow_route(self) if self.frontend.settings.routes else None
         if failure is not None:
             self.response_abort(failure)
@@ -132,9 +135,9 @@ class Exchange:
 
         goes_to_backend = self.handling.pool is not None  # or else the settings have a redirect or a fixed response
         if goes_to_backend and head.method in (b"TRACE", b"OPTIONS"):  # these may limit their number of hops
-            goes_to_backend = lower_max_forwards(self)
+            goes_to_backend = lower_max_forwards(self)  # False if no hop is left
         if goes_to_backend:
-            edit_request(self)
+            edit_request(self)  # applies the configured edits to `self.fields` and the host
             self._send_upstream()
         else:
             own_head, own_body = own_responses.in_place_of_a_backend(self)

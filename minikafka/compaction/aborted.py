@@ -15,6 +15,10 @@ class AbortedTransactions:
         for aborted in transactions:
             self._by_producer.setdefault(aborted.producer_id, []).append(aborted)
 
+    def contains(self, batch: Batch) -> bool:
+        """Return whether a batch belongs to an aborted transaction."""
+        return batch.is_transactional and self.transaction_of(batch) is not None
+
     def transaction_of(self, batch: Batch) -> AbortedTransaction | None:
         """Return the aborted transaction to which a batch or a marker belongs, if there is one."""
         if not batch.is_transactional:

@@ -56,6 +56,14 @@ def is_lagging(follower_end: int, leader_end: int, caught_up_ms: int, now_ms: in
 
 
 # -- where two logs diverge -----------------------------------------------------------------------------------------
+#
+#     offset       0     1     2     3          Each record is shown with its epoch.
+#     leader     | a:0 | b:0 | x:2 | y:2 |
+#     follower   | a:0 | b:0 | c:0 | d:1 |
+#
+# 1. The follower fetches, and says that its log ends at 4, in epoch 1.
+# 2. The leader's last epoch up to 1 is 0, so the logs have diverged.  It replies that its epoch 0 ends at 2.
+# 3. The follower's epoch 0 ends at 3.  It truncates to the smaller end, 2, and fetches again.
 
 
 def has_diverged(
@@ -66,6 +74,7 @@ def has_diverged(
     leader_epochs, leader_end      each epoch in the leader's log with its first offset, and the end of that log
     follower_epoch, follower_end   the epoch of the follower's last record, and its log end
     """
+    # Walk back to the leader's last epoch up to the follower's.  Each epoch ends where the next one begins.
     epoch_end = leader_end
     for epoch, first_offset in reversed(leader_epochs):
         if epoch <= follower_epoch:
@@ -75,14 +84,12 @@ def has_diverged(
     return epoch_end < follower_end  # the follower's epoch is older than the leader's whole log
 
 
-def truncation_offset(follower_epoch: int, follower_end: int, leader_epoch: int, leader_end: int) -> int:
+def truncation_offset(follower_epoch: int, follower_epoch_end: int, leader_epoch: int, leader_epoch_end: int) -> int:
     """Return the offset from which a follower removes its records, after its log has diverged.
 
-    Here `leader_end` and `follower_end` are the ends of epochs, and not of the logs.
-
-    leader_epoch, leader_end       the epoch that the leader has named, and where it ends in the leader's log
-    follower_epoch, follower_end   the last epoch up to that one in the follower's log, and where it ends there
+    leader_epoch     the epoch that the leader has named in its reply
+    follower_epoch   the last epoch up to that one in the follower's log
     """
     if follower_epoch == leader_epoch:
-        return min(follower_end, leader_end)  # the logs agree up to where the epoch ends in the shorter one
-    return follower_end  # the follower lacks that epoch, so its next fetch asks about the one before
+        return min(follower_epoch_end, leader_epoch_end)  # the logs agree up to where the epoch ends in the shorter one
+    return follower_epoch_end  # the follower lacks that epoch, so its next fetch asks about the one before

@@ -12,6 +12,9 @@ its turn is *stalled*: it gets no further turn until `wake` finds that it has ro
 After each call, no message is ready or no consumer has room.  So if a consumer has room for a new message, no older one is
 ready, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
 
+A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
+log holds it.  A first reading may skip paging, `large_headers`, `spared` and the counters for statistics.
+
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
 The subclass in quorum_queue.py adds a delivery limit.
@@ -56,7 +59,8 @@ class Queue(limits.LimitedQueue):
     ready        the messages that wait for a consumer, in the order in which they leave
     unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers.  Its `next` returns the one whose turn it is, or None if none has room
-    store        the message log on the disk.  It identifies each message and each queue by a `number`
+    store        the message log on the disk.  It knows this queue by `self.number`, and a message by `entry.number`,
+                 which is 0 if the message is not logged
     rules        the limits and the dead-letter exchange, from the queue's arguments and its policy
 
     The base classes have the declaration, and the counters for statistics, such as `published`, `got` and `acked`.
@@ -100,8 +104,9 @@ class Queue(limits.LimitedQueue):
         self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
 
-        # The limits.  Once the queue has been full, `spared` counts the ready messages that wait for a paused consumer.
-        # They are exempt from the maximum length, so `recount_spared` follows each change of a consumer's room.
+        # The limits.  A consumer may have room, but a full socket.  The messages that wait only for that are `spared`: they
+        # do not count against the maximum length, or our own backpressure would drop them (sparing.py).  The count begins
+        # when the queue is first full.  From then on, `recount_spared` follows each change of a consumer's room.
         self.spared = None
         self.may_expire = False  # whether a ready message may have a time to live
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set

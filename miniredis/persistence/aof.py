@@ -58,13 +58,18 @@ SLOW_FSYNC_US = 2_000_000
 class Log:
     """Appends commands to the newest file of the log: `append` queues them, and `flush` writes and syncs them.
 
-    Two things can go wrong.  `on_error` is called with either error, and with None when the log works again.
+    The owner (files.py) applies `appendfsync`.  It calls `flush` once per turn, with `sync` under `always`, and calls
+    `sync_if_due` under `everysec`.  The server holds the replies back until `on_durable` lets them go.
 
-        a write fails     The bytes stay queued, and the write is retried every second.
-        an fsync fails    The kernel may have dropped the bytes, so a retry would prove nothing.  The log is `incomplete`.
+        state              is_open   incomplete   error   what follows
+        off                no        no           None
+        working            yes       no           None
+        a write failed     yes       no           set     the bytes stay queued, and the write is retried every second
+        an fsync failed    yes       yes          set     a rewrite: the kernel may have dropped the bytes, so no retry helps
+        just switched on   yes       yes          None    a rewrite, which writes the data from before the log
 
-    An `incomplete` log lacks some of the data, so `durable_offset` stands still until a rewrite has ended.  A log that was
-    just switched on is incomplete too.
+    An `incomplete` log lacks some of the data, so `durable_offset` stands still until a rewrite has ended.
+    `on_error` is called with each error, and with None when the log works again.
     """
 
     def __init__(
@@ -218,7 +223,7 @@ class Log:
         """Continue the log at the end of `file`.  The previous file must have been flushed, unless it is no longer needed."""
         self.close()
 
-        # The file may have bytes already.  Its end gets the offset that the log has reached.
+        # The file's end gets the offset that the log has reached.  At offset 0, a file with 100 old bytes starts at -100.
         file_start = self.flushed_offset - file.size()
         appender = Appender(
             file,

@@ -1,6 +1,7 @@
 """The master's side of replication: each replica gets a snapshot of the data, and then the stream of changes.
 
-An *offset* counts the bytes of that stream, and the *backlog* keeps the newest of them (history.py).
+An *offset* counts the bytes of that stream, and the *backlog* keeps the newest of them (history.py).  A random *replication
+id* names the stream, and a promoted replica draws a new one.  Two servers with the same id and offset have the same data.
 
 A replica begins as a normal client, and sends PSYNC with its id and offset.  Then it goes through these states:
 
@@ -66,7 +67,9 @@ class ConnectedReplica:
     state: str = WAITING
     is_pre_psync: bool = False  # it has sent the old command SYNC, so it knows no offsets and acknowledges nothing
     snapshot: File | None = None  # while SENDING
-    sent_offset: int = 0  # during a full resync, the offset of its snapshot
+    sent_offset: int = (
+        0  # it was sent the stream this far; during a full resync, this stays at the offset of its snapshot
+    )
     acked_offset: int = -1  # it has applied the stream this far; -1 until its first acknowledgement
     fsynced_offset: int = -1  # it has the stream this far durably in its append-only file
 
@@ -174,7 +177,7 @@ class Master:
         replica.session.become_replica()
         self.replicas.append(replica)
 
-        if self.history.can_continue(replication_id, offset):
+        if self.history.can_continue(replication_id, offset):  # it is our stream, and the backlog has the rest
             self._resync_partially(replica, offset)
         else:
             self._resync_fully(replica, replication_id, offset)
@@ -193,9 +196,10 @@ class Master:
         self._go_online(replica)
 
     def _forget_empty_start(self) -> None:
-        """Stop telling replicas that this server began without data, because one has shown that it has the same data.
+        """Stop warning replicas that this server began without data.
 
-        Otherwise that replica could refuse a later full resync, to protect data that it believes lost here (origin.py).
+        A master that has restarted empty would wipe its replicas.  So it says so, and they refuse a full resync (origin.py).
+        A partial resync proves that no data was lost, so the warning is no longer needed.
         """
         replication = self.engine.replication
         replication.origin = Origin(replication.origin.id, began_empty=False)

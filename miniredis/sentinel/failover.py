@@ -134,7 +134,8 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
         _make_replica(sentinel, group, replica, "+slave-reconf-sent")
 
     all_are_done = not syncing_count and not pending
-    if all_are_done or timed_out or group.master.is_down:
+    new_master_is_down = group.master.is_down  # then the group needs the next failover
+    if all_are_done or timed_out or new_master_is_down:
         if timed_out:
             sentinel.publish_event("+failover-end-for-timeout", group, group.master)
         sentinel.publish_event("+failover-end", group, group.master)
@@ -142,7 +143,10 @@ def _reconfigure_replicas(sentinel: Sentinel, group: Group, failover: Failover) 
 
 
 def _pending_replicas(group: Group, failover: Failover) -> list[Instance]:
-    """Return the replicas that still need a REPLICAOF.  One that is not connected is waited for, until it is down."""
+    """Return the replicas that still need a REPLICAOF.  One that is not connected is waited for, until it is down.
+
+    Two get none: a second address of the master itself, and a replica with data that a full resync would destroy.
+    """
     return [
         replica
         for replica in group.replicas.values()
@@ -261,15 +265,16 @@ def correct_role(sentinel: Sentinel, group: Group, replica: Instance) -> None:
     if replica.role == MASTER:
         event = "+convert-to-slave"
         wrong_since = replica.role_since
-        grace_ms = 4 * sentinel.periods.publish_period
+        grace_ms = 4 * sentinel.periods.publish_period  # if another sentinel has promoted it, a hello says so by then
     else:
         event = "+fix-slave-config"
         wrong_since = replica.follows_since
-        grace_ms = group.settings.failover_timeout
+        grace_ms = group.settings.failover_timeout  # another sentinel's failover may take that long to reach it
 
     master_has_reported = now - master.info_at < 2 * sentinel.periods.info_period
     master_is_healthy = master.role == MASTER and not master.is_down and master_has_reported
-    grace_is_over = now - max(wrong_since, replica.was_down_at) > grace_ms
+    watched_since = max(wrong_since, replica.was_down_at)  # while it seemed down, we may have missed its hellos
+    grace_is_over = now - watched_since > grace_ms
     is_wrong = not group.has_master_at(replica.follows) and not group.is_alias_of_master(replica)
     if is_wrong and group.failover is None and master_is_healthy and grace_is_over:
         replica.role_since = now

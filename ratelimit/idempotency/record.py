@@ -7,14 +7,16 @@
                               │  ▼ release
                              RELEASED
 
-What `begin` answers for a key that has been acquired:
+What `begin` answers for a key that has a record:
 
-    while the lease runs      in progress
-    after it has run out      acquired, by a successor
-    when it is consumed       the response, once more
+    the key was used for another request         MISMATCH
+    it is consumed                               CONSUMED, with the response once more
+    the lease runs                               IN_PROGRESS
+    the lease has run out                        ABANDONED: the outcome is unknown, so a request is executed at most once
+    the same with `takeover`, or it is released  ACQUIRED, by a *successor*
 
-A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead worker from a slow one, so a successor may
-begin while its predecessor still runs.  Three things are done about that, and the third is left to the application:
+A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead worker from a slow one, so `takeover` is off by
+default.  With it, a successor may begin while its predecessor still runs.  Three things limit the harm:
 
     the lease is renewed      while the worker lives and reaches the store, nobody else begins
     the holder is checked     a worker that has a successor can no longer store its response: `complete` tells it what
@@ -22,12 +24,6 @@ begin while its predecessor still runs.  Three things are done about that, and t
     the fence is handed on    a fencing token, which grows with each holder; a database that remembers the highest it
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
-
-With `takeover` off, which is the default, there is no successor.  When a lease has run out, duplicates are told that the
-outcome is unknown, until the holder comes back or the record expires.  A request is then executed at most once.
-
-A holder's name has the form `worker@host`, with a digest of the host that its request was for.  So the record says whose
-response it has.  The host is not in the fingerprint, because workers of all releases must agree on that.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -181,11 +177,20 @@ def _is_other_request(record: Record, claim: Claim) -> bool:
     """Return whether the key was first used with another method, target, body or host."""
     if record.fingerprint != claim.fingerprint:
         return True
-    if record.state == State.RELEASED:  # the client may be following a redirect to another host
+    # A redirect to another host releases the key, and the client then sends the same request there (redirects.py).
+    if record.state == State.RELEASED:
         return False
-    _, _, first_host = record.holder.partition(b"@")
-    _, _, host = claim.holder.partition(b"@")
-    return first_host not in (b"", host)  # a record without a host is for any
+    first_host = _host_of(record.holder)
+    return first_host not in (b"", _host_of(claim.holder))  # a record without a host is for any
+
+
+def _host_of(holder: bytes) -> bytes:
+    """Return the digest of the host that a holder's request was for.  A holder's name has the form `worker@host`.
+
+    The fingerprint lacks the host.  If it changed, a retry across an upgrade would be refused as another request.
+    """
+    _, _, host = holder.partition(b"@")
+    return host
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:

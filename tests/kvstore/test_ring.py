@@ -56,7 +56,7 @@ def test_two_votes_in_a_moving_range_are_a_quorum_of_the_old_and_of_the_new_owne
 
 def test_each_failed_node_gets_one_fallback_which_is_no_primary_vote():
     tally = Tally(Preference(("a", "b", "c"), (), ("a", "b", "c"), ("d", "e")), ("d", "e"))
-    assert [tally.give_up(name) for name in "bbdc"] == ["d", None, "e", None]
+    assert [tally.next_fallback_for(name) for name in "bbdc"] == ["d", None, "e", None]
     assert tally.votes({"a", "e"}) == (2, 1)
 
 

@@ -84,7 +84,7 @@ BUGS = [
         Change(Cleaning._filter_marker, "batch.producer_id in self._open_transactions", "False"),
         verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=10),
     Bug("aborted-record-supersedes", "The cleaner lets an aborted record replace a committed one with the same key.",
-        Change(Cleaning._map_keys, " and not self._aborted.transaction_of(batch)", ""),
+        Change(Cleaning._map_keys, " and not self._aborted.contains(batch)", ""),
         verdict="table:|went back", needs=under("kill"), seed=2),
     Bug("cleaner-passes-open-transaction", "The cleaner goes beyond the last stable offset.",
         Change(plan.cleanable, "log.last_stable_offset", "log.high_watermark"),

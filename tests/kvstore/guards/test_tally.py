@@ -22,10 +22,10 @@ MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",)
 def test_an_old_owner_votes_together_with_its_successor(acked, given_up, votes):
     tally = Tally(MOVING, MOVING.fallbacks)
     for name in given_up:
-        tally.give_up(name)
+        tally.next_fallback_for(name)
     assert tally.votes(set(acked)) == votes
 
 
 @pytest.mark.parametrize(("name", "fallback"), [("c", "e"), ("d", None)])
 def test_only_an_old_owner_gets_a_fallback(name, fallback):
-    assert Tally(MOVING, MOVING.fallbacks).give_up(name) == fallback
+    assert Tally(MOVING, MOVING.fallbacks).next_fallback_for(name) == fallback

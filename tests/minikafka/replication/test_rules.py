@@ -51,6 +51,6 @@ def test_a_follower_that_ends_below_all_of_the_leaders_epochs_has_not_diverged()
 
 
 def test_a_follower_truncates_to_the_end_of_the_last_epoch_that_may_be_shared():
-    assert truncation_offset(follower_epoch=0, follower_end=3, leader_epoch=0, leader_end=2) == 2
-    assert truncation_offset(follower_epoch=0, follower_end=2, leader_epoch=0, leader_end=3) == 2
-    assert truncation_offset(follower_epoch=0, follower_end=4, leader_epoch=1, leader_end=3) == 4
+    assert truncation_offset(follower_epoch=0, follower_epoch_end=3, leader_epoch=0, leader_epoch_end=2) == 2
+    assert truncation_offset(follower_epoch=0, follower_epoch_end=2, leader_epoch=0, leader_epoch_end=3) == 2
+    assert truncation_offset(follower_epoch=0, follower_epoch_end=4, leader_epoch=1, leader_epoch_end=3) == 4
