@@ -91,7 +91,7 @@ BUGS = [
         Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
         verdict="two siblings", needs=under("pause"), seed=112),
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
-        Change(Tally.give_up, "if is_new_owner or not self.fallbacks", "if True"),
+        Change(Tally.next_fallback_for, "if is_new_owner or not self.fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
     Bug("coordinator-as-first-fallback", "If all owners are down, a write counts its coordinator as the first fallback.",
         Change(Coordinator._route_write, "self._make(key, change, quorum, preference, reply)",
