@@ -49,7 +49,7 @@ def by_name(*chaos_tests: ChaosTest) -> dict[str, ChaosTest]:
 
 
 def chaos_tests_by_server() -> dict[str, list[ChaosTest]]:
-    """Return the chaos tests of each server, its short one first.  The examples count as one more server."""
+    """Return the chaos tests of each server, its short one first."""
     here = Path(__file__).parent
     found: dict[str, list[ChaosTest]] = {server: [] for server in (*SERVERS, *CLUSTERS)}
     for path in sorted(here.glob("*/**/real.py")):

@@ -1,4 +1,4 @@
-"""`mini chaos NAME` runs a server chaos test with real processes.  The tests are in the folders of chaos."""
+"""`mini chaos NAME` runs a server chaos test with real processes.  chaos_catalog.py lists the tests."""
 
 import math
 import sys
@@ -15,6 +15,7 @@ from chaos.frame import ChaosTest, Note, Report, quiet
 from chaos.hangup import HungUp
 from chaos.planted import bugs_of
 from cli import chaos_worker
+from cli.chaos_catalog import ALL_CHAOS_TESTS, CHAOS_TESTS_BY_SERVER
 from cli.fault_commands import WHICH_TO_TAKE, FaultCommands, check_plantable, right_command, who_plants
 from cli.words import Choice
 from lab.example_chaos.harness import UnknownPattern
@@ -23,8 +24,6 @@ from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 from tooling.terminal import mini
 
-CHAOS_TESTS_BY_SERVER = real.chaos_tests_by_server()
-ALL_CHAOS_TESTS = real.all_chaos_tests()
 BROKEN = 1
 NO_VERDICT = 3
 ENDINGS = {

@@ -27,10 +27,10 @@ KINDS = {"chaos": "a chaos test", "simulate": "a simulation", "experiment": "an 
 
 def names_of(command: str) -> Collection[str]:
     """Return the names that one of the three commands takes.  The imports are slow, and only a refusal needs them."""
-    from chaos.real import all_chaos_tests
+    from cli.chaos_catalog import ALL_CHAOS_TESTS
     from lab.traffic.catalog import all_loops
 
-    names: dict[str, Collection[str]] = {"chaos": all_chaos_tests(), "simulate": PROMISES, "experiment": all_loops()}
+    names: dict[str, Collection[str]] = {"chaos": ALL_CHAOS_TESTS, "simulate": PROMISES, "experiment": all_loops()}
     return names[command]
 
 

@@ -1,7 +1,7 @@
 """The report of a server chaos test: what it has lost, its verdict, its figures and its timeline.
 
 With `--report` it is written as JSON, or as one HTML page that needs no other file.  The page holds the same JSON, and the
-lab's own style sheets and timeline (page/static).
+lab's own style sheets and timeline (dashboard/static).
 """
 
 import json
