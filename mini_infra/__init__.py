@@ -31,10 +31,6 @@ if not PARTS.is_dir():
 __path__.append(str(PARTS))  # `mini_infra.ratelimit` is the folder `ratelimit` there
 import_module("mini_infra.prefixed_names").PrefixedNames.install()  # only now, because it needs PARTS
 
-REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
-"""How the names of a real server's environment variables begin, if ours reads them too.  In a developer's shell they are
-meant for the real server, so the fixtures and `mini up` do not pass them on."""
-
 
 def main(arguments: list[str] | None = None) -> None:
     """Run the command `mini` with these arguments, or else with those of the process."""

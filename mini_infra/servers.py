@@ -1,11 +1,10 @@
 """The table of servers.  `mini up`, the fixtures and the tests in tests/contracts learn of a server from its row.
 
-The table is here and not in the lab, because the fixtures must work in a project that has a `lab` of its own.
+It imports no other package of ours, because the fixtures must work in a project that has a `tooling` of its own.
 """
 
 from dataclasses import dataclass
 
-from mini_infra.cluster_sizes import KAFKA_NODES, KAFKA_NODES_MAX, KV_NODES, KV_NODES_MAX
 from mini_infra.testing.server import Server
 from mini_infra.testing.servers import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis
 
@@ -26,7 +25,7 @@ class Row:
     folder_is_spent: str = ""  # the words in its log with which a node refuses its own folder for good
     metrics_setting: str = "admin-port"  # the setting for the port of /metrics
     node_names: tuple[str, ...] = ()  # of its nodes, if they are not NAME-1, NAME-2 and so on
-    nodes_max: int = 0  # `mini start NAME-6` can add nodes up to this number
+    nodes_max: int = 0  # `mini start NAME-6` can add nodes up to this number; NODES_MAX in tooling must be the same
     linked: bool = False  # whether its nodes dial each other; its command then gets `nodes` and a `dial` (links.py)
     plays_faults: bool = False  # whether its nodes play `mini partition` and `mini slow` themselves
     stops_in_turn: bool = False  # whether `mini down` stops its nodes one after the other
@@ -50,9 +49,9 @@ TABLE = (
         Kafka,
         port=9092,
         connect="mini kafka topics list --bootstrap-server 127.0.0.1:{port}",
-        nodes=KAFKA_NODES,
+        nodes=3,
         ports_each=2,
-        nodes_max=KAFKA_NODES_MAX,
+        nodes_max=5,
         stops_in_turn=True,
         needs_majority=True,
         linked=True,
@@ -76,9 +75,9 @@ TABLE = (
         port=8098,
         connect="mini kv ring --node {port}   or: redis-cli -p {resp}",
         further=(("resp", 7001), ("peer", 7101)),
-        nodes=KV_NODES,
+        nodes=5,
         folder_is_spent="has left its cluster or was removed",
-        nodes_max=KV_NODES_MAX,
+        nodes_max=9,
         linked=True,
         modules=("cli.kv", "uvloop", "kvstore.main", "kvstore.api.sites"),
     ),

@@ -26,7 +26,7 @@ from mini_infra.our_packages import our_packages
 from mini_infra.testing.clock import clocks_in
 from mini_infra.testing.remote import answer_requests
 
-with our_packages():  # a test's process may import this module too, and may have its own `lab`
+with our_packages():  # a test's process may import this module too, and may have its own `tooling`
     from durable.system import throwaway_data
     from serving.advancing import jumps
     from serving.program import before_waiting_for_peers

@@ -4,7 +4,7 @@
                  ◀── [number, result, error] ──
 
 Each message is a line of JSON on a pipe.  Such a program runs in a process of its own for two reasons: it can clean up
-after a test run that was killed, and it can import our `lab` although the project has one too.
+after a test run that was killed, and it can import our `tooling` although the project has one too.
 """
 
 import itertools
@@ -19,9 +19,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from mini_infra import PARTS, REAL_SERVERS_VARIABLES
+from mini_infra import PARTS
 
 OWNER_POLL_S = 0.5
+NOT_INHERITED = ("MINI_", "RABBITMQ_")
+"""How the names of those variables begin that our servers read.  In a developer's shell they are meant for other servers."""
 
 
 class Remote:
@@ -42,9 +44,8 @@ class Remote:
         """Start the program, unless it runs already."""
         if self._process and self._process.poll() is None:
             return
-        # A developer's MINI_REDIS_REQUIREPASS is meant for another server.  Our packages must win over the project's.
-        foreign = ("MINI_", *REAL_SERVERS_VARIABLES)
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(foreign)}
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(NOT_INHERITED)}
+        # Our packages must win over the project's.
         environment["PYTHONPATH"] = os.pathsep.join(filter(None, [str(PARTS), os.environ.get("PYTHONPATH")]))
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-u", self._program, str(os.getpid()), *self._arguments],

@@ -26,7 +26,6 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import IO, Protocol
 
-from mini_infra import REAL_SERVERS_VARIABLES
 from serving.open_files import open_private
 from serving.signals import SUPERVISED_VARIABLE
 from serving.system import CAN_RESERVE_PORTS
@@ -41,6 +40,9 @@ BELOW_EPHEMERAL_PORTS = range(20_000, FIRST_EPHEMERAL_PORT)
 KERNEL_TRIES = 10
 ROOT = Path(__file__).resolve().parents[2]  # the folder of our packages
 SUPERVISED = {SUPERVISED_VARIABLE: "1"}  # in the environment of a lab's servers
+REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
+"""How the names of a real server's environment variables begin, if ours reads them too.  In a developer's shell they are
+meant for the real server, so children do not inherit them."""
 LAUNCHER: ContextVar[tuple[str, ...]] = ContextVar("launcher", default=())
 """A module and its arguments, through which children run `mini`.  chaos/launcher.py plants a bug that way."""
 

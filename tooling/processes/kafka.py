@@ -26,12 +26,12 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from mini_infra.cluster_sizes import KAFKA_NODES, KAFKA_NODES_MAX
 from tooling.processes import kafka_nodes, own_connections
 from tooling.processes.child import PORT_TAKEN, ROOT, Child, ChildError, free_port, our_program
 from tooling.processes.links import Dial
 from tooling.processes.peer import ATTEMPTS, PeerMissing, how_to_get
 
+NODES_MAX = 5  # `mini start` can grow a lab's cluster to this size
 CLUSTER_ID = "bWluaS1nb2xkZW4tZmlsZQ"  # any 16 bytes in url-safe base64
 RECORDING = ("-Xms128m", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto")
 MEASURING = ("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20")
@@ -288,14 +288,10 @@ def _stop(kafka: Kafka) -> None:
         node.child.kill()
 
 
-def kafka_command(
-    port: int, directory: Path, number: int, *, nodes: int = KAFKA_NODES, dial: Dial | None = None
-) -> list[str]:
+def kafka_command(port: int, directory: Path, number: int, *, nodes: int, dial: Dial | None = None) -> list[str]:
     """Return the command of one node of `mini up`.  `port` is the first node's."""
     properties = kafka_nodes.properties_of(port, number, nodes, directory)
     # A broker gives up after a minute without a majority.  In the lab, the user starts the next one at leisure.
     properties["initial.broker.registration.timeout.ms"] = str(2**31 - 1)
     properties["mini.ipv6.loopback"] = "true"
-    return kafka_nodes.command_of(
-        properties | (kafka_nodes.dialling(number, nodes, dial, KAFKA_NODES_MAX) if dial else {})
-    )
+    return kafka_nodes.command_of(properties | (kafka_nodes.dialling(number, nodes, dial, NODES_MAX) if dial else {}))

@@ -10,11 +10,11 @@ from pathlib import Path
 from select import select
 from typing import Any, NamedTuple
 
-from mini_infra.cluster_sizes import KV_NODES, KV_NODES_MAX
 from tooling.processes.child import POLL_S, Child, ChildError, our_program, reserved_port
 from tooling.processes.links import Dial
 
 START_S = 60.0
+NODES_MAX = 9  # `mini start` can grow a lab's cluster to this size
 _MEANWHILE_S = 2.0
 SMALL_FILES = "--file-size=2mb"  # only full files are merged, so small ones keep a lab's folder small
 
@@ -100,7 +100,7 @@ def kv_command(
     *,
     resp: int,
     peer: int,
-    nodes: int = KV_NODES,
+    nodes: int,
     options: Sequence[str] = (),
     dial: Dial | None = None,
 ) -> list[str]:
@@ -112,7 +112,7 @@ def kv_command(
 
 def dialling(number: int, nodes: int, dial: Dial) -> list[str]:
     """Return the options that tell the node kv-`number` its seeds, and where to dial all nodes that there may ever be."""
-    peers = {each: dial(each, "peer") for each in range(1, max(nodes, KV_NODES_MAX) + 1)}
+    peers = {each: dial(each, "peer") for each in range(1, max(nodes, NODES_MAX) + 1)}
     seeds = [f"--join={peers[each]}" for each in range(1, nodes + 1)]
     return seeds + [f"--dial=kv-{each}={port}" for each, port in peers.items() if port and each != number]
 

@@ -19,10 +19,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from mini_infra.fast_settings import fast_arguments
 from tooling.processes import own_connections
 from tooling.processes.child import our_program
 from tooling.processes.peer import Peer, PeerMissing, how_to_get, running
+
+FSYNC_OF_REDIS_SERVER = ("--appendfsync", "everysec")  # its default; ours syncs before each reply
 
 
 def redis_answers(port: int, host: str = "127.0.0.1", shutdown_s: float = 0.5) -> bool:
@@ -84,7 +85,7 @@ def mini_redis(*directives: str, save: str = "", mini: str | None = None) -> Ite
 
     `mini` is the command of another installation, which is run instead of this one.
     """
-    durability = ("--save", save, *fast_arguments("redis"))
+    durability = ("--save", save, *FSYNC_OF_REDIS_SERVER)
 
     def command(port: int, directory: Path) -> list[str]:
         options = ("--port", str(port), "--dir", str(directory), *durability, *directives)
