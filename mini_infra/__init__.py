@@ -19,7 +19,6 @@ If both names are ours, they give one module: see prefixed_names.py.
 The wheel is laid out by wheel_layout.py.
 """
 
-import sys
 from importlib import import_module
 from pathlib import Path
 
@@ -30,18 +29,3 @@ if not PARTS.is_dir():
 
 __path__.append(str(PARTS))  # `mini_infra.ratelimit` is the folder `ratelimit` there
 import_module("mini_infra.prefixed_names").PrefixedNames.install()  # only now, because it needs PARTS
-
-
-def main(arguments: list[str] | None = None) -> None:
-    """Run the command `mini` with these arguments, or else with those of the process."""
-    # Our hints name the program as it was started (tooling/terminal.py).  After `python -m`, they should name the script.
-    if sys.argv[0].endswith("__main__.py"):
-        script = Path(sys.executable).with_name("mini")
-        if script.exists():
-            sys.argv[0] = str(script)
-
-    sys.path.insert(0, str(PARTS))
-    from cli.main import main as command
-    from cli.words import OWN_PROCESS
-
-    command(arguments, prog_name="mini", obj=OWN_PROCESS)

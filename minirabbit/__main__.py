@@ -2,7 +2,7 @@
 
 import sys
 
-from mini_infra import main
+from mini_infra.__main__ import main
 
 if __name__ == "__main__":
     main(["rabbit", "start", *sys.argv[1:]])
