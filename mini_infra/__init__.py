@@ -9,9 +9,10 @@
     README.md, docs/      mini_infra/manual/              what `mini book` shows
                           zz_mini_infra.pth               puts `parts` on the path, behind everything else
 
-Names like `cli`, `serving` and `ratelimit` are common.  A project's own `cli`, or PyPI's `ratelimit`, wins over ours and
+Names like `serving` and `ratelimit` are common.  A project's own `serving`, or PyPI's `ratelimit`, wins over ours and
 keeps working, and `import miniredis` works where nobody else has that name.  bare_names.py sees to that.
 The command `mini` does it the other way round: it puts `parts` first, so that it always runs its own modules.
+Only then can `cli`, `lab` and `bench` be imported.
 
 Whoever needs our `ratelimit` beside another package of that name says `from mini_infra.ratelimit import Limiter`.
 If both names are ours, they give one module: see prefixed_names.py.

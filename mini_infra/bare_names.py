@@ -7,6 +7,7 @@ It is not enough that `parts` is the last folder on `sys.path`.  Python would st
 
 So Python's search of the path is made blind for `parts`.  A finder of ours asks all other finders first, and offers our
 package if they have found no Python code.  `parts` stays on the path, because type checkers look there.
+It never offers the packages that only the command `mini` imports.
 
 An installation has this file as `mini_infra_bare_names.py`.  zz_mini_infra.pth runs it at every start of Python, so it
 imports as little as it can.  PYTEST_DONT_REWRITE keeps pytest from warning that it was imported so early.
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 PARTS = os.path.dirname(__file__)
 SITE_PACKAGES = os.path.dirname(os.path.dirname(PARTS))
+OF_THE_COMMAND = {"bench", "cli", "lab"}
 
 
 def is_put_first() -> bool:
@@ -73,4 +75,4 @@ def install() -> None:
     """Add the finders to Python's import system."""
     sys.path_importer_cache[PARTS] = BlindFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
     if not any(isinstance(finder, BareNames) for finder in sys.meta_path):
-        sys.meta_path.insert(0, BareNames(set(os.listdir(PARTS))))
+        sys.meta_path.insert(0, BareNames(set(os.listdir(PARTS)) - OF_THE_COMMAND))

@@ -16,6 +16,9 @@ NAMES = (
     "bench", "chaos", "cli", "durable", "hashring", "kvstore", "lab", "lb", "minikafka", "minirabbit", "miniredis", "raft",
     "ratelimit", "serving", "simulation", "tooling",
 )  # fmt: skip
+"""The packages in `PARTS`."""
+OF_THE_COMMAND = ("bench", "cli", "lab")
+"""Only the command `mini` imports these.  So an installation offers them to no other program (bare_names.py)."""
 
 _hidden: dict[str, ModuleType] = {}
 """Our modules whose names belong to the project outside of `our_packages`."""
@@ -30,7 +33,7 @@ def is_ours(name: str) -> bool:
 @contextmanager
 def our_packages() -> Iterator[None]:
     """Make imports find our packages during a block, even if the project has its own `serving` or `ratelimit`."""
-    taken = {name for name in NAMES if not is_ours(name)}
+    taken = {name for name in NAMES if name not in OF_THE_COMMAND and not is_ours(name)}
     if not taken:
         yield
         return

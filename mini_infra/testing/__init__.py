@@ -5,7 +5,7 @@
         redis.kill()
         redis.restart()
 
-Importing this package imports none of our other packages, so it works beside a project's own `cli` or `serving`.
+Importing this package imports none of our other packages, so it works beside a project's own `tooling` or `serving`.
 docs/testing.md is the manual, and docs/simulating.md is that of `simulated`.
 """
 
