@@ -3,19 +3,18 @@
 import json
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from email.message import Message
 from http.client import HTTPConnection, HTTPException, IncompleteRead, RemoteDisconnected
 from pathlib import Path
-from select import select
 from typing import Any, NamedTuple
 
+from tooling.http_requests import request
 from tooling.processes.child import POLL_S, Child, ChildError, our_program, reserved_port
 from tooling.processes.links import Dial
 
 START_S = 60.0
 NODES_MAX = 9  # `mini start` can grow a lab's cluster to this size
-_MEANWHILE_S = 2.0
 SMALL_FILES = "--file-size=2mb"  # only full files are merged, so small ones keep a lab's folder small
 
 
@@ -46,24 +45,14 @@ def http(
     on_connected: Callable[[], None] = lambda: None,
     meanwhile: Callable[[], None] | None = None,
 ) -> Response:
-    """Send one request on a connection of its own, and return the response.  Raises OSError.
-
-    on_connected   is called just before the request is sent.  After that, the node may act on it without an answer
-    meanwhile      is called every few seconds until the response begins.  That wait has no deadline, unless this raises
-    """
-    with closing(HTTPConnection(*address, timeout=timeout_s)) as connection:
-        try:
-            connection.connect()
-            on_connected()
-            connection.request(method, path, body or None, dict(headers or {}))
-            while meanwhile and not select([connection.sock], [], [], _MEANWHILE_S)[0]:
-                meanwhile()
-            response = connection.getresponse()
-            return Response(response.status, response.headers, response.read())
-        except (RemoteDisconnected, IncompleteRead):
-            raise OSError("the connection was closed") from None
-        except HTTPException:
-            raise OSError("the answer is not HTTP") from None
+    """Send one request as `request` does, and return the response.  Raises only OSError."""
+    connection = HTTPConnection(*address, timeout=timeout_s)
+    try:
+        return Response(*request(connection, method, path, body or None, headers, on_connected, meanwhile))
+    except (RemoteDisconnected, IncompleteRead):
+        raise OSError("the connection was closed") from None
+    except HTTPException:
+        raise OSError("the answer is not HTTP") from None
 
 
 def stats_at(port: int, timeout_s: float = 2.0) -> dict[str, Any] | None:

@@ -1,6 +1,5 @@
 """Our load balancer, nginx and haproxy as child processes, for tests, chaos tests and benchmarks."""
 
-import http.client
 import json
 import os
 import re
@@ -9,10 +8,12 @@ import socket
 import subprocess
 import textwrap
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
+from tooling.http_requests import request
 from tooling.processes.child import Child, ChildError, free_port, our_program
 from tooling.processes.peer import PeerMissing, how_to_get
 from tooling.processes.whole_files import has_text, read_whole, write_whole
@@ -53,24 +54,18 @@ def accepts(port: int) -> bool:
 def http_status(port: int, path: str, timeout_s: float = 0.5) -> int | None:
     """Return the status of a GET for `path`, or None if there is no response."""
     try:
-        return _call(port, "GET", path, timeout_s)[0]
-    except (OSError, http.client.HTTPException):
+        status, _, _ = request(HTTPConnection("127.0.0.1", port, timeout=timeout_s), "GET", path)
+    except (OSError, HTTPException):
         return None
+    return status
 
 
 def admin_call(port: int, method: str, path: str) -> dict[str, Any]:
     """Call our balancer's admin API, and return its status.  Raises OSError, also if the call is refused."""
-    status, body = _call(port, method, f"/api/{path}", 30)
+    status, _, body = request(HTTPConnection("127.0.0.1", port, timeout=30), method, f"/api/{path}")
     if status != 200:
         raise OSError(body.decode())
     return dict(json.loads(body))
-
-
-def _call(port: int, method: str, path: str, timeout_s: float) -> tuple[int, bytes]:
-    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=timeout_s)) as connection:
-        connection.request(method, path)
-        response = connection.getresponse()
-        return response.status, response.read()
 
 
 @contextmanager

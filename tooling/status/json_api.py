@@ -3,10 +3,11 @@
 import base64
 import json
 from collections.abc import Callable
-from contextlib import closing
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 from urllib.parse import unquote, urlsplit
+
+from tooling.http_requests import request
 
 
 class Refused(OSError):
@@ -39,15 +40,12 @@ def ask(
         if login:
             headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
         kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
-        with closing(kind(url.netloc.rpartition("@")[2], timeout=timeout_s)) as connection:
-            connection.connect()
-            on_connected()
-            connection.request(method, url.path.rstrip("/") + path, None if body is None else json.dumps(body), headers)
-            answer = connection.getresponse()
-            content = answer.read()
-        if answer.status == 200:
+        connection = kind(url.netloc.rpartition("@")[2], timeout=timeout_s)
+        text = None if body is None else json.dumps(body)
+        status, _, content = request(connection, method, url.path.rstrip("/") + path, text, headers, on_connected)
+        if status == 200:
             return json.loads(content)
     except (OSError, ValueError, OverflowError, HTTPException) as error:
         reason = getattr(error, "strerror", None) or error
         raise ConnectionError(f"no answer from {address.rpartition('@')[2]}: {reason}") from error
-    raise Refused(answer.status, content)
+    raise Refused(status, content)
