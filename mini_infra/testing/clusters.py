@@ -185,8 +185,9 @@ class RabbitCluster(ClusterWithClock[RabbitNode]):
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         """Settings reach a forked node through a pipe, so `ps` does not show the secret."""
-        lab = our_module("tooling.processes.rabbit_cluster")
-        return {**lab.membership(number, len(self.nodes), dial), "cluster_secret": self._secret}
+        membership = our_module("tooling.processes.rabbit_cluster").membership
+        own_port = self.nodes[number - 1]._port("cluster")
+        return {**membership(number, own_port, len(self.nodes), dial), "cluster_secret": self._secret}
 
     def _is_formed(self) -> bool:
         return True  # a node is ready only when it has joined

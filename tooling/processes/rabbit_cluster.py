@@ -27,9 +27,10 @@ DEADLINE_S = 60.0
 rabbit_cluster_answers = rabbit_answers  # a node admits clients only while it is part of a majority
 
 
-def membership(number: int, nodes: int, dial: Dial) -> dict[str, str]:
-    """Return the settings that give node `number` its name, and tell it where it listens and dials the others."""
-    members = [f"rabbit-{each}=127.0.0.1:{dial(each, 'cluster')}" for each in range(1, nodes + 1)]
+def membership(number: int, own_port: int, nodes: int, dial: Dial) -> dict[str, str]:
+    """Return the settings that name node `number`, and give it the cluster ports of itself and of the others."""
+    ports = {each: own_port if each == number else dial(each, "cluster") for each in range(1, nodes + 1)}
+    members = [f"rabbit-{each}=127.0.0.1:{port}" for each, port in ports.items()]
     return {"node-name": f"rabbit-{number}", "cluster": ",".join(members)}
 
 
@@ -38,11 +39,11 @@ def rabbit_cluster_command(
 ) -> list[str]:
     """Return the command of node `number` in a cluster on neighbouring ports.  The ports are the first node's.
 
-    `cluster` is not needed, because `dial` also returns the port on which this node listens.  The nodes share a
-    secret, which is written beside `directory`.
+    The nodes share a secret, which is written beside `directory`.
     """
     step = number - 1
-    words = [word for name, value in membership(number, nodes, dial).items() for word in (f"--{name}", value)]
+    settings = membership(number, cluster + step, nodes, dial)
+    words = [word for name, value in settings.items() for word in (f"--{name}", value)]
     command = rabbit_command(port + step, directory, management + step, prometheus + step)
     command.insert(command.index("--dir"), str(_secret_file(directory.absolute().parent / "rabbit-cluster")))
     return [*command, *words]
