@@ -96,7 +96,7 @@ def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
     for nodes in clusters:
         server, links, names = nodes[0].server, nodes[0].links, [node.name for node in nodes]
         rest = [member for member in lab.cluster_of(nodes[0]) if member not in nodes]
-        if server.plays_faults:
+        if server.row.plays_faults:
             others = "all clients, lb among them"
         elif len(rest) > 4:
             others = f"the rest of {server.group or server.name}"
@@ -149,11 +149,11 @@ def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
     clusters: dict[Links, list[Member]] = {}
     for member in members:
         server = member.server
-        if not server.plays_faults and (not server.linked or len(lab.cluster_of(member)) == 1):
+        if not server.row.plays_faults and (not server.row.linked or len(lab.cluster_of(member)) == 1):
             advice = f"`{mini()} pause {member.name}` makes it silent for its clients"
             what = "a command of mini.toml" if server.program else "a single node"
             raise Refused(f"{server.name} is {what}, so it has no links to other nodes.\n{advice}")
-        if not server.plays_faults and not member.links.relayed:
+        if not server.row.plays_faults and not member.links.relayed:
             raise Refused(f"{server.name} was started with --no-relays, so its links cannot fail")
         clusters.setdefault(member.links, []).append(member)
     return list(clusters.values())
@@ -163,7 +163,7 @@ def _notify_demo_backends(lab: Lab, members: Sequence[Member], **changes: Any) -
     """Change the faults of those members that play their faults themselves, for all or for none.  Raises OSError."""
     orders = {}
     for member in members:
-        if member.server.plays_faults:
+        if member.server.row.plays_faults:
             row = member.row()
             present = demo_faults.Faults(row["cut"], row["slow_ms"])
             wanted = present._replace(**changes)

@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from lab.logins import Login
-from lab.servers import NODES_MAX, PORT_MAX, Program, Server
+from lab.servers import NODES_MAX, PORT_MAX, Program, Server, server_of
+from mini_infra.servers import Row
 from ratelimit.config.toml_reading import Place, Reading, anything, meant, number, one_or_more, text
 from serving.encodings import read_text
 from serving.references import LOCAL_PORT, filled_in, reference_to, references_in, stand_ins, without_comments
@@ -56,16 +57,18 @@ def read_command(reading: Reading, name: str, table: Mapping[str, Any]) -> Serve
     words = found.get("command", ())
     listens = "port" in found or any(OWN_PORT in word for word in words)
     numbers = range(1, found.get("nodes", 0) + 1)
-    return Server(
-        name=name,
-        doc="a command of mini.toml",
+    row = Row(
+        name,
+        "a command of mini.toml",
+        fixture=None,
         port=found.get("port", 0),
-        command=list,  # launching.py makes the command
-        answers=accepts,
         connect="curl localhost:{port}" if listens else f"mini logs {name}",
         nodes=found.get("nodes", 1),
         node_names=tuple(f"{name}-{each}" for each in numbers),
         ports_each=1 if listens else 0,
+    )
+    return replace(
+        server_of(row, command=list, answers=accepts),  # launching.py makes the command
         written_ports=frozenset(found.keys() & {"port"}),
         role=KIND,
         program=Program(words, Path(reading.name).absolute().parent),
@@ -131,7 +134,7 @@ def with_needs(reading: Reading, server: Server, servers: Mapping[str, Server], 
 def _refuse_fixed_ports(reading: Reading, place: Place, content: str, servers: Collection[Server]) -> None:
     """Note each address that has the usual port of one of `servers`.  In a second lab, it would lead to the first one."""
     references = {
-        first + step * (server.ports_each if port_name == "port" else 1): reference_to(node, port_name)
+        first + step * (server.row.ports_each if port_name == "port" else 1): reference_to(node, port_name)
         for server in servers
         for port_name, first in server.first_ports().items()
         for step, node in enumerate(server.names())

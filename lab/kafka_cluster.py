@@ -22,7 +22,7 @@ class KafkaCluster(Supervisor):
 
         (kafka,) = with_dependencies(["kafka"])
         options = tuple(word for key, value in overrides.items() for word in ("--override", f"{key}={value}"))
-        folders = tuple(str(number) for number in range(1, max(brokers, kafka.nodes_max) + 1))
+        folders = tuple(str(number) for number in range(1, max(brokers, kafka.row.nodes_max) + 1))
         server = replace(kafka.resized(brokers), port=base_port, options=options, folders=folders)
         super().__init__(data, [server], say=say_by_number, strict_ports=True)
 

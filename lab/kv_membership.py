@@ -31,7 +31,7 @@ class KvMembership:
 
     async def update(self) -> None:
         """Ask for the ring if a node has started or is stopped, and note which of the stopped nodes have left."""
-        nodes = [node for node in self._lab.members.values() if node.server.folder_is_spent and not node.has_left]
+        nodes = [node for node in self._lab.members.values() if node.server.row.folder_is_spent and not node.has_left]
         stopped = [node for node in nodes if not node.child.running]
         serving = [node for node in nodes if node.ready and node.child.state == "running"]
         if not stopped and all(node.name in self._ring.members for node in serving):

@@ -78,7 +78,7 @@ class Member:
         """Return all ports of the process by their names: "port", its neighbours such as "port+1", and the further ones."""
         if not self.port:
             return {}
-        neighbours = {f"port+{step}": self.port + step for step in range(1, self.server.ports_each)}
+        neighbours = {f"port+{step}": self.port + step for step in range(1, self.server.row.ports_each)}
         return {"port": self.port, **neighbours, **self.further}
 
     def lost_ports(self) -> list[int]:
@@ -187,7 +187,7 @@ class Lab:
             return "to be healed"
         voters = [each for each in self.cluster_of(member) if each.server.is_voter and each.name in each.server.names()]
         reached = sum(each.child.state == "running" and each.name not in sides for each in voters)
-        lacks_majority = server.needs_majority and voters and 2 * reached <= len(voters)
+        lacks_majority = server.row.needs_majority and voters and 2 * reached <= len(voters)
         return f"for a majority of {server.group or server.name}" if lacks_majority else ""
 
     def in_stop_order(self, members: Iterable[Member]) -> list[list[Member]]:

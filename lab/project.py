@@ -228,7 +228,7 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     keys |= {"config": text} if name == "lb" else {}
     found = reading.section((name,), section, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
-    forbidden = SET_BY_THE_LAB | ({"node-name"} if server.linked else set())
+    forbidden = SET_BY_THE_LAB | ({"node-name"} if server.row.linked else set())
     settings = dict(_checked(reading, name, kind, forbidden, *each) for each in found.get("settings", {}).items())
     if "nodes" in found:
         server = server.resized(found["nodes"])
@@ -411,8 +411,10 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
 
     # Make it one process of its kind's row.
     purposes |= {"bus": None} if node.has_bus() else {}
+    usual = ROWS[KINDS[kind].row]
     server = replace(
-        ROWS[KINDS[kind].row],
+        usual,
+        row=replace(usual.row, nodes_max=0, ports_each=1, linked=True),
         name=name,
         group=kind,
         role=node.role(),
@@ -423,9 +425,6 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
         further=tuple((purpose, found.get(f"{purpose}_port", 0)) for purpose in purposes),
         exact_ports=True,
         nodes=1,
-        nodes_max=0,
-        ports_each=1,
-        linked=True,
         stop_rank=redis_ha.redis_ha_stop_rank,
     )
     return node, _completed(reading, server, kind, found, given)

@@ -135,7 +135,7 @@ async def _until_ready(start: Start, members: Sequence[Member]) -> None:
     waits = [asyncio.create_task(start.until_ready([member])) for member in members]
     for wait in waits:  # the watch reports a late death
         wait.add_done_callback(lambda done: done.cancelled() or done.exception())
-    clusters = {member.links for member in members if member.server.needs_majority}
+    clusters = {member.links for member in members if member.server.row.needs_majority}
     nodes = [node for node in lab.members.values() if node.links in clusters]
     isolated_deadline = now() + CUT_TIMEOUT_S
     for member, wait in zip(members, waits, strict=True):

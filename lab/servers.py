@@ -5,7 +5,7 @@ together, since they wait for each other, and each can be killed alone.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -33,32 +33,26 @@ class Program:
 
 @dataclass(frozen=True)
 class Server:
-    """What the supervisor knows of one server or cluster.  mini_infra.servers.Row explains the other fields."""
+    """One server or cluster, as this lab runs it.  `server_of` makes one from a row of the table."""
 
-    name: str
-    doc: str
-    port: int
+    row: Row
     command: Callable[..., list[str]]  # port, data folder -> program and arguments; with `nodes` also the node's number
     answers: Callable[[int], bool]  # port -> whether it serves; may block for half a second
+    # These begin as the row has them.  mini.toml and the command line may change them.
+    name: str
+    port: int
+    further: tuple[tuple[str, int], ...]  # `command` gets these ports by their names
     connect: str
+    nodes: int
+    node_names: tuple[str, ...]
+    beside: tuple[str, ...]  # `command` gets the port of each process of these servers
+    modules: tuple[str, ...]
+    # The row has none of these.
     start_deadline_s: float = 60.0  # loading a large data set takes its time
-    nodes: int = 1
-    ports_each: int = 1  # 0 for a command node that does not listen
-    further: tuple[tuple[str, int], ...] = ()  # `command` gets these ports by their names
-    beside: tuple[str, ...] = ()  # `command` gets the port of each process of these servers
-    folder_is_spent: str = ""
-    node_names: tuple[str, ...] = ()
-    nodes_max: int = 0
-    linked: bool = False  # `command` gets `nodes` and `dial`
-    plays_faults: bool = False
-    stops_in_turn: bool = False
-    by_default: bool = True
-    modules: tuple[str, ...] = ()
     options: tuple[str, ...] = ()  # the user's words, which follow each command
     folders: tuple[str, ...] = ()  # of the nodes, if they are not called after them
     prepare: Callable[[Mapping[str, int]], Awaitable[str | None]] = _nothing
     """Gets the first node's ports once all answer.  It may return a warning for the user."""
-    needs_majority: bool = False
     stop_rank: Callable[[Path], int] | None = None  # gets a node's folder; nodes of a lower rank stop earlier
     form: Callable[..., str] | None = None  # makes running nodes a cluster; gets their ports by name, and the password
     login: Login = Login()  # noqa: RUF009  a tuple cannot change
@@ -90,7 +84,7 @@ class Server:
 
     def first_ports(self) -> dict[str, int]:
         """Return the ports that the first node asks for, by their names."""
-        return {"port": self.port, **dict(self.further)} if self.ports_each else {}
+        return {"port": self.port, **dict(self.further)} if self.row.ports_each else {}
 
     @property
     def cluster(self) -> str:
@@ -126,7 +120,7 @@ class Server:
 
     def spare_names(self) -> list[str]:
         """Return the names of the nodes that can be added while the cluster runs."""
-        return [f"{self.name}-{number}" for number in range(self.nodes + 1, self.nodes_max + 1)]
+        return [f"{self.name}-{number}" for number in range(self.nodes + 1, self.row.nodes_max + 1)]
 
     def number_of(self, name: str) -> int:
         """Return the number of a node, counted from 1."""
@@ -151,21 +145,37 @@ class Server:
     ) -> list[str]:
         """Return the command of process `number`, counted from 1.  `port` and `further` are the first process's ports."""
         which = () if self.names() == [self.name] else (number,)
-        cluster: dict[str, Any] = {"nodes": self.nodes, "dial": dial} if self.linked else {}
+        cluster: dict[str, Any] = {"nodes": self.nodes, "dial": dial} if self.row.linked else {}
         return [*self.command(port, folder, *which, *beside, **(further or {}), **cluster), *self.options]
 
 
-def _server_of(row: Row) -> Server:
+def server_of(row: Row, command: Callable[..., list[str]], answers: Callable[[int], bool]) -> Server:
+    """Return a server whose name, ports and nodes are those of its row."""
+    return Server(
+        row,
+        command,
+        answers,
+        name=row.name,
+        port=row.port,
+        further=row.further,
+        connect=row.connect,
+        nodes=row.nodes,
+        node_names=row.node_names,
+        beside=row.beside,
+        modules=row.modules,
+    )
+
+
+def _joined_with_tooling(row: Row) -> Server:
+    """Return the server of a row, with the functions from its file in tooling/processes."""
     word = row.name.replace("-", "_")
-    processes = vars(import_module(f"tooling.processes.{word}"))
-    shared = {each.name: getattr(row, each.name) for each in fields(Server) if hasattr(row, each.name)}
-    shared["stop_rank"] = processes.get(f"{word}_stop_rank")
-    shared["form"] = processes.get(f"{word}_form")
-    return Server(command=processes[f"{word}_command"], answers=processes[f"{word}_answers"], **shared)
+    functions = vars(import_module(f"tooling.processes.{word}"))
+    server = server_of(row, functions[f"{word}_command"], functions[f"{word}_answers"])
+    return replace(server, stop_rank=functions.get(f"{word}_stop_rank"), form=functions.get(f"{word}_form"))
 
 
-ALL_SERVERS = tuple(map(_server_of, TABLE))
-SERVERS = tuple(server for server in ALL_SERVERS if server.by_default)
+ALL_SERVERS = tuple(map(_joined_with_tooling, TABLE))
+SERVERS = tuple(server for server in ALL_SERVERS if server.row.by_default)
 """What a bare `mini up` starts."""
 
 

@@ -91,7 +91,7 @@ class Start:
             self.say(f"{', '.join(ready)}: starting ...")
         self._place_named([server for server in servers if server.peers])
         # An election needs time but no CPU, so it goes on while the others are imported.  Large clusters form slowly.
-        slowest_first = sorted(servers, key=lambda server: (not server.needs_majority, -server.nodes))
+        slowest_first = sorted(servers, key=lambda server: (not server.row.needs_majority, -server.nodes))
         await _together(start(server) for server in slowest_first if not server.is_application)
         if not lab.ending.is_set():
             await self._application([server for server in servers if server.is_application], since)
@@ -140,7 +140,7 @@ class Start:
             may_have_them = is_expected or server.exact_ports or all(map(claim_port, range(wanted, wanted + size)))
             return self._free(name, wanted if may_have_them else 0, size, is_main=is_expected)
 
-        port = free_from(first.port + step * server.ports_each, server.ports_each)
+        port = free_from(first.port + step * server.row.ports_each, server.row.ports_each)
         further = {purpose: free_from(wanted + step, 1) for purpose, wanted in first.further.items()}
         member = self._place(server, name, port, further, first.links)
         self._give_command(member)
@@ -195,7 +195,7 @@ class Start:
         links = Links(self.relays, self.lab.report_lack_of_files)
         for step, name in enumerate(server.names()):
             further = {purpose: first + step for purpose, first in firsts.items()}
-            self._place(server, name, port + step * server.ports_each, further, links)
+            self._place(server, name, port + step * server.row.ports_each, further, links)
         for name in server.spare_names():
             if self.lab.added_mark(name).exists():
                 self.add_node(server, name)
@@ -225,7 +225,7 @@ class Start:
         """Return the port of a server's first node, and its further ports.  Warn if one of mini.toml is not had."""
         name = server.name
         exact = server.exact_ports
-        if not server.ports_each:
+        if not server.row.ports_each:
             return 0, {}
 
         # A port that the user has asked for wins over that of the last start.  So does a second attempt.
@@ -238,7 +238,7 @@ class Start:
             wanted = wanted if name in self.ports else self._unless_taken(wanted)
             further = tuple((purpose, self._unless_taken(first)) for purpose, first in further)
 
-        size = server.nodes * server.ports_each
+        size = server.nodes * server.row.ports_each
         port = self._again(last.get("port"), size) or self._free(name, wanted, size, exact=exact)
         if port == last.get("port") and wanted not in (0, port):
             self.say(f"{name}: keeps port {port} of its last start; `--port {name}={wanted}` asks for the usual one")
@@ -267,7 +267,7 @@ class Start:
         """Refuse another number of nodes for a cluster whose nodes vote: two different majorities could be formed."""
         data = self.lab.data
         mark = self.lab.data / f"{server.name}.nodes"
-        if server.linked and server.name != "kv" and not server.folders:
+        if server.row.linked and server.name != "kv" and not server.folders:
             before = self._size_before(server, mark)
             if before != str(server.nodes) and any(data.glob(f"{server.kind}-[0-9]")):
                 advice = f"to begin again with {server.nodes}, delete {data}/{server.kind}-[0-9]"
@@ -352,14 +352,14 @@ class Start:
         number = server.number_of(member.name)
         folder = self.lab.data / server.folder_of(member.name)
         folder.mkdir(PRIVATE_FOLDER, parents=True, exist_ok=True)
-        if server.plays_faults:
+        if server.row.plays_faults:
             demo.order_faults(folder)
 
         def dial(other: int, port_name: str) -> int:
             return member.links.dial(member.name, names[other - 1], port_name) if other <= len(names) else 0
 
         # A command counts its own ports from those of the first node.
-        port = member.port - (number - 1) * server.ports_each
+        port = member.port - (number - 1) * server.row.ports_each
         further = {purpose: own - (number - 1) for purpose, own in member.further.items()}
         beside = [each.port for other in server.beside for each in self.lab.members_of(other)]
         member.child.command = server.command_of(number, port, folder, beside, further, dial)
@@ -396,7 +396,7 @@ class Start:
                 raise ChildError(f"{reason}\n{child.last_lines()}".rstrip()) from None
             if child.running:
                 raise
-            if not server.folder_is_spent or server.folder_is_spent not in child.last_lines():
+            if not server.row.folder_is_spent or server.row.folder_is_spent not in child.last_lines():
                 raise ChildError(f"{error}{await asyncio.to_thread(self._other_processes_in, member)}") from None
             aside = self.lab.set_folder_aside(member, "left")
             self.say(f"{member.name}: is no longer a member, and joins as a new node; its old folder is {aside}")

@@ -216,7 +216,7 @@ class Supervisor:
 
         async def stop_cluster(last: Member) -> None:
             nodes = self.lab.cluster_of(last)[::-1]
-            groups = [[node] for node in nodes] if last.server.stops_in_turn else self.lab.in_stop_order(nodes)
+            groups = [[node] for node in nodes] if last.server.row.stops_in_turn else self.lab.in_stop_order(nodes)
             for group in groups:
                 await asyncio.gather(*map(stop, group))
 

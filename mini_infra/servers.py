@@ -20,7 +20,7 @@ class Row:
     connect: str  # what a newcomer types to try it; {port} and the further ports are filled in
     further: tuple[tuple[str, int], ...] = ()  # the names and preferred numbers of its other ports
     nodes: int = 1  # the number of processes in `mini up`
-    ports_each: int = 1  # neighbouring ports of each node; clients connect to the first
+    ports_each: int = 1  # neighbouring ports of each node; clients connect to the first; 0 if it does not listen
     beside: tuple[str, ...] = ()  # the servers that it needs, which are above it in the table
     folder_is_spent: str = ""  # the words in its log with which a node refuses its own folder for good
     metrics_setting: str = "admin-port"  # the setting for the port of /metrics

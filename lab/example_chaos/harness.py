@@ -120,7 +120,7 @@ async def running_example(
     require_libraries(example)
     edited_copy(example, edits, folder / "source")
     servers = servers_of(example, sources=folder / "source")
-    servers = [server.resized(cluster_nodes) if server.linked else server for server in servers]
+    servers = [server.resized(cluster_nodes) if server.row.linked else server for server in servers]
     lab = Lab(folder.absolute(), lambda _: None, new_logger(), on_offer=tuple)
     start = Start(lab, lab.say, ports={server.name: 0 for server in servers}, relays=False)
     with lab.kept_ports:

@@ -16,8 +16,9 @@ import pytest
 from cli.up import show
 from lab import control
 from lab.overview import table
-from lab.servers import SERVERS, Server
+from lab.servers import SERVERS, server_of
 from lab.supervisor import Supervisor
+from mini_infra.servers import Row
 from serving.system import LINUX
 from tests.systems import only_linux
 from tests.waiting import eventually, until
@@ -44,7 +45,8 @@ def broken(port, directory):
 
 
 def entry(name="redis", command=redis, port=0):
-    return Server(name, "", port, command, peers.redis_answers, "redis-cli -p {port}", start_deadline_s=20)
+    row = Row(name, "", None, port, "redis-cli -p {port}")
+    return replace(server_of(row, command, peers.redis_answers), start_deadline_s=20)
 
 
 @asynccontextmanager
