@@ -26,10 +26,10 @@ from tooling.processes.peer import Peer, PeerMissing, how_to_get, running
 FSYNC_OF_REDIS_SERVER = ("--appendfsync", "everysec")  # its default; ours syncs before each reply
 
 
-def redis_answers(port: int, host: str = "127.0.0.1", shutdown_s: float = 0.5) -> bool:
+def redis_answers(port: int, host: str = "127.0.0.1", timeout_s: float = 0.5) -> bool:
     """Return whether a Redis on that port is ready for commands.  One that is still loading is not."""
     try:
-        with own_connections.connect(host, port, shutdown_s) as connection:
+        with own_connections.connect(host, port, timeout_s) as connection:
             connection.sendall(b"*1\r\n$4\r\nPING\r\n")
             return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
     except OSError:
