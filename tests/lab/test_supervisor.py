@@ -46,7 +46,7 @@ def broken(port, directory):
 
 def entry(name="redis", command=redis, port=0):
     row = Row(name, "", None, port, "redis-cli -p {port}")
-    return replace(server_of(row, command, peers.redis_answers), start_deadline_s=20)
+    return dataclasses.replace(server_of(row, command, peers.redis_answers), start_deadline_s=20)
 
 
 @asynccontextmanager
