@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from cli.events import told
+from cli.events import format_event
 from lab import log_files
 from lab.dashboard.feed import Story
 from lab.events import Logs
@@ -57,7 +57,7 @@ def test_an_event_is_one_line_in_a_pipe_and_is_wrapped_in_a_terminal(mini, logs,
 
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     [event] = Logs(logs).new_events()
-    assert 70 < max(map(len, told(event, 7).splitlines())) <= 80
+    assert 70 < max(map(len, format_event(event, 7).splitlines())) <= 80
 
 
 @pytest.mark.slow
