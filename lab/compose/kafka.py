@@ -77,13 +77,13 @@ def read(service: Service) -> None:
         return f"{name}://{host if host == 'localhost' else LOOPBACK}:{service.reference(keys[name])}"
 
     _set(service, "listeners", ",".join(address(name, "") for name in listeners))
-    told = {name: each for name, each in (advertised or listeners).items() if name not in block.controllers}
-    for name, (host, port) in told.items():
+    to_advertise = {name: each for name, each in (advertised or listeners).items() if name not in block.controllers}
+    for name, (host, port) in to_advertise.items():
         if name not in listeners:
             raise ComposeError(f"it advertises {name}, but has no such listener")
         if port not in (listeners[name][1], service.published(listeners[name][1])):
             service.ignored.append(f"the advertised address {host}:{port}")
-    _set(service, "advertised.listeners", ",".join(address(name, host) for name, (host, _) in told.items()))
+    _set(service, "advertised.listeners", ",".join(address(name, host) for name, (host, _) in to_advertise.items()))
 
 
 def _has_bitnamis_default_listener(service: Service, listeners: dict[str, tuple[str, int]]) -> bool:

@@ -32,10 +32,12 @@ class Security(NamedTuple):
     @classmethod
     def of(cls, settings: Settings) -> "Security":
         """Return what the `settings` of a test ask for.  Raises ServerError."""
-        asked = cls(str(settings.get("security.protocol", "PLAINTEXT")), str(settings.get("sasl.mechanism", "PLAIN")))
-        if asked.protocol not in PROTOCOLS or asked.mechanism not in MODULES:
+        security = cls(
+            str(settings.get("security.protocol", "PLAINTEXT")), str(settings.get("sasl.mechanism", "PLAIN"))
+        )
+        if security.protocol not in PROTOCOLS or security.mechanism not in MODULES:
             raise ServerError(f"security.protocol must be in {PROTOCOLS}, and sasl.mechanism in {tuple(MODULES)}")
-        return asked
+        return security
 
     def of_node(self) -> dict[str, str]:
         """Return the settings of a node whose listeners are called like the protocol, and CONTROLLER."""

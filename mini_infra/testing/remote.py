@@ -68,11 +68,11 @@ class Remote:
             raise OSError("it has no process: start it with `with`")
         assert self._process.stdin and self._process.stdout
         with self._lock, suppress(BrokenPipeError):
-            asked = next(self._numbers)
-            self._process.stdin.write(json.dumps([asked, *request]).encode() + b"\n")
+            request_number = next(self._numbers)
+            self._process.stdin.write(json.dumps([request_number, *request]).encode() + b"\n")
             self._process.stdin.flush()
             for number, result, error in map(json.loads, self._process.stdout):
-                if number != asked:
+                if number != request_number:
                     continue  # the answer to a call that a test's timeout has interrupted
                 if error:
                     raise OSError(error)

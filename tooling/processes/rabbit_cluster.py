@@ -140,8 +140,10 @@ class Cluster:
 
     def leader(self) -> str | None:
         """Return the leader of the nodes that run and are not isolated, or None if they have none.  This blocks."""
-        asked = [name for name in self.names if self.children[name].state == "running" and name not in self.links.sides]
-        sites = [f"http://guest:guest@127.0.0.1:{self.management_ports[name]}" for name in asked]
+        reachable = [
+            name for name in self.names if self.children[name].state == "running" and name not in self.links.sides
+        ]
+        sites = [f"http://guest:guest@127.0.0.1:{self.management_ports[name]}" for name in reachable]
         return agreed_leader(sites, len(self.names))
 
     def _dial(self, source: str, target: int, port_name: str) -> int:

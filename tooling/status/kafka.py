@@ -243,8 +243,8 @@ class Nodes:
         for address in freshest_first:
             if response := await ask(address, request):
                 return response
-        asked = ", ".join(f"{host}:{port}" for host, port in sorted(self._connections))
-        raise ConnectionError(f"no broker answers at {asked}{self._refusal}")
+        addresses = ", ".join(f"{host}:{port}" for host, port in sorted(self._connections))
+        raise ConnectionError(f"no broker answers at {addresses}{self._refusal}")
 
 
 async def voters_by_broker(nodes: Nodes) -> dict[int, dict[int, str]]:
@@ -495,21 +495,20 @@ async def _committed_offsets(
 
 
 async def offsets_of(
-    nodes: Nodes, broker: int, places: Iterable[TopicPartition], when: int, asker: int
+    nodes: Nodes, broker: int, partitions: Iterable[TopicPartition], when: int, replica_id: int
 ) -> dict[TopicPartition, int]:
-    """Return the offsets that one broker tells.  A partition with an error is left out.
+    """Return the offsets that one broker reports.  A partition with an error is left out.
 
-    places  the partitions
-    when    EARLIEST or LATEST
-    asker   CONSUMER or DEBUGGER
+    when         EARLIEST or LATEST
+    replica_id   CONSUMER or DEBUGGER
     """
     Topic = ListOffsetsRequest.Topic
-    topics: dict[str, list[ListOffsetsRequest.Topic.Partition]] = defaultdict(list)
-    for name, index in places:
-        topics[name].append(Topic.Partition(partition_index=index, timestamp=when))
-    asked = [Topic(name=name, partitions=partitions) for name, partitions in topics.items()]
-    request = ListOffsetsRequest(replica_id=asker, topics=asked, timeout_ms=int(nodes.timeout_s * 1000))
-    response = await nodes.ask(broker, request) if asked else None
+    by_topic: dict[str, list[ListOffsetsRequest.Topic.Partition]] = defaultdict(list)
+    for name, index in partitions:
+        by_topic[name].append(Topic.Partition(partition_index=index, timestamp=when))
+    topics = [Topic(name=name, partitions=of_topic) for name, of_topic in by_topic.items()]
+    request = ListOffsetsRequest(replica_id=replica_id, topics=topics, timeout_ms=int(nodes.timeout_s * 1000))
+    response = await nodes.ask(broker, request) if topics else None
     if not response:
         return {}
     return {
@@ -538,8 +537,8 @@ async def tails_of(nodes: Nodes, leader: int, topic: MetadataResponse.Topic, cou
         Topic.Partition(partition=index, fetch_offset=offset, partition_max_bytes=FETCH_BYTES)
         for (_, index), offset in tail_offsets.items()
     ]
-    asked = Topic(topic=name, topic_id=topic.topic_id, partitions=partitions)
-    response = await nodes.ask(leader, FetchRequest(max_bytes=FETCH_BYTES, topics=[asked]))
+    requested = Topic(topic=name, topic_id=topic.topic_id, partitions=partitions)
+    response = await nodes.ask(leader, FetchRequest(max_bytes=FETCH_BYTES, topics=[requested]))
     if not response:
         return []
 

@@ -39,7 +39,7 @@ def _read_one(address: str, timeout_s: float, limit: int) -> dict[str, Any]:
         if refusal.status == 404:
             raise OSError("this server has no /api/summary, as minirabbit has; try `mini rabbit queues`") from None
         with suppress(ValueError, KeyError, TypeError):  # only a paused node refuses with its view of the cluster
-            said = json.loads(str(refusal))
+            body = json.loads(str(refusal))
             lists: dict[str, Any] = {name: [] for name in ("alarms", "exchanges", "bindings", "queues")}
-            return lists | {"totals": dict.fromkeys(TOTALS, 0), "cluster": said["cluster"] | {"reason": said["reason"]}}
+            return lists | {"totals": dict.fromkeys(TOTALS, 0), "cluster": body["cluster"] | {"reason": body["reason"]}}
         raise

@@ -27,7 +27,9 @@ class Channel:
     is_transactional: bool = False
     publish: Request | None = None
     missing_bytes: int = 0  # of the message that is being published
-    asked: deque[str] = field(default_factory=deque)  # the queue of each consume or get that awaits its response
+    pending_queues: deque[str] = field(
+        default_factory=deque
+    )  # the queue of each consume or get that awaits its response
     queues: dict[str | int, str] = field(default_factory=dict)  # by consumer tag, and by delivery tag
 
     def write(self, when: When, request: Request | None) -> list[Event]:
@@ -65,12 +67,12 @@ class Amqp(Protocol):
                 events: list[Event] = [Moment(when, AMQP_ACK) for when in When if type(method) is methods.BasicAck]
                 return events + channel.write(When.BEFORE, request) + channel.write(When.AFTER, request)
             case methods.BasicGet():
-                channel.asked.append(method.queue)
+                channel.pending_queues.append(method.queue)
                 return [Passage(When.BEFORE, Request.of(Role.TAKE, "get", method.queue))]
             case methods.BasicConsume(no_wait=True):
                 channel.queues[method.consumer_tag] = method.queue
             case methods.BasicConsume():
-                channel.asked.append(method.queue)
+                channel.pending_queues.append(method.queue)
             case methods.TxCommit():
                 return [Passage(When.BEFORE, COMMIT)]
             case methods.TxSelect():
@@ -87,12 +89,12 @@ class Amqp(Protocol):
                 queue = channel.queues[method.delivery_tag] = channel.queues.get(method.consumer_tag, "")
                 return [Passage(When.AFTER, Request.of(Role.DELIVERY, "deliver", queue), Outcome.DATA)]
             case methods.BasicGetOk():
-                queue = channel.queues[method.delivery_tag] = channel.asked.popleft()
+                queue = channel.queues[method.delivery_tag] = channel.pending_queues.popleft()
                 return [Passage(When.AFTER, Request.of(Role.TAKE, "get", queue), Outcome.DATA)]
             case methods.BasicGetEmpty():
-                channel.asked.popleft()
+                channel.pending_queues.popleft()
             case methods.BasicConsumeOk():
-                channel.queues[method.consumer_tag] = channel.asked.popleft()
+                channel.queues[method.consumer_tag] = channel.pending_queues.popleft()
             case methods.TxCommitOk():
                 return [Passage(When.AFTER, COMMIT)]
         return []
