@@ -265,7 +265,7 @@ class Chaos:
         faults = Faults(self._hosts, victims, kinds, aims_kills, named, *limits, seed)
 
         # The block runs the load, and a thread follows the plan.
-        self._supervisor.tell(f"The faults begin, with seed={seed}.")
+        self._supervisor.record(f"The faults begin, with seed={seed}.")
         self._is_injecting, earlier_faults = True, self._hosts.faults
         try:
             with faults.running():

@@ -160,7 +160,7 @@ class Faults:
         self._wait(is_ready)
         if self._supervisor.state().kills.activity > before or not self._load_ended.is_set():
             return True
-        self._supervisor.tell("No worker shows any work, so the next faults may meet no load.")
+        self._supervisor.record("No worker shows any work, so the next faults may meet no load.")
         return False
 
     def _wait(self, is_over: Callable[[State, bool], bool], outlast_load: bool = False) -> None:

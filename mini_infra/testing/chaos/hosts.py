@@ -101,7 +101,7 @@ class Hosts:
         is_for_process = verb in (Verb.START, Verb.KILL, Verb.STOP, Verb.PAUSE, Verb.RESUME)
         if is_for_process and self.is_running(name) == (verb is Verb.START):
             return
-        self.supervisor.tell(SENTENCES[verb].format(name, *delay_ms))
+        self.supervisor.record(SENTENCES[verb].format(name, *delay_ms))
         self._to_undo.discard((name, verb))
         if (undo := UNDO.get(verb)) is Verb.START:
             self._to_undo.discard((name, Verb.RESUME))
@@ -121,7 +121,7 @@ class Hosts:
         deadline = time.monotonic() + GRACE_S
         while self.is_running(worker):
             if time.monotonic() > deadline:
-                self.supervisor.tell(f"{worker} is killed, because it still runs {GRACE_S:g} s after SIGTERM.")
+                self.supervisor.record(f"{worker} is killed, because it still runs {GRACE_S:g} s after SIGTERM.")
                 self.supervisor.apply(worker, Verb.KILL.value)
                 return False
             time.sleep(POLL_S)

@@ -114,7 +114,7 @@ class Supervisor(Network):
             self._workers[name] = self._workers[original].copy(name)
             self._supervise(self._workers[name])
         self._workers[name].start()
-        self.tell(f"{name} starts.")
+        self.record(f"{name} starts.")
         return name
 
     def apply(self, name: str, verb: str, *delay_ms: float) -> None:
@@ -139,10 +139,10 @@ class Supervisor(Network):
         if worker.process and (code := worker.process.poll()) is not None:
             if worker.is_stopping:
                 for sentence in worker.abandoned():
-                    self.tell(sentence)
+                    self.record(sentence)
             else:
                 self._exits[worker.name] += 1
-                self.tell(f"{worker.name} exits with code {code}, and starts again.")
+                self.record(f"{worker.name} exits with code {code}, and starts again.")
             self._replace(worker)
         self._end_dead_sessions()
 
@@ -158,7 +158,7 @@ class Supervisor(Network):
             if not stays_down:
                 worker.start()
         except OSError as error:
-            self.tell(str(error))
+            self.record(str(error))
 
     # -- what the relays report ---------------------------------------------------------------------------------------
 
@@ -206,7 +206,7 @@ class Supervisor(Network):
         is_victim = worker.name in self._kills.victims and not worker.is_cut and not worker.is_paused
         if is_victim and self._kills.is_due(moment):
             self.crash(worker.name)
-            self.tell(f"{worker.name} is killed just {moment}.")
+            self.record(f"{worker.name} is killed just {moment}.")
 
     # -- the trials of explore() --------------------------------------------------------------------------------------
 
@@ -342,7 +342,7 @@ class Supervisor(Network):
 
     # -- what has happened --------------------------------------------------------------------------------------------
 
-    def tell(self, sentence: str) -> None:
+    def record(self, sentence: str) -> None:
         self._timeline.append((time.monotonic() - self._began, sentence))
 
     def timeline(self) -> list[tuple[float, str]]:

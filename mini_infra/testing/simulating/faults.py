@@ -264,14 +264,14 @@ class Faults:
         if self._world.network.has_listener(fault.victim):
             self.broken_listeners.add(fault.victim)
         injected = self._active[fault.number] = self._injector.inject(fault.action, fault.victim, fault.moment, random)
-        self._story.tell(injected.beginning)
+        self._story.add_fault(injected.beginning)
         self.happened.append(fault.number)
         self.kinds.append(ACTIONS[fault.action].kind)
         block.victims.add(fault.victim)
 
     def _undo(self, number: int) -> None:
         if injected := self._active.pop(number, None):
-            self._story.tell(injected.ending)
+            self._story.add_fault(injected.ending)
             injected.undo()
 
     # The beginning and the end of a block

@@ -135,7 +135,7 @@ class Hosts:
 
         def kill_if_alive() -> None:
             if process.alive:
-                self._story.tell(f"{name} is killed, {GRACE_S:g} s after SIGTERM.")
+                self._story.add_fault(f"{name} is killed, {GRACE_S:g} s after SIGTERM.")
                 self.kill(name)
 
         self._stopped.add(process)

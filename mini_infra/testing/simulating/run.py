@@ -230,7 +230,7 @@ class Running:
             lines = doubts
             cause = doubts[0]
 
-        story = self._story.told(None if self._is_replay else LINES_MAX)
+        story = self._story.to_lines(None if self._is_replay else LINES_MAX)
         hashes = [*self._hashes, world.trace.hash()]
         return Outcome(
             verdict,

@@ -60,9 +60,9 @@ class Search:
             if outcome.verdict == "failed":
                 is_expected = item.get_closest_marker("xfail") and not self._option.runxfail
                 if is_expected and outcome.cause.startswith("AssertionError"):  # for xfail(raises=AssertionError)
-                    raise AssertionError(_told(run, outcome, len(outcome.faults)))
+                    raise AssertionError(_describe_run(run, outcome, len(outcome.faults)))
                 if replay or is_expected:
-                    _fail(outcome, _told(run, outcome, len(outcome.faults)))
+                    _fail(outcome, _describe_run(run, outcome, len(outcome.faults)))
                 self._explain(item, run, outcome, ask)
             outcomes.append(outcome._replace(printed="", hashes=()))
         doubts = [] if replay else list(evidence.doubts(outcomes, partial(ask, Run(seeds[0], []))))
@@ -82,7 +82,7 @@ class Search:
         else:
             alike = [one == other for one, other in zip_longest(outcome.hashes, again.hashes)]
             ending = NOT_REPEATABLE.format(alike.index(False) if False in alike else len(alike) - 1)
-        _fail(outcome, f"{_told(run, outcome, len(first.faults))}\n\n{ending}")
+        _fail(outcome, f"{_describe_run(run, outcome, len(first.faults))}\n\n{ending}")
 
 
 def with_fewer_faults(run: Run, outcome: Outcome, ask: Callable[[Run], Outcome]) -> tuple[Run, Outcome]:
@@ -110,7 +110,7 @@ def with_fewer_faults(run: Run, outcome: Outcome, ask: Callable[[Run], Outcome])
     return run, outcome
 
 
-def _told(run: Run, outcome: Outcome, drawn: int) -> str:
+def _describe_run(run: Run, outcome: Outcome, drawn: int) -> str:
     needed = len(outcome.faults)
     faults = f", with {needed} of its {drawn} faults" if 0 < needed < drawn else ""
     faults = ", even without its faults" if drawn and not needed else faults

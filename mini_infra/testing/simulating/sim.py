@@ -229,7 +229,7 @@ class Sim:
         """Cut these hosts off silently: a node from the rest of its cluster, and any other host from everybody else."""
         self._hosts.cut(self._paths(names))
         self._faults.kinds.append("partition")
-        self._story.tell(f"The network cuts off {', '.join(self._selected(names))}.")
+        self._story.add_fault(f"The network cuts off {', '.join(self._selected(names))}.")
 
     def slow(self, *names: str, delay_ms: float) -> None:
         """Delay all that passes the links which `partition` would cut."""
@@ -237,12 +237,12 @@ class Sim:
         for path in self._paths(names):
             self._world.network.slow(*path, seconds)
         self._faults.kinds.append("slow")
-        self._story.tell(f"The network delays {', '.join(self._selected(names))} by {delay_ms:g} ms.")
+        self._story.add_fault(f"The network delays {', '.join(self._selected(names))} by {delay_ms:g} ms.")
 
     def heal(self, *names: str) -> None:
         """End the cuts and delays of these hosts, or of all."""
         self._hosts.heal(self._selected(names))
-        self._story.tell(f"The network is healed for {', '.join(names) or 'all'}.")
+        self._story.add_fault(f"The network is healed for {', '.join(names) or 'all'}.")
 
     def _selected(self, names: tuple[str, ...]) -> list[str]:
         if unknown := [name for name in names if name not in self._hosts.names]:
@@ -252,7 +252,7 @@ class Sim:
     def _each(self, names: list[str], sentence: str, action: Callable[[str], None], kind: str = "") -> None:
         self._faults.kinds += [kind] * len(names) if kind else []
         for name in names:
-            self._story.tell(sentence.format(name))
+            self._story.add_fault(sentence.format(name))
             action(name)
 
     def _paths(self, names: tuple[str, ...]) -> list[Path]:

@@ -22,7 +22,7 @@ LINES_MAX = 24
 WIDTH = 120
 FRAMES_MAX = 3
 SERVER_LOGGERS = ("minikafka", "miniredis", "minirabbit", "kvstore", "sentinel", "raft", "serving")
-TOLD_EVENTS = {
+SHOWN_EVENTS = {
     "minikafka": ("controller elected", "leader elected", "no leader", "rebalanced"),
     "sentinel": ("promoted",),
     "miniredis": ("data-discarded",),
@@ -73,7 +73,7 @@ class Story(logging.Handler):
         self._make_record = logging.getLogRecordFactory()
         logging.setLogRecordFactory(self._record)
 
-    def tell(self, text: str) -> None:
+    def add_fault(self, text: str) -> None:
         """Add a fault, or its end."""
         self._lines.append(Line(self._world.loop.now, FAULT, "", text))
 
@@ -92,8 +92,8 @@ class Story(logging.Handler):
         self.warn(running_host(), f"{category.__name__}: {message}", (file, line))
 
     def emit(self, record: logging.LogRecord) -> None:
-        is_told = getattr(record, "event", "") in TOLD_EVENTS.get(record.name.partition(".")[0], ())
-        if is_told and running_host() not in self.starting:
+        is_shown = getattr(record, "event", "") in SHOWN_EVENTS.get(record.name.partition(".")[0], ())
+        if is_shown and running_host() not in self.starting:
             self._lines.append(Line(self._world.loop.now, ELECTION, running_host(), printable(record.getMessage())))
 
     def _record(self, *args: Any, **options: Any) -> logging.LogRecord:
@@ -109,7 +109,7 @@ class Story(logging.Handler):
             self.on_logged(record.exc_info[1] if record.exc_info else sys.exception())
         return record
 
-    def told(self, lines_max: int | None) -> list[str]:
+    def to_lines(self, lines_max: int | None) -> list[str]:
         """Return the story in order of time.  If it is too long, leave out the least important and earliest lines."""
         lines = sorted(self._lines, key=lambda line: line.time)
         kept = sorted(range(len(lines)), key=lambda index: (lines[index].rank, -index))[:lines_max]
