@@ -1,4 +1,4 @@
-"""The clusters for tests.  The lab knows how their nodes find each other, and how to read their state."""
+"""The clusters for tests.  The package tooling knows how their nodes find each other, and how to read their state."""
 
 import os
 import time
@@ -73,10 +73,12 @@ class KafkaCluster(Cluster[Kafka]):
         return {"port": node._own_port(), "port+1": node._port("controller")}
 
     def _settings_of(self, number: int, dial: Dial) -> Settings:
-        lab = our_module("tooling.processes.kafka_nodes")
+        kafka_nodes = our_module("tooling.processes.kafka_nodes")
         size = len(self.nodes)
-        settings = lab.properties_of(0, number, size, self.nodes[number - 1].folder) | lab.dialling(number, size, dial)
-        del settings["listeners"]  # the lab's are on neighbouring ports
+        settings = kafka_nodes.properties_of(0, number, size, self.nodes[number - 1].folder) | kafka_nodes.dialling(
+            number, size, dial
+        )
+        del settings["listeners"]  # those are on neighbouring ports
         dialled = [f"{name}={settings.pop(name)}" for name in list(settings) if name.startswith("mini.dial.")]
         return {**settings, "override": dialled}
 

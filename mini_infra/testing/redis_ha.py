@@ -129,15 +129,15 @@ class RedisWithSentinels(ReplicatedRedis[Node]):
     def _settings_of(self, number: int, dial: Dial) -> Settings:
         """Also write the node's file.  What a failover changes must be there, because an argument would win over it."""
         node = self.nodes[number - 1]
-        lab = our_module("tooling.processes.redis_ha")
+        redis_ha = our_module("tooling.processes.redis_ha")
         ports = [each.port for each in self.nodes if not isinstance(each, Sentinel)]
         password = json.dumps(self._password, ensure_ascii=False)
         if isinstance(node, Sentinel):
-            lines = [*lab.sentinel_lines(ports), f"sentinel announce-port {node.port}"]
+            lines = [*redis_ha.sentinel_lines(ports), f"sentinel announce-port {node.port}"]
             lines += [f"sentinel auth-pass {self.master_name} {password}"] if "requirepass" in self.settings else []
         else:
             lines = [
-                *lab.server_lines(ports, node.port),
+                *redis_ha.server_lines(ports, node.port),
                 f"replica-announce-port {node.port}",
                 f"masterauth {password}",
             ]

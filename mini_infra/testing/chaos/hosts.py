@@ -10,7 +10,7 @@ from mini_infra.testing.cluster import POLL_S, Cluster
 from mini_infra.testing.remote import Remote
 from mini_infra.testing.server import Server
 
-if TYPE_CHECKING:  # it imports `lab`, which may be the project's own in this process
+if TYPE_CHECKING:  # it imports `tooling`, which may be the project's own in this process
     from mini_infra.testing.chaos.supervisor import Supervisor
 
 GRACE_S = 10.0

@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar
 
-from chaos import simulated_servers as lab
+from chaos import simulated_servers
 from mini_infra.fast_settings import FAST_SETTINGS
 from mini_infra.testing.cluster import DEADLINE_S, SIZE_MAX
 from mini_infra.testing.conditions import only_asserts
@@ -24,7 +24,7 @@ from mini_infra.testing.simulating.refusals import refuse
 from mini_infra.testing.simulating.story import Story
 from tooling.plurals import words_for
 
-Cluster = TypeVar("Cluster", bound=lab.Servers)
+Cluster = TypeVar("Cluster", bound=simulated_servers.Servers)
 POLL_S = 0.25
 READY_POLL_S = 0.05
 EVENTUALLY_S = 120
@@ -50,23 +50,27 @@ class Sim:
     async def redis(self, *, settings: Settings | None = None) -> str:
         """Start Redis on the host `redis`, and return its URL."""
         settings = self._settings_of("redis", settings)
-        await self._start("redis", partial(lab.Redis, self._world, ["redis"], [], Redis._words(settings), ""))
+        await self._start(
+            "redis", partial(simulated_servers.Redis, self._world, ["redis"], [], Redis._words(settings), "")
+        )
         return _url(Redis, settings, "redis:6379")
 
     async def redis_ha(self, *, size: int = 3, settings: Settings | None = None) -> list[tuple[str, int]]:
         """Start `size` Redis servers and three sentinels.  Return the sentinels' addresses; they watch `mymaster`."""
         settings = self._settings_of("redis", settings)
-        servers = lab.numbered("ha", _checked(size))
-        sentinels = lab.numbered("sentinel", 3)
+        servers = simulated_servers.numbered("ha", _checked(size))
+        sentinels = simulated_servers.numbered("sentinel", 3)
         arguments = Redis._words(settings)
         password = str(settings.get("requirepass", ""))
-        await self._start("redis_ha", partial(lab.Redis, self._world, servers, sentinels, arguments, password))
-        return [(name, lab.SENTINEL_PORT) for name in sentinels]
+        await self._start(
+            "redis_ha", partial(simulated_servers.Redis, self._world, servers, sentinels, arguments, password)
+        )
+        return [(name, simulated_servers.SENTINEL_PORT) for name in sentinels]
 
     async def kafka(self, *topics: str, size: int = 3, settings: Settings | None = None) -> str:
         """Start `size` brokers, create `topics`, and return the value for `bootstrap_servers`."""
         arguments = Kafka._words(self._settings_of("kafka", settings))
-        cluster = await self._start("kafka", partial(lab.Kafka, self._world, _checked(size), arguments))
+        cluster = await self._start("kafka", partial(simulated_servers.Kafka, self._world, _checked(size), arguments))
         for topic in topics:
             if reason := await cluster.create_topic(topic):
                 raise ServerError(f"Kafka refuses the topic {topic!r}: {reason}")
@@ -80,13 +84,13 @@ class Sim:
         """Start a cluster of three or five nodes of RabbitMQ, and return the URL of each."""
         if size not in (3, 5):
             raise ValueError(f"a cluster of RabbitMQ has 3 or 5 nodes, but its size is {size!r}")
-        return await self._rabbit("rabbit_cluster", lab.numbered("rabbit", size), settings)
+        return await self._rabbit("rabbit_cluster", simulated_servers.numbered("rabbit", size), settings)
 
     async def kv(self, *, size: int = 5, settings: Settings | None = None) -> list[str]:
         """Start `size` nodes of the key-value store, and return the HTTP URL of each."""
         arguments = KeyValueStore._words(self._settings_of("kv", settings))
-        cluster = await self._start("kv", partial(lab.KeyValue, self._world, _checked(size), arguments))
-        return [f"http://{name}:{lab.RIAK_PORT}" for name in cluster.hosts]
+        cluster = await self._start("kv", partial(simulated_servers.KeyValue, self._world, _checked(size), arguments))
+        return [f"http://{name}:{simulated_servers.RIAK_PORT}" for name in cluster.hosts]
 
     async def leader_of(self, servers: str, *of: str | int, timeout_s: float = DEADLINE_S) -> str:
         """Return the host that leads, as in `leader_of("kafka", topic, partition)`.  Wait for an election if need be."""
@@ -99,7 +103,7 @@ class Sim:
 
     async def _rabbit(self, kind: str, hosts: list[str], settings: Settings | None) -> list[str]:
         settings = self._settings_of("rabbit", settings)
-        await self._start(kind, partial(lab.Rabbit, self._world, hosts, Rabbit._words(settings)))
+        await self._start(kind, partial(simulated_servers.Rabbit, self._world, hosts, Rabbit._words(settings)))
         return [_url(Rabbit, settings, f"{name}:5672") for name in hosts]
 
     def _settings_of(self, server: str, given: Settings | None) -> Settings:
