@@ -126,7 +126,7 @@ WAITING: dict[str, Any] = {
     "login": None,
 }
 """The row of a process that waits for a server which it needs."""
-UNHARMED = {"cut": False, "side": 0, "slow_ms": 0, "killed": False, "left": False}
+WITHOUT_FAULTS = {"cut": False, "side": 0, "slow_ms": 0, "killed": False, "left": False}
 
 
 @dataclass
@@ -211,7 +211,7 @@ class Lab:
                     "cluster": server.cluster,
                     "role": server.role_of(name),
                     **WAITING,
-                    **UNHARMED,
+                    **WITHOUT_FAULTS,
                 }
                 for name in server.names()
             ]

@@ -50,12 +50,12 @@ ROWS = {server.name: server for server in ALL_SERVERS}
 NAME = re.compile(r"(?!(logs|lab|up|page|lab\.lock|lab\.ports|control\.sock)$)[A-Za-z0-9][A-Za-z0-9_.-]*")
 """A named server has a folder and a log of its name, beside the lab's own."""
 BAD_NAME = "choose another name: this one is in use, or is not letters, digits, _ . and -"
-PLACES = {"port", "management-port", "prometheus.tcp.port", "management.tcp.port", "listeners.tcp.default"}
-PLACES |= {"dir", "log.dirs", "log.dir"}
+PORTS_AND_FOLDERS = {"port", "management-port", "prometheus.tcp.port", "management.tcp.port", "listeners.tcp.default"}
+PORTS_AND_FOLDERS |= {"dir", "log.dirs", "log.dir"}
 """The settings without which the lab would not find a named server."""
 OF_A_NAMED_BROKER = {"listeners", "node.id", "process.roles", "controller.quorum.voters"}
 SET_BY_THE_LAB = {
-    *PLACES,
+    *PORTS_AND_FOLDERS,
     *OF_A_NAMED_BROKER,
     "listen",
     "http",
@@ -398,7 +398,9 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     more_ports = reading.section((name, "more_ports"), found.get("more_ports", {}), lists_of_ports)
 
     # Read its own settings, since they decide its role and whether it has a cluster bus.
-    settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
+    settings = dict(
+        _checked(reading, name, kind, PORTS_AND_FOLDERS, *each) for each in found.get("settings", {}).items()
+    )
     decode = decode_properties if kind == "kafka" else decode_bytes
     try:
         files = [Path(reading.path(word)) for word in found.get("config", ())]
@@ -467,7 +469,7 @@ def _checked(
     module = import_module(OPTIONS.get(kind) or f"{FIXTURES[kind].package}.main")
     table = module.OPTIONS if kind in OPTIONS else module.PROGRAM.table
     place = (server, "settings", *key.split("."))
-    is_named = forbidden is PLACES
+    is_named = forbidden is PORTS_AND_FOLDERS
     name = key if table.find(key) else key.replace("_", "-")  # the servers' own TOML files allow both
     try:
         if (option := table.find(name)) is None:

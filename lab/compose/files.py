@@ -26,7 +26,7 @@ from lab.compose.variables import (
     read_raw_env_file,
     with_env_files,
 )
-from lab.compose.yaml_file import Document, Place, YamlFile
+from lab.compose.yaml_file import Document, KeyPath, YamlFile
 
 Description = dict[str, Any]
 ERRORS = "x-mini-errors"
@@ -93,7 +93,7 @@ def unset_variables(service: Description) -> list[str]:
     return [f"the variable {name} is not set" for name in dict.fromkeys(service[UNSET])]
 
 
-def merged(base: Description, override: Description, replaced: Iterable[Place] = ()) -> Description:
+def merged(base: Description, override: Description, replaced: Iterable[KeyPath] = ()) -> Description:
     """Return `override` on top of `base`.  Mappings are merged, lists are joined, and any other value is replaced."""
     result = deepcopy(base) if replaced else dict(base)
     for *parents, last in replaced:
@@ -194,7 +194,9 @@ class _Reader:
             base = self.extended(document, other, path, folder)
         except ComposeError as error:
             base = {ERRORS: [f"extends: {error}"]}
-        replaced = [place[2:] for place in document.replaced if place[:2] == ("services", name) and place[2:]]
+        replaced = [
+            key_path[2:] for key_path in document.replaced if key_path[:2] == ("services", name) and key_path[2:]
+        ]
         return merged(base, own, replaced)
 
     def extended(self, document: Document, name: str, path: Path | None, folder: Path) -> Description:

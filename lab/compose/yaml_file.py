@@ -22,14 +22,14 @@ SIZE_MAX = 2_000_000
 NODE_SIZE = 20
 """A file may expand to SIZE_MAX characters.  Each value counts as NODE_SIZE more than its text."""
 
-Place = tuple[str, ...]
+KeyPath = tuple[str, ...]
 
 
 class Document(NamedTuple):
     """One document of a file.  Compose merges each like a further file."""
 
     content: Any  # numbers stay texts
-    replaced: list[Place]  # the places with the tag `!reset` or `!override`, where earlier values do not count
+    replaced: list[KeyPath]  # the keys with the tag `!reset` or `!override`, where earlier values do not count
 
 
 class YamlFile:
@@ -44,7 +44,7 @@ class YamlFile:
         yaml.composer.warn_double_anchors = False
         try:
             for root in yaml.compose_all(_without_separating_tabs(self._text)):
-                self._replaced: list[Place] = []
+                self._replaced: list[KeyPath] = []
                 content = self._value(root, ())
                 if content is not None:
                     self.documents.append(Document(content, self._replaced))
@@ -57,37 +57,37 @@ class YamlFile:
         except RecursionError:
             raise ComposeError(f"{path}: an anchor contains itself, or the values are nested too deeply") from None
 
-    def _value(self, node: Node, place: Place) -> Any:
+    def _value(self, node: Node, key_path: KeyPath) -> Any:
         self._size += NODE_SIZE + len(node.value)
         if self._size > SIZE_MAX:
             raise ComposeError(f"{self.path}: its anchors expand to more than {SIZE_MAX} characters")
         if isinstance(node, MappingNode):
-            return self._mapping(node, place)
+            return self._mapping(node, key_path)
         if not isinstance(node, ScalarNode):
-            return [self._value(each, place) for each in node.value]
-        return self._scalar(node, place)
+            return [self._value(each, key_path) for each in node.value]
+        return self._scalar(node, key_path)
 
-    def _scalar(self, node: ScalarNode, place: Place) -> str | None:
+    def _scalar(self, node: ScalarNode, key_path: KeyPath) -> str | None:
         kind = str(node.tag).rpartition(":")[2]
         text: str = node.value
         if kind == "null":
             return None
         if kind == "bool":
             return text.lower()
-        if kind in ("int", "float", "timestamp") and place[2:-1] == ("environment",):
+        if kind in ("int", "float", "timestamp") and key_path[2:-1] == ("environment",):
             return _as_go_prints(text)
         written = self._text[node.start_mark.index : node.end_mark.index]
         return written if written.replace("\t", " ") == text else text  # a text without quotes gets its tabs back
 
-    def _mapping(self, node: Node, place: Place) -> dict[str, Any]:
+    def _mapping(self, node: Node, key_path: KeyPath) -> dict[str, Any]:
         """Return a mapping.  Its own keys win over those that `<<` brings, and of these the first one wins."""
         own: dict[str, Any] = {}
         inherited: dict[str, Any] = {}
         for key, value in node.value:
             where = f"{self.path}, line {key.start_mark.line + 1}"
-            name = str(self._value(key, place))
+            name = str(self._value(key, key_path))
             if name == "<<":
-                others = self._value(value, place)
+                others = self._value(value, key_path)
                 if not isinstance(others, list):
                     others = [others]
                 for other in others:
@@ -98,9 +98,9 @@ class YamlFile:
                 raise ComposeError(f"{where}: {name} occurs twice")
             else:
                 if value.tag in ("!reset", "!override"):
-                    self._replaced.append((*place, name))
+                    self._replaced.append((*key_path, name))
                 if value.tag != "!reset":
-                    own[name] = self._value(value, (*place, name))
+                    own[name] = self._value(value, (*key_path, name))
         return inherited | own
 
 

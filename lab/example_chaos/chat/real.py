@@ -53,12 +53,12 @@ class Report(frame.Report):
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     missed: set[str] = field(default_factory=set)
-    doubled: set[str] = field(default_factory=set)
+    duplicated: set[str] = field(default_factory=set)
 
     LAYOUT = frame.Layout(violations_max=10)
 
     def losses(self) -> Losses:
-        anomalies = [Anomaly("missed by a reader", len(self.missed)), Anomaly("seen twice", len(self.doubled))]
+        anomalies = [Anomaly("missed by a reader", len(self.missed)), Anomaly("seen twice", len(self.duplicated))]
         return Losses(self.faults.total(), len(self.readers), "messages", anomalies)
 
     def rows(self) -> dict[str, object]:
@@ -134,7 +134,7 @@ def check(report: Report, users: list[User]) -> None:
         meant = report.meant_for(user)
         times = Counter(user.seen)
         report.missed |= meant - times.keys()
-        report.doubled |= {id for id in times if times[id] > 1}
+        report.duplicated |= {id for id in times if times[id] > 1}
         recording.lost(report.missed)
         report.violations += [f"{user.name} has missed {id}" for id in sorted(meant - times.keys())]
         report.violations += [f"{user.name} has seen {id} twice" for id in times if times[id] > 1]

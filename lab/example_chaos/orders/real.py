@@ -41,7 +41,12 @@ PATTERNS = {
     "handled-ids": [Edit("service.py", "handled (id TEXT PRIMARY KEY)", "handled (id TEXT)")],
     "compensation": [Edit("payments.py", "-order.cents", "0")],
 }
-WISHES = (("ada", "pen"), ("ada", "pen"), ("cleo", "pen"), ("bob", "piano"))  # cleo has little, and pianos are out
+CUSTOMERS_AND_ITEMS = (
+    ("ada", "pen"),
+    ("ada", "pen"),
+    ("cleo", "pen"),
+    ("bob", "piano"),
+)  # cleo has little, and pianos are out
 USERS = 2
 PAUSE_S = 0.15
 ORDERS_EACH_FAULT = 4
@@ -59,12 +64,12 @@ class Report(frame.Report):
     faults: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     unfinished: list[str] = field(default_factory=list)
-    doubled: int = 0
+    duplicated: int = 0
 
     LAYOUT = frame.Layout(violations_max=10)
 
     def losses(self) -> Losses:
-        anomalies = [Anomaly("left unfinished", len(self.unfinished)), Anomaly("placed twice", self.doubled)]
+        anomalies = [Anomaly("left unfinished", len(self.unfinished)), Anomaly("placed twice", self.duplicated)]
         return Losses(self.faults.total(), len(self.orders), "accepted orders", anomalies)
 
     def rows(self) -> dict[str, object]:
@@ -92,7 +97,7 @@ async def use(harness: Harness, report: Report, name: str, random: Random, stop:
         if stop.is_set():
             return
         saga = random.choice(["choreography", "orchestration"])
-        request = Request(*random.choice(WISHES), random.randint(1, 2), saga)
+        request = Request(*random.choice(CUSTOMERS_AND_ITEMS), random.randint(1, 2), saga)
         copies = [place(harness, report, f"{name}-{number}", request) for _ in range(1 if number % 3 else 2)]
         report.orders[min(await asyncio.gather(*copies))] = request
 
@@ -155,7 +160,7 @@ async def check(harness: Harness, report: Report, before: dict[str, tuple[int, i
     finally:
         states = checker.states(harness.data)
         report.unfinished = [each for each in report.orders if states.get(each) not in ENDS]
-        report.doubled = len(states.keys() - report.orders.keys())
+        report.duplicated = len(states.keys() - report.orders.keys())
     documents = await complete_view(harness)
     report.ends.update(checker.states(harness.data).values())
     report.violations += checker.wrong_books(harness.data, before, report.orders)
