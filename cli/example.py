@@ -11,7 +11,7 @@ import click
 
 from cli.open import open_in_browser
 from cli.other_lab import check_data_variable
-from cli.up import done, on_offer, parsed, say, start_detached, supervise
+from cli.up import carry_out, on_offer, parsed, say, start_detached, supervise
 from cli.words import Choice
 from lab import control, finding
 from lab.dashboard.address import announcement
@@ -94,7 +94,7 @@ def example(
             raise click.ClickException(
                 f"a lab runs in {data} already; for other addresses, stop it or name another --data"
             )
-        answer = done(data, "up", [server.name for server in own], ports=wanted_ports, example=name)
+        answer = carry_out(data, "up", [server.name for server in own], ports=wanted_ports, example=name)
         click.echo(answer["text"] or f"{name} runs already in {data}.", err=True)
     elif detach:
         os.environ.update({variable_of(option): address for option, address in given.items()})
