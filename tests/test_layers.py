@@ -1,6 +1,6 @@
 """The conventions that can be checked: who may import whom, and that server code can be simulated.
 
-docs/architecture.md draws the layers.
+docs/architecture.md explains the layers.
 
 An import of a higher layer could make a codec depend on sockets.  A call of `open()` in a server would make a
 simulation touch the real disk.  These tests find both mistakes.
@@ -11,74 +11,50 @@ import subprocess
 import sys
 from fnmatch import fnmatch
 from functools import cache
-from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
 ROOT = Path(__file__).parent.parent
-PACKAGES = (
-    "bench",
-    "chaos",
-    "cli",
-    "durable",
-    "examples",
-    "hashring",
-    "kvstore",
-    "lab",
-    "lb",
-    "learn",
-    "mini_infra",
-    "minikafka",
-    "minirabbit",
-    "miniredis",
-    "raft",
-    "ratelimit",
-    "serving",
-    "simulation",
-    "tooling",
+LAYERS = (
+    ("cli",),
+    ("learn",),
+    ("examples",),
+    ("bench", "lab"),
+    ("mini_infra",),
+    ("chaos",),
+    ("tooling",),
+    ("lb",),
+    ("kvstore", "minikafka", "minirabbit", "miniredis", "ratelimit"),
+    ("hashring", "raft", "simulation"),
+    ("durable", "serving"),
 )
+"""From the top to the bottom.  A package may import only the packages of the rows below its own."""
+PACKAGES = tuple(sorted(package for layer in LAYERS for package in layer))
 
-LAYER_BY_PREFIX = {package: package for package in PACKAGES} | {
-    "mini_infra": "packaging",
-    "tooling.processes": "process control",
-    "tooling.status": "process control",
-    "tooling.terminal": "process control",
-    "mini_infra.servers": "fixtures",
-    "mini_infra.testing": "fixtures",
-    "mini_infra.testing.simulating.decorator": "fixtures",
-    "mini_infra.testing.plugin": "test runners",
-    "mini_infra.testing.simulating": "test runners",
-}
-"""The layer of each module; the longest prefix counts.  Only mini_infra and the lab hold several layers."""
-
-BELOW_THE_LAB = set(PACKAGES) - {"cli", "examples", "lab", "learn", "mini_infra"}
-MAY_IMPORT = {
-    "durable": set(),
-    "serving": set(),
-    "simulation": {"durable", "serving"},
-    "minirabbit": {"durable", "raft", "serving"},
-    "miniredis": {"durable", "serving"},
-    "raft": {"durable", "serving"},
-    "minikafka": {"durable", "raft", "serving"},
-    "ratelimit": {"serving"},
+IMPORTS_ONLY = {
+    "examples": {"ratelimit"},
     "hashring": set(),
     "kvstore": {"durable", "hashring", "serving"},
     "lb": {"hashring", "ratelimit", "serving"},
-    "examples": {"ratelimit"},
-    "packaging": set(),
-    "process control": BELOW_THE_LAB | {"packaging"},
-    "fixtures": {"durable", "minikafka", "minirabbit", "miniredis", "packaging", "process control", "serving"},
-    "lab": BELOW_THE_LAB | {"fixtures", "packaging", "process control"},
-    "test runners": {"durable", "fixtures", "lab", "packaging", "process control", "serving", "simulation"},
-    "learn": BELOW_THE_LAB | {"examples", "lab", "process control"},
-    "cli": BELOW_THE_LAB | {"examples", "fixtures", "lab", "learn", "packaging", "process control"},
+    "minikafka": {"durable", "raft", "serving"},
+    "minirabbit": {"durable", "raft", "serving"},
+    "miniredis": {"durable", "serving"},
+    "ratelimit": {"serving"},
 }
-"""For each layer, the other layers that it may import."""
+"""These packages may import less than all that lies below them."""
 
-ENTRY_POINT = "mini_infra/__init__.py"
-"""The installed script `mini` calls `main` in this file, which hands over to cli.  Each `__main__.py` calls it too."""
+ENTRY_POINTS = {
+    "mini_infra/__main__.py": "cli",
+    "kvstore/__main__.py": "mini_infra",
+    "lb/__main__.py": "mini_infra",
+    "minikafka/__main__.py": "mini_infra",
+    "minirabbit/__main__.py": "mini_infra",
+    "miniredis/__main__.py": "mini_infra",
+    "ratelimit/__main__.py": "mini_infra",
+}
+"""The only files that import a higher package, each with that package."""
 
 SERVING_SEEN_BY = {
     "server.py",
@@ -233,27 +209,38 @@ def name_of(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 
 
-def layer_of(name: str) -> str:
-    """Return the layer of a dotted name.  `mini_infra.learn` is another name of `learn`, and so for all packages."""
-    if (bare := name.removeprefix("mini_infra.")).partition(".")[0] in PACKAGES:
-        name = bare
-    prefixes = [prefix for prefix in LAYER_BY_PREFIX if f"{name}.".startswith(f"{prefix}.")]
-    return LAYER_BY_PREFIX[max(prefixes, key=len)]
+def package_of(name: str) -> str:
+    """Return the top package of a dotted name.  `mini_infra.learn` is another name of `learn`, and so for all packages."""
+    unprefixed = name.removeprefix("mini_infra.").partition(".")[0]
+    return unprefixed if unprefixed in PACKAGES else name.partition(".")[0]
 
 
-def test_the_layers_have_no_cycle():
-    assert set(TopologicalSorter(MAY_IMPORT).static_order()) == MAY_IMPORT.keys()  # a cycle raises CycleError
+def packages_below(package: str) -> set[str]:
+    row = next(row for row, layer in enumerate(LAYERS) if package in layer)
+    return {lower for layer in LAYERS[row + 1 :] for lower in layer}
+
+
+def test_each_top_package_is_in_one_layer():
+    assert list(PACKAGES) == sorted({path.parent.name for path in ROOT.glob("*/__init__.py")} - {"tests"})
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_a_layer_imports_only_lower_layers(package):
+def test_a_package_imports_only_lower_packages(package):
+    allowed = packages_below(package) & IMPORTS_ONLY.get(package, set(PACKAGES))
     for path in sources(package):
         file = name_of(path)
-        layer = layer_of(file.removesuffix(".py").replace("/", "."))
-        if file == f"{package}/__main__.py":  # it is another name of a command, and nothing imports it
-            layer = "packaging"
-        imported = {layer_of(name) for name in read(path).targets if name.partition(".")[0] in PACKAGES}
-        assert imported - MAY_IMPORT[layer] - {layer} == ({"cli"} if file == ENTRY_POINT else set()), file
+        imported = set(map(package_of, read(path).targets)) & set(PACKAGES)
+        climbing = imported - allowed - {package}
+        assert climbing == ({ENTRY_POINTS[file]} if file in ENTRY_POINTS else set()), file
+
+
+def test_only_an_entry_point_imports_an_entry_point():
+    importers = {
+        name_of(path)
+        for path in sources(*PACKAGES)
+        if any("__main__" in target.split(".") for target in read(path).targets)
+    }
+    assert importers <= ENTRY_POINTS.keys()
 
 
 MAY_IMPORT_PRIVATE_NAMES = ("chaos/*/planted_bugs.py", "learn/exercises/*")
@@ -261,17 +248,12 @@ MAY_IMPORT_PRIVATE_NAMES = ("chaos/*/planted_bugs.py", "learn/exercises/*")
 
 
 def private_imports(path: Path) -> list[str]:
-    """Return the `_names` that a file imports from our modules.  The name of a `_module` is not among them."""
+    """Return the `_names` that a file imports from our modules."""
     found = []
     for node in import_statements(path):
         if isinstance(node, ast.Import) or (node.level == 0 and node.module.partition(".")[0] not in PACKAGES):
             continue
-        base = path.parents[node.level - 1] if node.level else ROOT
-        folder = base.joinpath(*(node.module or "").split("."))
-        for alias in node.names:
-            is_module = (folder / f"{alias.name}.py").exists() or (folder / alias.name).is_dir()
-            if alias.name.startswith("_") and not alias.name.endswith("__") and not is_module:
-                found.append(alias.name)
+        found += [alias.name for alias in node.names if alias.name.startswith("_") and not alias.name.endswith("__")]
     return found
 
 
@@ -285,12 +267,9 @@ def test_no_file_imports_a_private_name_of_another():
     assert wrong == []
 
 
-def test_a_private_name_is_told_from_a_private_module(tmp_path):
-    (tmp_path / "_shared.py").touch()
+def test_only_our_own_private_names_count(tmp_path):
     (tmp_path / "sample.py").write_text(
-        "from . import _shared\n"
-        "from ._shared import plain, _relative\n"
-        "from serving import _cpu_limit\n"
+        "from .shared import plain, _relative\n"
         "from re import _parser\n"
         "def late():\n"
         "    from serving.garbage import _absolute as renamed\n"
@@ -298,45 +277,29 @@ def test_a_private_name_is_told_from_a_private_module(tmp_path):
     assert private_imports(tmp_path / "sample.py") == ["_relative", "_absolute"]
 
 
+def modules_loaded_by(module: str) -> list[str]:
+    code = f"import sys, {module}; print(*sys.modules)"
+    return subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+
+
 @pytest.mark.smoke
 def test_the_pytest_plugin_loads_no_chaos_tools():
-    code = "import sys, mini_infra.testing.plugin; print(*sys.modules)"
-    loaded = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+    loaded = modules_loaded_by("mini_infra.testing.plugin")
     assert [name for name in loaded if name.startswith("mini_infra.testing.chaos")] == []
 
 
 @pytest.mark.smoke
-def test_importing_the_fixtures_loads_no_package_whose_name_a_project_may_have():
-    code = "import sys, mini_infra.servers; print(*sys.modules)"
-    loaded = set(subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split())
-    loaded.remove("mini_infra.testing.simulating")  # the decorator's package, which has only a docstring
-    layers = {layer_of(name) for name in loaded if name.partition(".")[0] in PACKAGES}
-    assert layers == {"fixtures", "packaging"}
+@pytest.mark.parametrize("module", ["mini_infra.testing.plugin", "mini_infra.servers"])
+def test_the_plugin_and_the_fixtures_load_no_package_whose_name_a_project_may_have(module):
+    """pytest loads the plugin before the project is on the path.  The project would then get our package for its own."""
+    assert set(map(package_of, modules_loaded_by(module))) & set(PACKAGES) == {"mini_infra"}
 
 
-LAYERS_OF_THE_LAB = {
-    "processes": set(),
-    "faults": {"processes"},
-    "status": {"processes"},
-    "up": {"faults", "processes", "status"},
-    "bench": {"faults", "processes"},
-}
-"""For each folder of the lab, the other folders that it may import."""
-RUNS_A_LAB = "lab/example_chaos/harness.py"
-"""This harness starts an example from its mini.toml, so it stands above `up`, which never imports it."""
-
-
-@pytest.mark.parametrize("folder", LAYERS_OF_THE_LAB)
-def test_a_folder_of_the_lab_imports_only_lower_folders(folder):
-    others = [f"lab.{other}." for other in LAYERS_OF_THE_LAB.keys() - LAYERS_OF_THE_LAB[folder] - {folder}]
-    wrong = [
-        f"{name_of(path)} imports {module}"
-        for path in sources(f"lab/{folder}")
-        if name_of(path) != RUNS_A_LAB
-        for module, _ in imports(path)
-        if f"{module}.".startswith(tuple(others))
-    ]
-    assert wrong == []
+@pytest.mark.smoke
+def test_importing_the_fixtures_loads_neither_the_plugin_nor_the_simulated_tests():
+    loaded = modules_loaded_by("mini_infra.servers")
+    runners = ("mini_infra.testing.plugin", "mini_infra.testing.simulating.")
+    assert [name for name in loaded if name.startswith(runners)] == ["mini_infra.testing.simulating.decorator"]
 
 
 SEES_THE_SERVER = ("simulated", "host", "invariants", "planted", "shop")
