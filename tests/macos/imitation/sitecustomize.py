@@ -167,7 +167,13 @@ def bind(self, address):
     if self.family == socket.AF_INET and str(address[1]) == os.environ.get("MACOS_SHARED_PORT"):
         self.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
     Plain.bind(self, address)
-    if caller(1) in ("lab", "mini_infra"):  # an event loop listens without calling the function below
+    if caller(1) in (
+        "bench",
+        "chaos",
+        "lab",
+        "mini_infra",
+        "tooling",
+    ):  # an event loop listens without calling the function below
         self.setsockopt(*REUSE, 0)
 
 
