@@ -65,9 +65,9 @@ def _members(node: Any) -> Counter[str]:
         for database in (line[2:].partition(b":")[0] for line in keyspace.split() if line.startswith(b"db")):
             keys = ask(("SELECT", database), ("KEYS", "*"))[1]
             kinds = dict(zip(keys, ask(*(("TYPE", key) for key in keys)), strict=True))
-            commands = {key: (SIZES[kind], key) for key, kind in kinds.items() if kind in SIZES}
-            commands |= {key: ("XINFO", "GROUPS", key) for key, kind in kinds.items() if kind == b"stream"}
-            for key, reply in zip(commands, ask(*commands.values()), strict=True):
+            queries = {key: (SIZES[kind], key) for key, kind in kinds.items() if kind in SIZES}
+            queries |= {key: ("XINFO", "GROUPS", key) for key, kind in kinds.items() if kind == b"stream"}
+            for key, reply in zip(queries, ask(*queries.values()), strict=True):
                 name = key.decode(errors="replace") + (f" of database {database.decode()}" if database != b"0" else "")
                 counts[name] = _size_in(reply)
     return counts
