@@ -1,1 +1,1 @@
-"""The lab runs the servers, injects faults, and benchmarks them.  Start with README.md."""
+"""The lab supervises the servers for `mini up` and `mini run`, and injects faults into them.  Start with README.md."""
