@@ -12,8 +12,8 @@ import pytest
 from tests.test_layers import PACKAGES, ROOT, import_statements, sources
 
 LARGEST_CYCLE = {
+    "chaos": 2,
     "kvstore": 4,
-    "lab": 2,
     "lb": 20,
     "mini_infra": 2,
     "minikafka": 9,
