@@ -167,7 +167,7 @@ def test_a_fault_without_a_node_is_for_all_nodes(mini_kv_cluster):
 
 @pytest.mark.parametrize("mini_kv_cluster", [1], indirect=True)
 def test_a_fault_that_cannot_be_made_is_refused(mini_kv_cluster):
-    for fault in (mini_kv_cluster.cut, partial(mini_kv_cluster.slow, delay_ms=1)):
+    for fault in (mini_kv_cluster.partition, partial(mini_kv_cluster.slow, delay_ms=1)):
         with pytest.raises(ValueError, match="a cluster of one has no links"):
             fault("kv-1")
     mini_kv_cluster.kill()
