@@ -12,7 +12,7 @@ import click
 
 from cli.addresses import json_option
 from cli.fault_commands import WHICH_TO_TAKE, right_command
-from cli.up import asked, data_option
+from cli.up import ask_lab, data_option
 from cli.words import Group
 from tooling import terminal
 from tooling.terminal import mini
@@ -41,7 +41,7 @@ def traffic() -> None:
 
 def status_after(data: Path, verb: str, **details: Any) -> dict[str, Any]:
     """Ask the lab's traffic to do `verb`, and return its status.  Raises ClickException."""
-    answer = asked(data, "traffic", verb, **details)
+    answer = ask_lab(data, "traffic", verb, **details)
     if not answer["ok"]:
         raise click.ClickException(terminal.printable(answer["text"]))
     status: dict[str, Any] = answer["traffic"]
@@ -235,7 +235,7 @@ def play_round(data: Path, name: str, position: str, to_stderr: bool) -> dict[st
             status = status_after(data, "status")
     except KeyboardInterrupt:
         click.echo("  Restoring all nodes.", err=True)
-        asked(data, "traffic", "cancel")
+        ask_lab(data, "traffic", "cancel")
         raise
 
     if not is_our_round:

@@ -17,7 +17,6 @@ Each contestant is a few lines of Python that define `hit(key)`, as its library'
 import json
 import statistics
 import subprocess
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -30,6 +29,7 @@ from bench.printer import MINI, Aim, Line, compared, heading, judged, medians, p
 from bench.runner import Note, Samples, may_be_absent, turns
 from serving.installing import install_command
 from tooling.processes import redis
+from tooling.processes.child import environment, our_program
 
 ONE_KEY_LIMIT = (1000, 1)
 """The limit as (hits, seconds).  Most hits are denied."""
@@ -237,7 +237,7 @@ def measure(job: str, contestant: Contestant, **numbers: Any) -> dict[str, float
     limit = MANY_KEYS_LIMIT if job == "many_keys" else ONE_KEY_LIMIT
     text = json.dumps({"job": job, "setup": contestant.setup, "limit": limit, "who": contestant.algorithm, **numbers})
     ended = subprocess.run(
-        [sys.executable, "-m", "bench.ratelimit.child"],
+        our_program("bench.ratelimit.child"), env=environment(),
         input=text, capture_output=True, text=True, timeout=CHILD_DEADLINE_S, check=False,
     )  # fmt: skip
     if ended.returncode:

@@ -27,7 +27,7 @@ class SlowNode(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def node(monkeypatch):
-    monkeypatch.setattr("tooling.processes.kv._MEANWHILE_S", 0.01)
+    monkeypatch.setattr("tooling.http_requests.MEANWHILE_S", 0.01)
     with ThreadingHTTPServer(("127.0.0.1", 0), SlowNode) as server:
         server.may_list = threading.Event()
         threading.Thread(target=server.serve_forever, args=[0.01]).start()

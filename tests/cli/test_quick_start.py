@@ -15,7 +15,7 @@ from lab.starting import Start
 
 REPORT_AT_EXIT = "import atexit, gc; atexit.register(lambda: print(gc.get_freeze_count() > 10_000, gc.isenabled()))"
 PROGRAMS = {
-    "mini": "import mini_infra; mini_infra.main()",
+    "mini": "from mini_infra.__main__ import main; main()",
     "python -m": "import runpy; runpy.run_module('cli.main', run_name='__main__')",
 }
 

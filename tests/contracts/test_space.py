@@ -24,7 +24,7 @@ from tests.contracts.subject import play
 from tests.systems import only_linux
 from tests.waiting import eventually
 
-NOT_THE_SERVER = tuple(f"{PARTS / folder}/" for folder in ("simulation", "tests", "lab"))
+NOT_THE_SERVER = tuple(f"{PARTS / folder}/" for folder in ("bench", "chaos", "lab", "simulation", "tests", "tooling"))
 GROWTH_MIN = 100_000  # bytes
 SAMPLE_EVERY_S = 0.01
 RELEASE_S = 10.0  # of real time, and ten times what a server needs

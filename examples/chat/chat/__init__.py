@@ -1,1 +1,1 @@
-"""The source of the application.  mini.toml says how it is run."""
+"""The source of the chat.  mini.toml says how it is run."""

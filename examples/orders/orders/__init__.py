@@ -1,1 +1,1 @@
-"""The source of the application.  mini.toml says how it is run."""
+"""The source of the shop.  mini.toml says how it is run."""

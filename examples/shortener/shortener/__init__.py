@@ -1,1 +1,1 @@
-"""The source of the application.  mini.toml says how it is run."""
+"""The source of the shortener.  mini.toml says how it is run."""

@@ -13,7 +13,7 @@ from miniredis.command import Command
 from serving.config import Option, Table
 
 PLAIN = int | float | str | bytes | frozenset | Enum | None
-SERVER_PACKAGES = set(NAMES) - {"lab", "simulation"}
+SERVER_PACKAGES = set(NAMES) - {"bench", "chaos", "lab", "simulation", "tooling"}
 DECLARATIONS = Command | Option | Table
 """The declarations are large, and the same in each server."""
 EMPTY_CELL = CellType()

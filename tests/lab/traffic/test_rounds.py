@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from lab.members import UNHARMED
+from lab.members import WITHOUT_FAULTS
 from lab.traffic import Traffic
 from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
 from lab.traffic.client import Failed
@@ -295,7 +295,7 @@ def test_a_setting_that_cannot_be_put_back_is_reported_and_the_next_stop_tries_a
 def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, server, needed):
     def obstacle(size):
         servers = ["lb", *[server] * size]
-        rows = [{"name": each, "server": each, "state": "running", "pid": 1, **UNHARMED} for each in servers]
+        rows = [{"name": each, "server": each, "state": "running", "pid": 1, **WITHOUT_FAULTS} for each in servers]
         loops = Traffic(tmp_path, lambda: rows).status()["loops"]
         return next(loop["obstacle"] for loop in loops if loop["name"] == name)
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from lab import traffic as traffic_module
-from lab.members import UNHARMED
+from lab.members import WITHOUT_FAULTS
 from lab.traffic import Traffic, flow
 from lab.traffic import round as round_module
 from lab.traffic.client import Client, Failed
@@ -35,7 +35,7 @@ class ToyLab:
     """
 
     def __init__(self, folder):
-        healthy = {"server": "toy", "state": "running", **UNHARMED}
+        healthy = {"server": "toy", "state": "running", **WITHOUT_FAULTS}
         self.rows = [{"name": f"toy-{number}", "pid": number, **healthy} for number in (1, 2)]
         self.orders, self.asked, self.errors, self.setting = {}, [], {}, "fast"
         self.is_ending, self.start_s = False, 0
