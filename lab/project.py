@@ -50,12 +50,12 @@ ROWS = {server.name: server for server in ALL_SERVERS}
 NAME = re.compile(r"(?!(logs|lab|up|page|lab\.lock|lab\.ports|control\.sock)$)[A-Za-z0-9][A-Za-z0-9_.-]*")
 """A named server has a folder and a log of its name, beside the lab's own."""
 BAD_NAME = "choose another name: this one is in use, or is not letters, digits, _ . and -"
-PLACES = {"port", "management-port", "prometheus.tcp.port", "management.tcp.port", "listeners.tcp.default"}
-PLACES |= {"dir", "log.dirs", "log.dir"}
+PORTS_AND_FOLDERS = {"port", "management-port", "prometheus.tcp.port", "management.tcp.port", "listeners.tcp.default"}
+PORTS_AND_FOLDERS |= {"dir", "log.dirs", "log.dir"}
 """The settings without which the lab would not find a named server."""
 OF_A_NAMED_BROKER = {"listeners", "node.id", "process.roles", "controller.quorum.voters"}
 SET_BY_THE_LAB = {
-    *PLACES,
+    *PORTS_AND_FOLDERS,
     *OF_A_NAMED_BROKER,
     "listen",
     "http",
@@ -228,7 +228,7 @@ def _read_server(reading: _Reading, server: Server, section: Any) -> Server:
     keys |= {"config": text} if name == "lb" else {}
     found = reading.section((name,), section, keys | dict.fromkeys(CREATED.get(kind, ()), _table))
 
-    forbidden = SET_BY_THE_LAB | ({"node-name"} if server.linked else set())
+    forbidden = SET_BY_THE_LAB | ({"node-name"} if server.row.linked else set())
     settings = dict(_checked(reading, name, kind, forbidden, *each) for each in found.get("settings", {}).items())
     if "nodes" in found:
         server = server.resized(found["nodes"])
@@ -398,7 +398,9 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
     more_ports = reading.section((name, "more_ports"), found.get("more_ports", {}), lists_of_ports)
 
     # Read its own settings, since they decide its role and whether it has a cluster bus.
-    settings = dict(_checked(reading, name, kind, PLACES, *each) for each in found.get("settings", {}).items())
+    settings = dict(
+        _checked(reading, name, kind, PORTS_AND_FOLDERS, *each) for each in found.get("settings", {}).items()
+    )
     decode = decode_properties if kind == "kafka" else decode_bytes
     try:
         files = [Path(reading.path(word)) for word in found.get("config", ())]
@@ -411,8 +413,10 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
 
     # Make it one process of its kind's row.
     purposes |= {"bus": None} if node.has_bus() else {}
+    usual = ROWS[KINDS[kind].row]
     server = replace(
-        ROWS[KINDS[kind].row],
+        usual,
+        row=replace(usual.row, nodes_max=0, ports_each=1, linked=True),
         name=name,
         group=kind,
         role=node.role(),
@@ -423,9 +427,6 @@ def _read_named(reading: _Reading, name: str, table: Mapping[str, Any]) -> tuple
         further=tuple((purpose, found.get(f"{purpose}_port", 0)) for purpose in purposes),
         exact_ports=True,
         nodes=1,
-        nodes_max=0,
-        ports_each=1,
-        linked=True,
         stop_rank=redis_ha.redis_ha_stop_rank,
     )
     return node, _completed(reading, server, kind, found, given)
@@ -468,7 +469,7 @@ def _checked(
     module = import_module(OPTIONS.get(kind) or f"{FIXTURES[kind].package}.main")
     table = module.OPTIONS if kind in OPTIONS else module.PROGRAM.table
     place = (server, "settings", *key.split("."))
-    is_named = forbidden is PLACES
+    is_named = forbidden is PORTS_AND_FOLDERS
     name = key if table.find(key) else key.replace("_", "-")  # the servers' own TOML files allow both
     try:
         if (option := table.find(name)) is None:

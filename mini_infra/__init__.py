@@ -9,9 +9,10 @@
     README.md, docs/      mini_infra/manual/              what `mini book` shows
                           zz_mini_infra.pth               puts `parts` on the path, behind everything else
 
-Names like `cli`, `serving` and `ratelimit` are common.  A project's own `cli`, or PyPI's `ratelimit`, wins over ours and
+Names like `serving` and `ratelimit` are common.  A project's own `serving`, or PyPI's `ratelimit`, wins over ours and
 keeps working, and `import miniredis` works where nobody else has that name.  bare_names.py sees to that.
 The command `mini` does it the other way round: it puts `parts` first, so that it always runs its own modules.
+Only then can `cli`, `lab` and `bench` be imported.
 
 Whoever needs our `ratelimit` beside another package of that name says `from mini_infra.ratelimit import Limiter`.
 If both names are ours, they give one module: see prefixed_names.py.
@@ -19,7 +20,6 @@ If both names are ours, they give one module: see prefixed_names.py.
 The wheel is laid out by wheel_layout.py.
 """
 
-import sys
 from importlib import import_module
 from pathlib import Path
 
@@ -30,22 +30,3 @@ if not PARTS.is_dir():
 
 __path__.append(str(PARTS))  # `mini_infra.ratelimit` is the folder `ratelimit` there
 import_module("mini_infra.prefixed_names").PrefixedNames.install()  # only now, because it needs PARTS
-
-REAL_SERVERS_VARIABLES = ("RABBITMQ_",)
-"""How the names of a real server's environment variables begin, if ours reads them too.  In a developer's shell they are
-meant for the real server, so the fixtures and `mini up` do not pass them on."""
-
-
-def main(arguments: list[str] | None = None) -> None:
-    """Run the command `mini` with these arguments, or else with those of the process."""
-    # Our hints name the program as it was started (tooling/terminal.py).  After `python -m`, they should name the script.
-    if sys.argv[0].endswith("__main__.py"):
-        script = Path(sys.executable).with_name("mini")
-        if script.exists():
-            sys.argv[0] = str(script)
-
-    sys.path.insert(0, str(PARTS))
-    from cli.main import main as command
-    from cli.words import OWN_PROCESS
-
-    command(arguments, prog_name="mini", obj=OWN_PROCESS)

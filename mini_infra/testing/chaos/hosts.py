@@ -10,7 +10,7 @@ from mini_infra.testing.cluster import POLL_S, Cluster
 from mini_infra.testing.remote import Remote
 from mini_infra.testing.server import Server
 
-if TYPE_CHECKING:  # it imports `lab`, which may be the project's own in this process
+if TYPE_CHECKING:  # it imports `tooling`, which may be the project's own in this process
     from mini_infra.testing.chaos.supervisor import Supervisor
 
 GRACE_S = 10.0
@@ -101,7 +101,7 @@ class Hosts:
         is_for_process = verb in (Verb.START, Verb.KILL, Verb.STOP, Verb.PAUSE, Verb.RESUME)
         if is_for_process and self.is_running(name) == (verb is Verb.START):
             return
-        self.supervisor.tell(SENTENCES[verb].format(name, *delay_ms))
+        self.supervisor.record(SENTENCES[verb].format(name, *delay_ms))
         self._to_undo.discard((name, verb))
         if (undo := UNDO.get(verb)) is Verb.START:
             self._to_undo.discard((name, Verb.RESUME))
@@ -121,7 +121,7 @@ class Hosts:
         deadline = time.monotonic() + GRACE_S
         while self.is_running(worker):
             if time.monotonic() > deadline:
-                self.supervisor.tell(f"{worker} is killed, because it still runs {GRACE_S:g} s after SIGTERM.")
+                self.supervisor.record(f"{worker} is killed, because it still runs {GRACE_S:g} s after SIGTERM.")
                 self.supervisor.apply(worker, Verb.KILL.value)
                 return False
             time.sleep(POLL_S)
