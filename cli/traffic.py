@@ -150,19 +150,19 @@ def start(settings: tuple[str, ...], data: Path, as_json: bool) -> None:
 @json_option
 def list_settings(data: Path, as_json: bool) -> None:
     """List the settings that `start --set` can change."""
-    knobs = status_after(data, "status")["knobs"]
+    settings = status_after(data, "status")["knobs"]
     rows = [
         (
-            knob["name"],
-            knob["server"],
-            ", ".join(knob["positions"]),
-            knob["position"],
-            f"{knob['setting']}; it changes the whole server" if knob["whole_server"] else knob["setting"],
+            setting["name"],
+            setting["server"],
+            ", ".join(setting["positions"]),
+            setting["position"],
+            f"{setting['setting']}; it changes the whole server" if setting["whole_server"] else setting["setting"],
         )
-        for knob in knobs
+        for setting in settings
     ]
     head = ("setting", "server", "values", "now", "stands for")
-    click.echo(json.dumps(knobs, indent=2) if as_json else terminal.table(head, rows))
+    click.echo(json.dumps(settings, indent=2) if as_json else terminal.table(head, rows))
 
 
 @click.command(epilog=WHICH_TO_TAKE)

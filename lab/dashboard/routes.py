@@ -104,10 +104,10 @@ class Page:
                 answer = {"ok": False, "text": "this request has reached the lab too late.  Press the button again."}
             case {"do": "slow", "name": str(name), "delay_ms": int(delay_ms)}:
                 answer = await self._act("slow", name, delay_ms=delay_ms)
-            case {"do": "traffic", "name": "round", "loop": str(loop), "position": str(position)}:
-                answer = await self._act("traffic", "round", loop=loop, position=position)
-            case {"do": "traffic", "name": "start", "knobs": knobs}:
-                answer = await self._act("traffic", "start", knobs=knobs)
+            case {"do": "traffic", "name": "round", "loop": str(experiment), "position": str(value)}:
+                answer = await self._act("traffic", "round", loop=experiment, position=value)
+            case {"do": "traffic", "name": "start", "knobs": settings}:
+                answer = await self._act("traffic", "start", knobs=settings)
             case {"do": action, "name": str(name)} if action in ACTIONS:
                 answer = await self._act(action, name)
             case _:

@@ -6,7 +6,7 @@
 The traffic runs as tasks on the supervisor's loop.  It keeps all its data under one name, such as `traffic-3fa9c1`.  That
 name is drawn at random once for each lab, so no user has data under it.
 
-A setting (knobs.py) changes how the traffic uses a server.  An experiment (loops/) shows its effect in a fault.
+A setting (settings.py) changes how the traffic uses a server.  An experiment (loops/) shows its effect in a fault.
 Each of its rounds (round.py) has a flow of its own, whose data has the name `traffic-3fa9c1-round`.
 
 Next: flow.py sends and checks, ledger.py keeps the accounts, and client.py says what the file of each server provides.
@@ -25,19 +25,19 @@ from pathlib import Path
 from typing import Any
 
 from chaos.frame import cancel
-from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
+from lab.traffic.catalog import CLIENTS, all_loops, all_settings, client_of
 from lab.traffic.client import Row
 from lab.traffic.flow import Flow, Pace
 from lab.traffic.harm import harm_of
 from lab.traffic.harness import Act, Harness
-from lab.traffic.knobs import valid_positions
 from lab.traffic.loops import Loop
 from lab.traffic.round import Round
-from lab.traffic.status import Results, knob_status, loop_status
+from lab.traffic.settings import valid_positions
+from lab.traffic.status import Results, loop_status, setting_status
 
 VERBS = ("start", "stop", "status", "check", "remove", "round", "cancel")
-DETAILS = {"start": {"knobs"}, "round": {"loop", "position"}}
-"""What a request may say besides its verb."""
+DETAILS = {"start": {"knobs": "settings"}, "round": {"loop": "name", "position": "value"}}
+"""The JSON keys that a request may have besides its verb, and the parameter of the method that each one fills."""
 NAME_FILE = "traffic.name"
 ORDERS_EACH_RUN = 10**9
 ORDERS_EACH_ROUND = 10**6
@@ -69,7 +69,7 @@ class Traffic:
         self._log = log
         self._name, self._run, self._has_earlier_run = "", 0, self._file.exists()
         self._flows: dict[str, Flow] = {}
-        self._knobs: dict[str, str] = {}  # those that are not at their defaults
+        self._settings: dict[str, str] = {}  # those that are not at their defaults
         self._round: Round | None = None
         self._rounds = 0
         self._has_sent_since_round = False
@@ -86,7 +86,7 @@ class Traffic:
             "name": self._name or None,
             "earlier_run": self._has_earlier_run,
             "servers": {server: flow.status() for server, flow in self._flows.items()},
-            "knobs": [knob_status(knob, self._knobs) for knob in all_knobs().values()],
+            "knobs": [setting_status(setting, self._settings) for setting in all_settings().values()],
             "loops": [
                 loop_status(loop, self._results, self._unfinished, self._obstacle_of(loop))
                 for loop in all_loops().values()
@@ -110,13 +110,14 @@ class Traffic:
         """Carry out one of VERBS, and return the status.  Raises ValueError, and OSError if the work cannot be done."""
         if verb not in VERBS:
             raise ValueError(f"the traffic cannot {verb!r}; it can {', '.join(VERBS)}")
-        if unknown := details.keys() - DETAILS.get(verb, set()):
+        parameters = DETAILS.get(verb, {})
+        if unknown := details.keys() - parameters.keys():
             raise ValueError(f"the traffic's {verb} takes no {min(unknown)!r}")
         if not all_loops.cache_info().currsize:  # the imports would hold up the relays
-            await asyncio.to_thread(lambda: (all_knobs(), all_loops()))
+            await asyncio.to_thread(lambda: (all_settings(), all_loops()))
         if verb != "status":
             async with self._busy:
-                await getattr(self, verb)(**details)
+                await getattr(self, verb)(**{parameters[key]: detail for key, detail in details.items()})
         return self.status()
 
     async def answer(self, verb: str, details: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -126,18 +127,18 @@ class Traffic:
         except (ValueError, OSError) as error:
             return {"ok": False, "text": str(error), "traffic": self.status()}
 
-    async def start(self, knobs: object = None) -> None:
-        """Begin to send, or go on after a stop.  If `knobs` are given, all others return to their defaults."""
-        wanted = self._knobs if knobs is None else valid_positions(knobs, all_knobs().values())
-        if wanted != self._knobs:
+    async def start(self, settings: object = None) -> None:
+        """Begin to send, or go on after a stop.  If `settings` are given, all others return to their defaults."""
+        wanted = self._settings if settings is None else valid_positions(settings, all_settings().values())
+        if wanted != self._settings:
             if self._round and self._round.is_running:
                 raise ValueError("no setting can be changed while a round runs")
             await self.stop()
         if self._sending is None:
-            self._knobs = wanted
+            self._settings = wanted
             self._add_flows()
             for flow in self._flows.values():
-                flow.knobs = wanted
+                flow.settings = wanted
             self._sending = asyncio.create_task(self._send())
 
     async def stop(self) -> None:
@@ -146,7 +147,7 @@ class Traffic:
             await cancel([self._sending])
             self._sending = None
             self._has_sent_since_round = not (self._round and self._round.is_running)
-            self._knobs = {}
+            self._settings = {}
         errors = await asyncio.gather(*(flow.turn_back() for flow in self._flows.values()))
         if left := [f"{server} ({error})" for server, error in zip(self._flows, errors, strict=True) if error]:
             raise OSError(
@@ -171,7 +172,7 @@ class Traffic:
         await self.stop()
         if self._file.exists():
             self._add_flows(also_starting=True)
-        with_loops = self._flows.keys() & {loop.knob.server for loop in all_loops().values()}
+        with_loops = self._flows.keys() & {loop.setting.server for loop in all_loops().values()}
         flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_loops)]
         self._flows = {}
         self._name = ""
@@ -187,23 +188,23 @@ class Traffic:
 
     # Experiments
 
-    async def round(self, loop: object = None, position: object = None) -> None:
+    async def round(self, name: object = None, value: object = None) -> None:
         """Begin a round of the experiment with that name, and return at once.  Raises ValueError if it cannot run now."""
-        if not isinstance(loop, str) or loop not in all_loops():
-            raise ValueError(f"no experiment is called {loop!r}; there is {', '.join(all_loops())}")
-        chosen = all_loops()[loop]
-        if not isinstance(position, str) or position not in chosen.positions:
-            raise ValueError(f"the experiment {loop} has no value {position!r}; it has {', '.join(chosen.positions)}")
+        if not isinstance(name, str) or name not in all_loops():
+            raise ValueError(f"no experiment is called {name!r}; there is {', '.join(all_loops())}")
+        chosen = all_loops()[name]
+        if not isinstance(value, str) or value not in chosen.positions:
+            raise ValueError(f"the experiment {name} has no value {value!r}; it has {', '.join(chosen.positions)}")
         if (obstacle := self._obstacle_of(chosen)) or self._act is None:
-            raise ValueError(f"the experiment {loop} cannot run now: {obstacle or 'this traffic cannot cause faults'}")
+            raise ValueError(f"the experiment {name} cannot run now: {obstacle or 'this traffic cannot cause faults'}")
         if not self._name:
             self._begin_run()
         self._keep_result()
         self._rounds += 1
-        flow = self._round_flow(chosen.knob.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
-        flow.knobs = valid_positions({chosen.knob.name: position}, [chosen.knob])
-        harness = Harness(flow, partial(self._watched, chosen.knob.server), self._act, self._data, self._log)
-        self._round = Round(chosen, position, harness)
+        flow = self._round_flow(chosen.setting.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
+        flow.settings = valid_positions({chosen.setting.name: value}, [chosen.setting])
+        harness = Harness(flow, partial(self._watched, chosen.setting.server), self._act, self._data, self._log)
+        self._round = Round(chosen, value, harness)
         self._has_sent_since_round = False
 
     async def cancel(self) -> None:
@@ -214,17 +215,17 @@ class Traffic:
 
     def _obstacle_of(self, loop: Loop) -> str:
         """Return why a round of an experiment cannot begin now, or "" if it can."""
-        knob = loop.knob
+        setting = loop.setting
         if self._round and self._round.is_running:
             return f"a round of {self._round.loop.name} runs"
-        if not self._nodes(knob.server):
-            return f"{knob.server} is not in this lab"
+        if not self._nodes(setting.server):
+            return f"{setting.server} is not in this lab"
         for server, needed in loop.nodes_min.items():
             if (present := len(self._nodes(server))) < needed:
                 return f"it needs {needed} nodes of {server}, and this lab has {present}"
-        if knob.whole_server and knob.name in self._knobs:
-            return f"the traffic has changed the setting {knob.name} for the whole server"
-        return harm_of(self._watched(knob.server))
+        if setting.whole_server and setting.name in self._settings:
+            return f"the traffic has changed the setting {setting.name} for the whole server"
+        return harm_of(self._watched(setting.server))
 
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""
@@ -261,7 +262,7 @@ class Traffic:
             is_there = any(also_starting or node["state"] != "starting" for node in self._nodes(server))
             if server not in self._flows and is_there:
                 self._flows[server] = self._flow(server, self._name, self._run * ORDERS_EACH_RUN, self._pace)
-                self._flows[server].knobs = self._knobs
+                self._flows[server].settings = self._settings
 
     def _flow(self, server: str, name: str, first: int, pace: Pace) -> Flow:
         return Flow(client_of(server), name, partial(self._nodes, server), first, pace, partial(self._watched, server))

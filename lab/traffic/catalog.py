@@ -4,8 +4,8 @@ from functools import cache
 from importlib import import_module
 
 from lab.traffic.client import Client
-from lab.traffic.knobs import Knob
 from lab.traffic.loops import Loop
+from lab.traffic.settings import Setting
 
 CLIENTS = {
     "redis": "lab.traffic.redis.Redis",
@@ -30,9 +30,9 @@ def client_of(server: str) -> type[Client]:
 
 
 @cache
-def all_knobs() -> dict[str, Knob]:
+def all_settings() -> dict[str, Setting]:
     """Return the settings of all clients by their names."""
-    return {knob.name: knob for server in CLIENTS for knob in client_of(server).KNOBS}
+    return {setting.name: setting for server in CLIENTS for setting in client_of(server).SETTINGS}
 
 
 @cache

@@ -13,8 +13,8 @@ from typing import Any, ClassVar, NamedTuple
 
 from chaos.frame import Streams
 from chaos.lb.wire import message, read_body, read_head
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Ledger, Reading
+from lab.traffic.settings import Setting
 
 Row = dict[str, Any]
 """One node, as `mini ps --json` shows it."""
@@ -43,13 +43,13 @@ class Client:
     name      the name under which the traffic keeps its data
     nodes     returns the current rows of the server's nodes
     lane      the number of the lane that uses this client
-    knobs     the values of the settings that are not at their defaults
+    settings  the values of the settings that are not at their defaults
     counts    further figures, which all clients of a flow count together; an experiment can measure them
     shared    what all clients of a flow must remember, although each of them ends at its first error
     """
 
     STORES: ClassVar[bool] = True  # whether the server keeps the orders, so that they can be read back
-    KNOBS: ClassVar[tuple[Knob, ...]] = ()
+    SETTINGS: ClassVar[tuple[Setting, ...]] = ()
     BESIDE: ClassVar[tuple[str, ...]] = ()  # other servers whose faults this one's clients notice
 
     name: str
@@ -58,13 +58,13 @@ class Client:
     lane: int = 0
     opened: AsyncExitStack = field(default_factory=AsyncExitStack)  # closing it closes all connections
     _http: dict[str, Streams] = field(default_factory=dict)
-    knobs: Mapping[str, str] = field(default_factory=dict, kw_only=True)
+    settings: Mapping[str, str] = field(default_factory=dict, kw_only=True)
     counts: Counter[str] = field(default_factory=Counter, kw_only=True)
     shared: dict[str, Any] = field(default_factory=dict, kw_only=True)
 
-    def position(self, knob: Knob) -> str:
+    def position(self, setting: Setting) -> str:
         """Return the current value of a setting."""
-        return self.knobs.get(knob.name, knob.default)
+        return self.settings.get(setting.name, setting.default)
 
     def lanes(self) -> int:
         """Return how many clients send at the same time."""
@@ -86,7 +86,7 @@ class Client:
     async def remove(self) -> None:
         """Delete all that the traffic has in the server."""
 
-    async def turn(self, knob: Knob, position: str) -> None:
+    async def turn(self, setting: Setting, position: str) -> None:
         """Change the server option that a setting stands for, if there is one.  The client is not open yet.
 
         For a setting that is not at its default, this is called before the first order.  After the last order it is called

@@ -20,12 +20,12 @@ from typing import Any
 from lab.traffic import verdict
 from lab.traffic.client import Client, Limited, Row
 from lab.traffic.harm import harm_of, state_of
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Ledger
+from lab.traffic.settings import Setting
 
 RATE_SECONDS = 300
 TICK_S = 0.5
-KNOBS_LANE = -1  # its outage is the time in which a setting cannot be changed
+SETTINGS_LANE = -1  # its outage is the time in which a setting cannot be changed
 TIMER_ERROR_S = 0.001  # a timer may end this much too early
 
 
@@ -48,7 +48,7 @@ class Flow:
     """The traffic that clients of one `kind` send to the server with these `nodes`.  Its first order is `first`.
 
     watched    returns the rows of all nodes whose faults matter, if these are more than `nodes`
-    knobs      the values that are not the defaults; they may be replaced while the flow does not run
+    settings   the values that are not the defaults; they may be replaced while the flow does not run
     counts     the further figures that the clients count
     """
 
@@ -65,10 +65,10 @@ class Flow:
         self.name = name
         self._nodes = nodes
         self._pace = pace
-        self.knobs: Mapping[str, str] = {}
+        self.settings: Mapping[str, str] = {}
         self.counts: Counter[str] = Counter()
         self._shared: dict[str, Any] = {}
-        self._turned: set[Knob] = set()  # those that must be put back
+        self._turned: set[Setting] = set()  # those that must be put back
         self._watched = watched or nodes
         self._state = state_of(self._watched())
         self._changes = 0
@@ -119,12 +119,12 @@ class Flow:
 
     async def run(self) -> None:
         """Send, consume and check until this task is cancelled."""
-        lanes = self._pace.lanes or self._kind(self.name, self._nodes, self.ledger, knobs=self.knobs).lanes()
+        lanes = self._pace.lanes or self._kind(self.name, self._nodes, self.ledger, settings=self.settings).lanes()
         try:
             while why := await self._turn():
-                self._begin_outage(KNOBS_LANE, self._now(), f"a setting cannot be changed: {why}")
+                self._begin_outage(SETTINGS_LANE, self._now(), f"a setting cannot be changed: {why}")
                 await asyncio.sleep(self._pace.retry_s)
-            self._end_outage(KNOBS_LANE)
+            self._end_outage(SETTINGS_LANE)
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._consume())
                 tasks.create_task(self._check_when_due())
@@ -211,7 +211,7 @@ class Flow:
     async def client(self, lane: int = 0) -> AsyncIterator[Client]:
         """Yield a new client that is not open yet, and close its connections afterwards."""
         client = self._kind(
-            self.name, self._nodes, self.ledger, lane, knobs=self.knobs, counts=self.counts, shared=self._shared
+            self.name, self._nodes, self.ledger, lane, settings=self.settings, counts=self.counts, shared=self._shared
         )
         async with client.opened:
             yield client
@@ -292,18 +292,18 @@ class Flow:
         """Restore the options that the settings have changed in the server."""
 
         async def turn_back(client: Client) -> None:
-            for knob in list(self._turned):
-                await client.turn(knob, knob.default)
-                self._turned.discard(knob)
+            for setting in list(self._turned):
+                await client.turn(setting, setting.default)
+                self._turned.discard(setting)
 
         return await self._retry(turn_back)
 
     async def _turn(self) -> str:
         async def turn(client: Client) -> None:
-            for knob in client.KNOBS:
-                if knob.name in self.knobs:
-                    self._turned.add(knob)  # even a call that fails may have changed some nodes
-                    await client.turn(knob, self.knobs[knob.name])
+            for setting in client.SETTINGS:
+                if setting.name in self.settings:
+                    self._turned.add(setting)  # even a call that fails may have changed some nodes
+                    await client.turn(setting, self.settings[setting.name])
 
         return await self.turn_back() or await self._retry(turn)
 

@@ -19,8 +19,8 @@ from chaos.kafka.admin import DELETE, SET, TOPIC_RESOURCE, one
 from chaos.kafka.clients import MAY_BE_REPEATED
 from chaos.kafka.groups import wire as group_wire
 from lab.traffic.client import Client, Failed
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Reading, order, orders_in
+from lab.traffic.settings import Setting
 
 PARTITIONS = 3
 DEFAULT_REPLICAS = -1
@@ -39,26 +39,26 @@ NOT_ENOUGH_REPLICAS = 19
 NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20
 NO_PRODUCER = (-1, -1, -1)
 
-ACKS = Knob(
+ACKS = Setting(
     "acks",
     "kafka",
     ("1", "all"),
     default="all",
-    setting="the producer waits for the leader alone (1), or for all in-sync replicas",
+    description="the producer waits for the leader alone (1), or for all in-sync replicas",
 )
-MIN_ISR = Knob(
+MIN_ISR = Setting(
     "min.insync.replicas",
     "kafka",
     ("2", "3"),
     default="2",
-    setting="with fewer in-sync replicas than this, the leader refuses writes with acks=all",
+    description="with fewer in-sync replicas than this, the leader refuses writes with acks=all",
 )
-IDEMPOTENCE = Knob(
+IDEMPOTENCE = Setting(
     "idempotence",
     "kafka",
     ("off", "on"),
     default="off",
-    setting="with enable.idempotence, the producer numbers its records, so the leader can drop a retry",
+    description="with enable.idempotence, the producer numbers its records, so the leader can drop a retry",
 )
 
 
@@ -82,7 +82,7 @@ def demand(error: int, *harmless: int) -> None:
 class Kafka(Client):
     """A client of the brokers.  The topic and the group have the traffic's name."""
 
-    KNOBS = (ACKS, MIN_ISR, IDEMPOTENCE)
+    SETTINGS = (ACKS, MIN_ISR, IDEMPOTENCE)
 
     connections: dict[int, wire.Connection] = field(default_factory=dict)
     leaders: dict[int, wire.LeaderAndIsr] = field(default_factory=dict)
@@ -106,11 +106,11 @@ class Kafka(Client):
             await asyncio.sleep(0.05)
             await self._look_up()
 
-    async def turn(self, knob: Knob, position: str) -> None:
+    async def turn(self, setting: Setting, position: str) -> None:
         """Set the topic's min.insync.replicas.  At the default, the topic follows the brokers' setting again."""
-        if knob is MIN_ISR:
+        if setting is MIN_ISR:
             await self.open()
-            await self._set_min_isr(None if position == knob.default else position)
+            await self._set_min_isr(None if position == setting.default else position)
 
     async def _set_min_isr(self, value: str | None) -> None:
         change = one(MIN_ISR.name) + bytes([DELETE if value is None else SET]) + wire.string(value)

@@ -15,8 +15,8 @@ from typing import Any
 
 from chaos.frame import LOST
 from lab.traffic.client import Client, Failed, Response, Row
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Reading, order, orders_in
+from lab.traffic.settings import Setting
 
 CARTS = 40
 ORDERS_IN_A_ROW = 20
@@ -26,19 +26,19 @@ NOT_FOUND = 404
 UNAVAILABLE = 503
 NODE_TIMEOUT_S = 1.5
 
-CONFLICTS = Knob(
+CONFLICTS = Setting(
     name="conflicts",
     server="kv",
     positions=("last-write", "siblings"),
     default="siblings",
-    setting="of two concurrent writes, the bucket keeps the later one, or both as siblings (allow_mult)",
+    description="of two concurrent writes, the bucket keeps the later one, or both as siblings (allow_mult)",
 )
-QUORUM = Knob(
+QUORUM = Setting(
     name="quorum",
     server="kv",
     positions=("strict", "sloppy"),
     default="sloppy",
-    setting="only a key's owners may acknowledge a write, or fallback nodes too (sloppy_quorum)",
+    description="only a key's owners may acknowledge a write, or fallback nodes too (sloppy_quorum)",
 )
 
 
@@ -55,7 +55,7 @@ def beliefs_in(status: dict[str, Any]) -> dict[str, str]:
 class KeyValueStore(Client):
     """A client of Riak's HTTP API.  It counts the writes "refused" for lack of a quorum, and the carts with "siblings"."""
 
-    KNOBS = (CONFLICTS, QUORUM)
+    SETTINGS = (CONFLICTS, QUORUM)
 
     def lanes(self) -> int:
         return len(self.nodes())

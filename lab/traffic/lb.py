@@ -10,14 +10,14 @@ from typing import Any
 
 from chaos.frame import Streams
 from lab.traffic.client import Client, Limited, Row
-from lab.traffic.knobs import Knob
+from lab.traffic.settings import Setting
 
-RETRIES = Knob(
+RETRIES = Setting(
     "retries",
     "lb",
     ("off", "on"),
     default="on",
-    setting="the users send POSTs, which lb does not repeat (off), or GETs, which it retries on another backend (on)",
+    description="the users send POSTs, which lb does not repeat (off), or GETs, which it retries on another backend (on)",
 )
 CACHED_EVERY = 3
 CACHED_PAGES = 4
@@ -29,7 +29,7 @@ class LoadBalancer(Client):
     """A client of the balancer's first listener."""
 
     STORES = False
-    KNOBS = (RETRIES,)
+    SETTINGS = (RETRIES,)
     BESIDE = ("demo",)
 
     def lanes(self) -> int:

@@ -14,8 +14,8 @@ from typing import ClassVar
 from chaos.frame import Streams
 from chaos.rabbit import wire
 from lab.traffic.client import Client, Failed, Response, Row
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Reading, order, orders_in
+from lab.traffic.settings import Setting
 
 EXCHANGES = {"orders": "topic", "failed": "fanout"}
 QUEUES: dict[str, tuple[str, str, dict[str, object]]] = {
@@ -37,19 +37,19 @@ UNAVAILABLE = 503
 PERSISTENT = {"delivery-mode": 2}
 PACKED_REMEMBERED = 1000
 
-CONFIRMS = Knob(
+CONFIRMS = Setting(
     name="confirms",
     server="rabbit",
     positions=("off", "on"),
     default="on",
-    setting="an order counts as acknowledged once it is sent (off), or once the broker confirms it (confirm.select)",
+    description="an order counts as acknowledged once it is sent (off), or once the broker confirms it (confirm.select)",
 )
-AUTO_ACK = Knob(
+AUTO_ACK = Setting(
     name="auto-ack",
     server="rabbit",
     positions=("on", "off"),
     default="off",
-    setting="the broker deletes a message when it sends it (on: no-ack), or when the consumer acknowledges it",
+    description="the broker deletes a message when it sends it (on: no-ack), or when the consumer acknowledges it",
 )
 
 
@@ -57,10 +57,10 @@ class Rabbit(Client):
     """A client of AMQP 0-9-1.  It creates and deletes its virtual host through the management API."""
 
     QUORUM_QUEUES: ClassVar[tuple[str, ...]] = ()
-    KNOBS: ClassVar[tuple[Knob, ...]] = (CONFIRMS, AUTO_ACK)
+    SETTINGS: ClassVar[tuple[Setting, ...]] = (CONFIRMS, AUTO_ACK)
 
-    def position(self, knob: Knob) -> str:
-        return super().position(knob) if knob in self.KNOBS else knob.default
+    def position(self, setting: Setting) -> str:
+        return super().position(setting) if setting in self.SETTINGS else setting.default
 
     @property
     def packed(self) -> deque[int]:

@@ -11,7 +11,7 @@ class RabbitCluster(Rabbit):
     """A client of one node."""
 
     QUORUM_QUEUES = ("archive", "packing", "express")
-    KNOBS = ()
+    SETTINGS = ()
     _node: Row | None = None
 
     def lanes(self) -> int:

@@ -8,14 +8,14 @@ import json
 from urllib.parse import quote
 
 from lab.traffic.client import Client, Failed, Limited
-from lab.traffic.knobs import Knob
+from lab.traffic.settings import Setting
 
-ON_FAILURE = Knob(
+ON_FAILURE = Setting(
     "on_failure",
     "ratelimit",
     ("open", "closed", "mixed"),
     default="mixed",
-    setting="while its store is down, a rule allows every request (open), or refuses it (closed)",
+    description="while its store is down, a rule allows every request (open), or refuses it (closed)",
 )
 
 
@@ -23,7 +23,7 @@ class RateLimiter(Client):
     """A client of the limiter's HTTP service."""
 
     STORES = False
-    KNOBS = (ON_FAILURE,)
+    SETTINGS = (ON_FAILURE,)
     BESIDE = ("redis",)
 
     def lanes(self) -> int:

@@ -18,20 +18,20 @@ from chaos.frame import LOST
 from chaos.redis import wire
 from chaos.redis_ha.clients import Cluster
 from lab.traffic.client import Failed, Row
-from lab.traffic.knobs import Knob
 from lab.traffic.redis import Redis
+from lab.traffic.settings import Setting
 from tooling.processes.redis_ha import HOST, MASTER_NAME, SENTINELS, SERVERS
 
 SENTINEL_TIMEOUT_S = 0.5
 MAX_LAG_S = 2
 DIRECTIVES = ("min-replicas-to-write", "min-replicas-max-lag")
 SKIPS = "rewrite-skips"
-MIN_REPLICAS = Knob(
+MIN_REPLICAS = Setting(
     name="min-replicas-to-write",
     server="redis-ha",
     positions=("0", "1"),
     default="0",
-    setting=f"a master refuses writes unless it has heard this many replicas within {MAX_LAG_S} s (min-replicas-max-lag)",
+    description=f"a master refuses writes unless it has heard this many replicas within {MAX_LAG_S} s (min-replicas-max-lag)",
     whole_server=True,
 )
 
@@ -39,7 +39,7 @@ MIN_REPLICAS = Knob(
 class RedisWithSentinels(Redis):
     """A client of the master."""
 
-    KNOBS = (MIN_REPLICAS,)
+    SETTINGS = (MIN_REPLICAS,)
     master: Row
     _has_sent = False
 
@@ -67,7 +67,7 @@ class RedisWithSentinels(Redis):
         self._has_sent = True
         await super().send(number)
 
-    async def turn(self, knob: Knob, position: str) -> None:
+    async def turn(self, setting: Setting, position: str) -> None:
         """Change the setting in all servers that run, each for itself, so that a frozen one does not hold up the others."""
         servers = [node for node in self.nodes()[: len(SERVERS)] if node["pid"] is not None]
         for error in await asyncio.gather(*(self._turn_in(node, position) for node in servers), return_exceptions=True):

@@ -46,7 +46,7 @@ class Round:
         """Return the progress as plain JSON data."""
         return {
             "loop": self.loop.name,
-            "server": self.loop.knob.server,
+            "server": self.loop.setting.server,
             "position": self.position,
             "running": self.is_running,
             "phase": self._phase,

@@ -5,7 +5,7 @@ The dashboard posts these to /TOKEN/act.  On the control socket, the further fie
 
     {"do": "traffic", "name": "round", "loop": "kafka-acks", "position": "1"}    begins a round, and returns at once
     {"do": "traffic", "name": "cancel"}                          ends the round, and returns when all is restored
-    {"do": "traffic", "name": "start", "knobs": {"acks": "1"}}   also while it runs; other knobs go to their defaults
+    {"do": "traffic", "name": "start", "knobs": {"acks": "1"}}   also while it runs; other settings go to their defaults
     {"do": "traffic", "name": "start"}                           likewise "stop", "status", "check" and "remove"
 
 The status, in which a knob is a setting, a position is its value, and a loop is an experiment:
@@ -53,20 +53,27 @@ The status, in which a knob is a setting, a position is its value, and a loop is
 """
 
 from collections.abc import Mapping
-from dataclasses import asdict
 from typing import Any
 
-from lab.traffic.knobs import Knob
 from lab.traffic.loops import Loop
+from lab.traffic.settings import Setting
 
 Results = dict[tuple[str, str], dict[str, Any]]
 """The result of the last round for each name of an experiment and each position."""
 COPIED = ("name", "title", "question", "positions", "fault", "measure", "unit", "lesson", "chapter", "seconds")
 
 
-def knob_status(knob: Knob, positions: Mapping[str, str]) -> dict[str, Any]:
+def setting_status(setting: Setting, positions: Mapping[str, str]) -> dict[str, Any]:
     """Return a setting as plain JSON data.  `positions` has the values that are not defaults."""
-    return asdict(knob) | {"position": positions.get(knob.name, knob.default)}
+    return {
+        "name": setting.name,
+        "server": setting.server,
+        "positions": setting.positions,
+        "default": setting.default,
+        "setting": setting.description,
+        "whole_server": setting.whole_server,
+        "position": positions.get(setting.name, setting.default),
+    }
 
 
 def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
@@ -75,10 +82,10 @@ def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str
     values = [result["value"] for result in own.values()]
     return {
         **{field: getattr(loop, field) for field in COPIED},
-        "server": loop.knob.server,
-        "knob": loop.knob.name,
-        "setting": loop.knob.setting,
-        "whole_server": loop.knob.whole_server,
+        "server": loop.setting.server,
+        "knob": loop.setting.name,
+        "setting": loop.setting.description,
+        "whole_server": loop.setting.whole_server,
         "legend": loop.legend,
         "also": loop.also,
         "obstacle": obstacle,

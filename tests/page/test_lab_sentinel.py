@@ -42,7 +42,7 @@ def test_an_isolated_master_loses_less_if_it_demands_a_replica(page, lab):
     assert red(page, "After", "0", "ha-") == [0, 0, 0]
     press(page, "Live view")
 
-    # The count agrees with the timeline and with the new master, and the knob is back on all servers.
+    # The count agrees with the timeline and with the new master, and the setting is back on all servers.
     last = control.ask(lab.folder / "data", "traffic", "status")["traffic"]["round"]
     servers = {name: Redis("127.0.0.1", row["port"], protocol=2) for name, row in lab.rows().items() if "ha-" in name}
     assert sum(count for _, count in last["figures"]["lost_at"]) == lost["1"]

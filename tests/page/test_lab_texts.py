@@ -27,7 +27,7 @@ FILE_OF_VIEW = {
 def experiments(page):
     """The server, the function of visitor.py that runs it, the title and the chapter of each experiment and loop."""
     of_view = "async (server) => (await import(`./views/${server}.js`)).experiments()"
-    return [(loop.knob.server, "run_loop", loop.title, loop.chapter) for loop in all_loops().values()] + [
+    return [(loop.setting.server, "run_loop", loop.title, loop.chapter) for loop in all_loops().values()] + [
         (server, "run_experiment", each["title"], each["chapter"])
         for server in READERS
         for each in page.evaluate(of_view, server)

@@ -24,7 +24,7 @@ export function loopBody(loop) {
   return [
     h("p", {}, explained(loop.question)),
     !isOver && h("p.quiet", {}, explained(loop.fault), ` A round takes about ${loop.seconds} s.`),
-    h("fieldset.knob", { disabled: round?.running ? "" : null },
+    h("fieldset.setting", { disabled: round?.running ? "" : null },
       h("legend", {}, h("b", {}, `Setting “${loop.knob}”: `), `${loop.setting}.`, loop.whole_server && h("strong", {}, " It changes the whole server.")),
       loop.positions.map((each) => side(loop, each, each === position, round))),
     round?.running ? actButton("button.command", [{ do: "traffic", name: "cancel" }], "Cancel the round")

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from lab.traffic.flow import Pace
 from lab.traffic.harness import Harness
-from lab.traffic.knobs import Knob
+from lab.traffic.settings import Setting
 from lab.traffic.snapshots import Holders
 
 
@@ -19,7 +19,7 @@ class Loop:
     name: str  # as in `mini experiment NAME`
     title: str
     question: str  # for the user to guess before the first round
-    knob: Knob
+    setting: Setting
     positions: tuple[str, str]  # the first value is expected to measure more than the second
     fault: str  # a sentence that says what `play` does
     play: Callable[[Harness], Awaitable[None]]  # causes the fault, and returns when the round may restore all nodes

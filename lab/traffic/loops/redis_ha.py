@@ -51,7 +51,7 @@ LOOPS = (
         title="Isolate the master",
         question="The master is isolated from its replicas and sentinels, but its client still reaches it.  "
         "How many acknowledged orders are lost?",
-        knob=MIN_REPLICAS,
+        setting=MIN_REPLICAS,
         positions=("0", "1"),
         fault=f"The master is isolated for {CUT_S} s, and the sentinels promote a replica.",
         play=cut_the_master_off,

@@ -8,7 +8,7 @@ import pytest
 
 from lab.members import UNHARMED
 from lab.traffic import Traffic
-from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
+from lab.traffic.catalog import CLIENTS, all_loops, all_settings, client_of
 from lab.traffic.client import Failed
 from lab.traffic.snapshots import Holder, read_nodes
 from serving.logs import ROOT
@@ -30,9 +30,9 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
         await lab.play("fast")
         assert lab.traffic.status()["loops"][0]["as_promised"] is None
         last = await lab.play("safe")
-        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.setting
+        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.care
 
-    last, loop, asked, setting = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
+    last, loop, asked, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
     fast, safe = loop["results"].values()
     assert (fast["value"], safe["value"], loop["as_promised"]) == (30, 0, True)
     assert (fast["text"], last["text"]) == (
@@ -109,9 +109,9 @@ def test_a_cancelled_round_restores_all_nodes_and_the_setting_and_has_no_result(
         await lab.begin("safe")
         await lab.until("fault")
         lab.asked.clear()
-        assert lab.setting == "safe"
+        assert lab.care == "safe"
         status = await lab.traffic.act("cancel")
-        return status["round"]["phase"], status["loops"][0]["results"], lab.asked, lab.setting
+        return status["round"]["phase"], status["loops"][0]["results"], lab.asked, lab.care
 
     assert in_toy_lab(tmp_path, story, inject_every_fault) == ("cancelled", {}, RESTORING, "fast")
 
@@ -122,7 +122,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
         raise Failed("it broke")
 
     async def story(lab):
-        return (await lab.play("safe"))["text"].split("  ")[0], lab.asked[3:], lab.setting
+        return (await lab.play("safe"))["text"].split("  ")[0], lab.asked[3:], lab.care
 
     assert in_toy_lab(tmp_path, story, fault) == ("The round has no result: it broke.", RESTORING, "fast")
 
@@ -193,7 +193,7 @@ def test_a_lab_that_ends_in_a_round_puts_the_setting_back_and_waits_for_no_node(
         lab.is_ending, lab.rows[0]["cut"], lab.rows[1]["state"] = True, False, "starting"
         async with asyncio.timeout(1):
             await lab.traffic.close()
-        return lab.setting
+        return lab.care
 
     assert in_toy_lab(tmp_path, story) == "fast"
 
@@ -254,7 +254,7 @@ def test_a_setting_lasts_until_the_traffic_stops_or_gets_other_settings(tmp_path
         async def after(verb, **details):
             position = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
             await asyncio.sleep(1)
-            assert lab.setting == position
+            assert lab.care == position
             return position
 
         safe = {"care": "safe"}
@@ -273,7 +273,7 @@ def test_a_setting_that_cannot_be_put_back_is_reported_and_the_next_stop_tries_a
         text = (await lab.traffic.answer("stop"))["text"]
         lab.errors.clear()
         await lab.traffic.act("stop")
-        return text.partition(";")[0], lab.setting
+        return text.partition(";")[0], lab.care
 
     assert in_toy_lab(tmp_path, story) == ("a setting is not yet restored in toy (no)", "fast")
 
@@ -304,13 +304,15 @@ def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, se
 
 
 def test_each_setting_has_its_own_name_one_experiment_and_a_row_in_the_manual():
-    declared = {knob for server in CLIENTS for knob in client_of(server).KNOBS}
-    assert declared == set(all_knobs().values()) == {loop.knob for loop in all_loops().values()}
+    declared = {setting for server in CLIENTS for setting in client_of(server).SETTINGS}
+    assert declared == set(all_settings().values()) == {loop.setting for loop in all_loops().values()}
     manual = (ROOT / "docs/traffic.md").read_text().splitlines()
     for loop in all_loops().values():
-        knob = loop.knob
-        assert {knob.default, *loop.positions} <= set(knob.positions) and knob in client_of(knob.server).KNOBS
-        assert any(line.startswith(f"| `{loop.name}` |") and f"`{knob.name}`" in line for line in manual), loop.name
+        setting = loop.setting
+        assert {setting.default, *loop.positions} <= set(setting.positions) and setting in client_of(
+            setting.server
+        ).SETTINGS
+        assert any(line.startswith(f"| `{loop.name}` |") and f"`{setting.name}`" in line for line in manual), loop.name
 
 
 @pytest.mark.parametrize("name", all_loops())

@@ -14,11 +14,11 @@ from lab.members import UNHARMED
 from lab.traffic import Traffic, flow
 from lab.traffic import round as round_module
 from lab.traffic.client import Client, Failed
-from lab.traffic.knobs import Knob
 from lab.traffic.loops import Loop
+from lab.traffic.settings import Setting
 from simulation.world import World
 
-CARE = Knob("care", "toy", ("fast", "safe"), default="fast", setting="the toy's care", whole_server=True)
+CARE = Setting("care", "toy", ("fast", "safe"), default="fast", description="the toy's care", whole_server=True)
 
 
 async def cut_for_a_while(harness):
@@ -37,7 +37,7 @@ class ToyLab:
     def __init__(self, folder):
         healthy = {"server": "toy", "state": "running", **UNHARMED}
         self.rows = [{"name": f"toy-{number}", "pid": number, **healthy} for number in (1, 2)]
-        self.orders, self.asked, self.errors, self.setting = {}, [], {}, "fast"
+        self.orders, self.asked, self.errors, self.care = {}, [], {}, "fast"
         self.is_ending, self.start_s = False, 0
         self.traffic = Traffic(folder, lambda: self.rows, act=self.act)
 
@@ -62,22 +62,22 @@ class ToyLab:
 
     def client(lab):
         class Toy(Client):
-            KNOBS = (CARE,)
+            SETTINGS = (CARE,)
 
             def step(self, method):
                 if method in lab.errors:
                     raise lab.errors[method]
                 return lab.orders.setdefault(self.name, Counter())
 
-            async def turn(self, knob, position):
+            async def turn(self, setting, position):
                 self.step("turn")
-                lab.setting = position
+                lab.care = position
 
             async def send(self, number):
                 orders = self.step("send")
                 if not lab.rows[0]["cut"]:
                     orders[number] += 1
-                elif lab.setting == "safe":
+                elif lab.care == "safe":
                     self.counts["refused"] += 1
                     raise Failed("it is cut off")
 
@@ -114,7 +114,7 @@ def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
     texts = dict.fromkeys(("title", "question", "fault", "lesson", "chapter"), "Text.")
     loop = Loop(
         "toy-care",
-        knob=CARE,
+        setting=CARE,
         positions=CARE.positions,
         play=fault,
         seconds=5,
@@ -127,7 +127,7 @@ def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
     async def scenario(world):
         lab, clock = ToyLab(folder), SimpleNamespace(time=asyncio.get_running_loop().time)
         kind = lab.client()
-        catalog = {"CLIENTS": ["toy"], "client_of": lambda _: kind, "all_knobs": lambda: {"care": CARE}}
+        catalog = {"CLIENTS": ["toy"], "client_of": lambda _: kind, "all_settings": lambda: {"care": CARE}}
         with (
             patch.multiple(traffic_module, all_loops=all_loops, **catalog),
             patch.object(flow, "time", clock),

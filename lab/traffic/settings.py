@@ -1,8 +1,8 @@
-"""The settings that decide what a fault costs, such as Kafka's `acks`.  A `Knob` is a setting, and a position is its value.
+"""The settings that decide what a fault costs, such as Kafka's `acks`.
 
-The file of each server's client declares its settings, and lists them in `Client.KNOBS`.  There are two kinds:
+The file of each server's client declares its settings, and lists them in `Client.SETTINGS`.  There are two kinds:
 
-    the client behaves differently    it asks `self.position(KNOB)` when it opens, sends or consumes
+    the client behaves differently    it asks `self.position(SETTING)` when it opens, sends or consumes
     an option in the server changes   `Client.turn` changes it before the first order, and puts it back after the last
 
 The values are kept only in the memory of the lab.  So each run of the lab begins with the defaults.
@@ -13,25 +13,25 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True)
-class Knob:
+class Setting:
     """One row of the table of settings."""
 
     name: str  # as in `mini traffic start --set NAME=VALUE`; it is unique
     server: str
     positions: tuple[str, ...]
     default: str  # what the traffic does if nobody has changed the setting
-    setting: str  # the real option that it stands for, and what its values do
+    description: str  # the real option that it stands for, and what its values do
     whole_server: bool = False  # whether it also changes what the server's other clients see
 
 
-def valid_positions(wish: object, knobs: Iterable[Knob]) -> dict[str, str]:
+def valid_positions(requested: object, settings: Iterable[Setting]) -> dict[str, str]:
     """Return a user's values by the names of their settings, without the defaults.  Raises ValueError."""
-    known = {knob.name: knob for knob in knobs}
-    if not isinstance(wish, Mapping):
+    known = {setting.name: setting for setting in settings}
+    if not isinstance(requested, Mapping):
         raise ValueError('give the settings by their names, as in {"acks": "1"}')
-    for name, position in wish.items():
+    for name, position in requested.items():
         if name not in known:
             raise ValueError(f"no setting is called {name!r}; there is {', '.join(known)}")
         if position not in known[name].positions:
             raise ValueError(f"the setting {name} has no value {position!r}; it has {', '.join(known[name].positions)}")
-    return {name: position for name, position in wish.items() if position != known[name].default}
+    return {name: position for name, position in requested.items() if position != known[name].default}

@@ -36,9 +36,9 @@ class Dialling(Kafka):
 
 
 @asynccontextmanager
-async def client(shared, **knobs):
+async def client(shared, **settings):
     """Yield an open client.  Those with the same `shared` belong to one run of the lab."""
-    each = Dialling("traffic", lambda: [NODE], Ledger(0), knobs=knobs, shared=shared)
+    each = Dialling("traffic", lambda: [NODE], Ledger(0), settings=settings, shared=shared)
     async with each.opened:
         await each.open()
         await asyncio.sleep(1)  # the broker learns of the topic's settings
