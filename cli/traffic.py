@@ -124,9 +124,9 @@ def _cell(figures: dict[str, Any], column: str) -> object:
 def _lines_of_rounds(status: dict[str, Any]) -> list[str]:
     """Return the verdict of each round.  Its orders are no part of the steady traffic."""
     return [
-        terminal.printable(f"Experiment {loop['name']}, {loop['knob']} = {position}: {outcome['text']}")
+        terminal.printable(f"Experiment {loop['name']}, {loop['knob']} = {value}: {outcome['text']}")
         for loop in status.get("loops", ())
-        for position, outcome in (*loop["results"].items(), *loop.get("unfinished", {}).items())
+        for value, outcome in (*loop["results"].items(), *loop.get("unfinished", {}).items())
     ]
 
 
@@ -196,9 +196,9 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
         raise click.BadParameter(unknown_experiment(name, loops), param_hint="NAME")
     loop = loops[name]
     click.echo("\n".join(fill(loop[part], terminal.WIDTH) for part in ("question", "fault")), err=as_json)
-    for position in loop["positions"]:
-        click.echo(f"\n{loop['knob']} = {position}", err=as_json)
-        status = play_round(data, name, position, as_json)
+    for value in loop["positions"]:
+        click.echo(f"\n{loop['knob']} = {value}", err=as_json)
+        status = play_round(data, name, value, as_json)
         loop = next(each for each in status["loops"] if each["name"] == name)
     click.echo(json.dumps(loop, indent=2) if as_json else "\n".join(lines_of_results(loop)))
     sys.exit(0 if loop["as_promised"] else 1)
@@ -217,9 +217,9 @@ def experiments_without_a_lab(obstacle: str) -> dict[str, dict[str, Any]]:
     return {name: loop_status(loop, results={}, unfinished={}, obstacle=obstacle) for name, loop in all_loops().items()}
 
 
-def play_round(data: Path, name: str, position: str, to_stderr: bool) -> dict[str, Any]:
+def play_round(data: Path, name: str, value: str, to_stderr: bool) -> dict[str, Any]:
     """Run a round, print its progress, and return the status at its end.  Ctrl-C cancels it.  Raises ClickException."""
-    status = status_after(data, "round", loop=name, position=position)
+    status = status_after(data, "round", loop=name, position=value)
     last_text = ""
     began = status["round"]["began"]
     try:
@@ -248,7 +248,7 @@ def play_round(data: Path, name: str, position: str, to_stderr: bool) -> dict[st
 
 def lines_of_results(loop: dict[str, Any]) -> list[str]:
     """Return both results of an experiment side by side, and its lesson."""
-    rows = [(position, f"{result['acknowledged']:,}", result["text"]) for position, result in loop["results"].items()]
+    rows = [(value, f"{result['acknowledged']:,}", result["text"]) for value, result in loop["results"].items()]
     lesson = loop["lesson"] if loop["as_promised"] else "The results do not differ as expected.  Run it again."
     table = terminal.table((loop["knob"], "acknowledged", "result"), rows)
     return ["", table, "", fill(lesson, terminal.WIDTH), f"More: {mini()} book {loop['chapter']}"]

@@ -32,7 +32,7 @@ from lab.traffic.harm import harm_of
 from lab.traffic.harness import Act, Harness
 from lab.traffic.loops import Loop
 from lab.traffic.round import Round
-from lab.traffic.settings import valid_positions
+from lab.traffic.settings import valid_values
 from lab.traffic.status import Results, loop_status, setting_status
 
 VERBS = ("start", "stop", "status", "check", "remove", "round", "cancel")
@@ -129,7 +129,7 @@ class Traffic:
 
     async def start(self, settings: object = None) -> None:
         """Begin to send, or go on after a stop.  If `settings` are given, all others return to their defaults."""
-        wanted = self._settings if settings is None else valid_positions(settings, all_settings().values())
+        wanted = self._settings if settings is None else valid_values(settings, all_settings().values())
         if wanted != self._settings:
             if self._round and self._round.is_running:
                 raise ValueError("no setting can be changed while a round runs")
@@ -148,7 +148,7 @@ class Traffic:
             self._sending = None
             self._has_sent_since_round = not (self._round and self._round.is_running)
             self._settings = {}
-        errors = await asyncio.gather(*(flow.turn_back() for flow in self._flows.values()))
+        errors = await asyncio.gather(*(flow.restore_settings() for flow in self._flows.values()))
         if left := [f"{server} ({error})" for server, error in zip(self._flows, errors, strict=True) if error]:
             raise OSError(
                 f"a setting is not yet restored in {', '.join(left)}; stop the traffic again when all nodes answer"
@@ -193,8 +193,8 @@ class Traffic:
         if not isinstance(name, str) or name not in all_loops():
             raise ValueError(f"no experiment is called {name!r}; there is {', '.join(all_loops())}")
         chosen = all_loops()[name]
-        if not isinstance(value, str) or value not in chosen.positions:
-            raise ValueError(f"the experiment {name} has no value {value!r}; it has {', '.join(chosen.positions)}")
+        if not isinstance(value, str) or value not in chosen.values:
+            raise ValueError(f"the experiment {name} has no value {value!r}; it has {', '.join(chosen.values)}")
         if (obstacle := self._obstacle_of(chosen)) or self._act is None:
             raise ValueError(f"the experiment {name} cannot run now: {obstacle or 'this traffic cannot cause faults'}")
         if not self._name:
@@ -202,7 +202,7 @@ class Traffic:
         self._keep_result()
         self._rounds += 1
         flow = self._round_flow(chosen.setting.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
-        flow.settings = valid_positions({chosen.setting.name: value}, [chosen.setting])
+        flow.settings = valid_values({chosen.setting.name: value}, [chosen.setting])
         harness = Harness(flow, partial(self._watched, chosen.setting.server), self._act, self._data, self._log)
         self._round = Round(chosen, value, harness)
         self._has_sent_since_round = False
@@ -230,7 +230,7 @@ class Traffic:
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""
         if (last := self._round) and not last.is_running:
-            key = last.loop.name, last.position
+            key = last.loop.name, last.value
             if last.result:
                 self._results[key] = last.result
                 self._unfinished.pop(key, None)

@@ -62,7 +62,7 @@ class Client:
     counts: Counter[str] = field(default_factory=Counter, kw_only=True)
     shared: dict[str, Any] = field(default_factory=dict, kw_only=True)
 
-    def position(self, setting: Setting) -> str:
+    def value_of(self, setting: Setting) -> str:
         """Return the current value of a setting."""
         return self.settings.get(setting.name, setting.default)
 
@@ -86,7 +86,7 @@ class Client:
     async def remove(self) -> None:
         """Delete all that the traffic has in the server."""
 
-    async def turn(self, setting: Setting, position: str) -> None:
+    async def apply(self, setting: Setting, value: str) -> None:
         """Change the server option that a setting stands for, if there is one.  The client is not open yet.
 
         For a setting that is not at its default, this is called before the first order.  After the last order it is called

@@ -68,7 +68,7 @@ class Flow:
         self.settings: Mapping[str, str] = {}
         self.counts: Counter[str] = Counter()
         self._shared: dict[str, Any] = {}
-        self._turned: set[Setting] = set()  # those that must be put back
+        self._applied: set[Setting] = set()  # those that must be put back
         self._watched = watched or nodes
         self._state = state_of(self._watched())
         self._changes = 0
@@ -121,7 +121,7 @@ class Flow:
         """Send, consume and check until this task is cancelled."""
         lanes = self._pace.lanes or self._kind(self.name, self._nodes, self.ledger, settings=self.settings).lanes()
         try:
-            while why := await self._turn():
+            while why := await self._apply_settings():
                 self._begin_outage(SETTINGS_LANE, self._now(), f"a setting cannot be changed: {why}")
                 await asyncio.sleep(self._pace.retry_s)
             self._end_outage(SETTINGS_LANE)
@@ -288,24 +288,24 @@ class Flow:
         """Delete the traffic's data in the server."""
         return await self._retry(lambda client: client.remove())
 
-    async def turn_back(self) -> str:
+    async def restore_settings(self) -> str:
         """Restore the options that the settings have changed in the server."""
 
-        async def turn_back(client: Client) -> None:
-            for setting in list(self._turned):
-                await client.turn(setting, setting.default)
-                self._turned.discard(setting)
+        async def restore(client: Client) -> None:
+            for setting in list(self._applied):
+                await client.apply(setting, setting.default)
+                self._applied.discard(setting)
 
-        return await self._retry(turn_back)
+        return await self._retry(restore)
 
-    async def _turn(self) -> str:
-        async def turn(client: Client) -> None:
+    async def _apply_settings(self) -> str:
+        async def apply(client: Client) -> None:
             for setting in client.SETTINGS:
                 if setting.name in self.settings:
-                    self._turned.add(setting)  # even a call that fails may have changed some nodes
-                    await client.turn(setting, self.settings[setting.name])
+                    self._applied.add(setting)  # even a call that fails may have changed some nodes
+                    await client.apply(setting, self.settings[setting.name])
 
-        return await self.turn_back() or await self._retry(turn)
+        return await self.restore_settings() or await self._retry(apply)
 
     async def _retry(self, job: Callable[[Client], Awaitable[None]]) -> str:
         """Do a job with a new client, and try that for a while."""

@@ -106,11 +106,11 @@ class Kafka(Client):
             await asyncio.sleep(0.05)
             await self._look_up()
 
-    async def turn(self, setting: Setting, position: str) -> None:
+    async def apply(self, setting: Setting, value: str) -> None:
         """Set the topic's min.insync.replicas.  At the default, the topic follows the brokers' setting again."""
         if setting is MIN_ISR:
             await self.open()
-            await self._set_min_isr(None if position == setting.default else position)
+            await self._set_min_isr(None if value == setting.default else value)
 
     async def _set_min_isr(self, value: str | None) -> None:
         change = one(MIN_ISR.name) + bytes([DELETE if value is None else SET]) + wire.string(value)
@@ -156,8 +156,8 @@ class Kafka(Client):
     # Writing and reading
 
     async def send(self, number: int) -> None:
-        acks = 1 if self.position(ACKS) == "1" else wire.ALL
-        if self.position(IDEMPOTENCE) == "on":
+        acks = 1 if self.value_of(ACKS) == "1" else wire.ALL
+        if self.value_of(IDEMPOTENCE) == "on":
             error = await self._produce_once(number, acks)
         else:
             error, _ = await self._produce(self.lane, order(number), acks)

@@ -29,14 +29,14 @@ NODE_TIMEOUT_S = 1.5
 CONFLICTS = Setting(
     name="conflicts",
     server="kv",
-    positions=("last-write", "siblings"),
+    values=("last-write", "siblings"),
     default="siblings",
     description="of two concurrent writes, the bucket keeps the later one, or both as siblings (allow_mult)",
 )
 QUORUM = Setting(
     name="quorum",
     server="kv",
-    positions=("strict", "sloppy"),
+    values=("strict", "sloppy"),
     default="sloppy",
     description="only a key's owners may acknowledge a write, or fallback nodes too (sloppy_quorum)",
 )
@@ -73,7 +73,7 @@ class KeyValueStore(Client):
         kept = {each for each in orders_in(read.body) if each >= self.ledger.floor}
         fields = {"content-type": "text/plain", "x-riak-vclock": read.fields.get("x-riak-vclock", "")}
         body = b" ".join(map(order, sorted({number, *kept}, reverse=True)))  # the dashboard shows only the beginning
-        query = "?sloppy_quorum=false" if self.position(QUORUM) == "strict" else ""
+        query = "?sloppy_quorum=false" if self.value_of(QUORUM) == "strict" else ""
         written = await self.http(node, f"PUT {self.bucket}/keys/cart-{cart}{query}", body, fields, (UNAVAILABLE,))
         if written.status == UNAVAILABLE:
             self.counts["refused"] += 1
@@ -102,7 +102,7 @@ class KeyValueStore(Client):
     async def _get(self, node: Row, cart: int, query: str, *allowed: int) -> Response:
         """Return a cart with all its siblings.  A node is first told whether to keep them, since gossip may be cut."""
         if node["name"] not in self.prepared:
-            properties = {"props": {"allow_mult": self.position(CONFLICTS) == "siblings"}}
+            properties = {"props": {"allow_mult": self.value_of(CONFLICTS) == "siblings"}}
             await self.http(node, f"PUT {self.bucket}/props", json.dumps(properties).encode())
             self.prepared.add(node["name"])
         request = f"GET {self.bucket}/keys/cart-{cart}?{query}"

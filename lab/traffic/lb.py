@@ -44,7 +44,7 @@ class LoadBalancer(Client):
         path = f"/cached/{number // CACHED_EVERY % CACHED_PAGES}" if is_cached else "/"
         allowed: tuple[int, ...] = (429, 404)  # the user's own backends may have no such pages
         request = f"GET {path}?{self.name}"
-        if self.position(RETRIES) == "off":
+        if self.value_of(RETRIES) == "off":
             request = f"POST /{self.name}"
             allowed = (429, 404, 405)
         if (await self.http(self.nodes()[0], request, allowed=allowed)).status == 429:

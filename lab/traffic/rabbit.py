@@ -40,14 +40,14 @@ PACKED_REMEMBERED = 1000
 CONFIRMS = Setting(
     name="confirms",
     server="rabbit",
-    positions=("off", "on"),
+    values=("off", "on"),
     default="on",
     description="an order counts as acknowledged once it is sent (off), or once the broker confirms it (confirm.select)",
 )
 AUTO_ACK = Setting(
     name="auto-ack",
     server="rabbit",
-    positions=("on", "off"),
+    values=("on", "off"),
     default="off",
     description="the broker deletes a message when it sends it (on: no-ack), or when the consumer acknowledges it",
 )
@@ -59,8 +59,8 @@ class Rabbit(Client):
     QUORUM_QUEUES: ClassVar[tuple[str, ...]] = ()
     SETTINGS: ClassVar[tuple[Setting, ...]] = (CONFIRMS, AUTO_ACK)
 
-    def position(self, setting: Setting) -> str:
-        return super().position(setting) if setting in self.SETTINGS else setting.default
+    def value_of(self, setting: Setting) -> str:
+        return super().value_of(setting) if setting in self.SETTINGS else setting.default
 
     @property
     def packed(self) -> deque[int]:
@@ -104,7 +104,7 @@ class Rabbit(Client):
         self.opened.push_async_callback(self.amqp.hang_up)
         if not is_complete:
             await self._declare(self.amqp)
-        if self.position(CONFIRMS) == "on":
+        if self.value_of(CONFIRMS) == "on":
             await self.amqp.call("confirm.select", False)
 
     async def _declare(self, amqp: wire.Client) -> None:
@@ -118,7 +118,7 @@ class Rabbit(Client):
     async def send(self, number: int) -> None:
         key = "order.standard" if number % EXPRESS_EVERY else "order.express"
         self.amqp.publish("orders", key, order(number), True, PERSISTENT)
-        if self.position(CONFIRMS) == "off":
+        if self.value_of(CONFIRMS) == "off":
             await self.amqp.receive(0)  # this waits for nothing, and only notices a connection that was closed
         elif (reply := await self.amqp.receive()) is None or reply.method != "basic.ack":
             raise Failed("the broker has refused the message")
@@ -126,7 +126,7 @@ class Rabbit(Client):
     async def consume(self) -> None:
         """Pack several orders at a time, and count those that the broker has marked as redelivered."""
         self.ledger.redelivered = self.ledger.redelivered or 0
-        no_ack = self.position(AUTO_ACK) == "on"
+        no_ack = self.value_of(AUTO_ACK) == "on"
         in_hand = set[int]()
         dropped = asyncio.Event()
         await self.amqp.call("basic.qos", 0, PREFETCH, False)

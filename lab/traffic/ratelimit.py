@@ -30,7 +30,7 @@ class RateLimiter(Client):
         return 3
 
     async def open(self) -> None:
-        self.questions = await self.questions_for(self.position(ON_FAILURE))
+        self.questions = await self.questions_for(self.value_of(ON_FAILURE))
 
     async def questions_for(self, on_failure: str) -> list[dict[str, str]]:
         """Return a check for each rule that the traffic may use with this value of the setting."""
@@ -44,8 +44,8 @@ class RateLimiter(Client):
 
     async def send(self, number: int) -> None:
         if not self.questions:
-            position = self.position(ON_FAILURE)
-            which = "" if position == ON_FAILURE.default else f' with on_failure = "{position}"'
+            value = self.value_of(ON_FAILURE)
+            which = "" if value == ON_FAILURE.default else f' with on_failure = "{value}"'
             raise Failed(f"no rule{which} counts each caller by itself")
         question = json.dumps(self.questions[self.lane % len(self.questions)]).encode()
         if (await self.http(self.node, "POST /check", question, allowed=(429,))).status == 429:

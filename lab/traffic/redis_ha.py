@@ -29,7 +29,7 @@ SKIPS = "rewrite-skips"
 MIN_REPLICAS = Setting(
     name="min-replicas-to-write",
     server="redis-ha",
-    positions=("0", "1"),
+    values=("0", "1"),
     default="0",
     description=f"a master refuses writes unless it has heard this many replicas within {MAX_LAG_S} s (min-replicas-max-lag)",
     whole_server=True,
@@ -62,26 +62,26 @@ class RedisWithSentinels(Redis):
         return None
 
     async def send(self, number: int) -> None:
-        if not self._has_sent and (position := self.position(MIN_REPLICAS)) != MIN_REPLICAS.default:
-            await self._turn_in(self.master, position)  # a server forgets the setting when it is started again
+        if not self._has_sent and (value := self.value_of(MIN_REPLICAS)) != MIN_REPLICAS.default:
+            await self._apply_to(self.master, value)  # a server forgets the setting when it is started again
         self._has_sent = True
         await super().send(number)
 
-    async def turn(self, setting: Setting, position: str) -> None:
+    async def apply(self, setting: Setting, value: str) -> None:
         """Change the setting in all servers that run, each for itself, so that a frozen one does not hold up the others."""
         servers = [node for node in self.nodes()[: len(SERVERS)] if node["pid"] is not None]
-        for error in await asyncio.gather(*(self._turn_in(node, position) for node in servers), return_exceptions=True):
+        for error in await asyncio.gather(*(self._apply_to(node, value) for node in servers), return_exceptions=True):
             if error is not None:
                 raise error
 
-    async def _turn_in(self, node: Row, position: str) -> None:
+    async def _apply_to(self, node: Row, value: str) -> None:
         """Set the directives of one process, or put back those that it had at first."""
         server = wire.Client(await self.connect(node))
         process = f"{node['name']} {node['pid']}"
-        if position != MIN_REPLICAS.default:
+        if value != MIN_REPLICAS.default:
             before = self.shared.setdefault(process, await directives_of(server))
             skips = " ".join([*before[SKIPS].split(), *DIRECTIVES])
-            await server.call("CONFIG", "SET", SKIPS, skips, DIRECTIVES[0], position, DIRECTIVES[1], MAX_LAG_S)
+            await server.call("CONFIG", "SET", SKIPS, skips, DIRECTIVES[0], value, DIRECTIVES[1], MAX_LAG_S)
         elif process in self.shared:
             await server.call("CONFIG", "SET", *chain(*self.shared[process].items()))
             del self.shared[process]

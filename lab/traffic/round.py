@@ -24,9 +24,9 @@ CALM_ORDERS = 10
 class Round:
     """A round that begins at once, in a task of its own.  `result` is None unless it has ended in the phase "done"."""
 
-    def __init__(self, loop: Loop, position: str, harness: Harness) -> None:
+    def __init__(self, loop: Loop, value: str, harness: Harness) -> None:
         self.loop = loop
-        self.position = position
+        self.value = value
         self._harness = harness
         self._flow = harness.flow
         self.result: dict[str, Any] | None = None
@@ -47,7 +47,7 @@ class Round:
         return {
             "loop": self.loop.name,
             "server": self.loop.setting.server,
-            "position": self.position,
+            "position": self.value,
             "running": self.is_running,
             "phase": self._phase,
             "text": self._harness.doing,
@@ -76,7 +76,7 @@ class Round:
             await self._harness.restore()
         except Spoiled as spoiled:
             text += f"  Not all nodes are restored: {spoiled}."
-        if why := await self._flow.turn_back():
+        if why := await self._flow.restore_settings():
             text += f"  The setting could not be restored: {why}."
         self._phase, self._harness.doing, self.result, self._ended = phase, text, result, time.time()
 
@@ -171,11 +171,11 @@ class Round:
         return {
             "value": measured[0][0],
             "also": measured[1][0] if self.loop.also else None,
-            "units": [words_for(value, unit) for value, unit in measured],
+            "units": [words_for(number, unit) for number, unit in measured],
             "longest_outage_s": figures["longest_outage_s"],
             "snapshots": self._harness.snapshots,
             "marked": copies(self._harness, counted or ledger.noted(self.loop.measure)),
-            "text": ", and ".join(count_of(value, unit) for value, unit in measured) + ".",
+            "text": ", and ".join(count_of(number, unit) for number, unit in measured) + ".",
             "time": time.time(),
             "fault_from": self._fault_from,
             "fault_to": self._fault_to,

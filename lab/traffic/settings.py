@@ -2,8 +2,8 @@
 
 The file of each server's client declares its settings, and lists them in `Client.SETTINGS`.  There are two kinds:
 
-    the client behaves differently    it asks `self.position(SETTING)` when it opens, sends or consumes
-    an option in the server changes   `Client.turn` changes it before the first order, and puts it back after the last
+    the client behaves differently    it asks `self.value_of(SETTING)` when it opens, sends or consumes
+    an option in the server changes   `Client.apply` changes it before the first order, and puts it back after the last
 
 The values are kept only in the memory of the lab.  So each run of the lab begins with the defaults.
 """
@@ -18,20 +18,20 @@ class Setting:
 
     name: str  # as in `mini traffic start --set NAME=VALUE`; it is unique
     server: str
-    positions: tuple[str, ...]
+    values: tuple[str, ...]
     default: str  # what the traffic does if nobody has changed the setting
     description: str  # the real option that it stands for, and what its values do
     whole_server: bool = False  # whether it also changes what the server's other clients see
 
 
-def valid_positions(requested: object, settings: Iterable[Setting]) -> dict[str, str]:
+def valid_values(requested: object, settings: Iterable[Setting]) -> dict[str, str]:
     """Return a user's values by the names of their settings, without the defaults.  Raises ValueError."""
     known = {setting.name: setting for setting in settings}
     if not isinstance(requested, Mapping):
         raise ValueError('give the settings by their names, as in {"acks": "1"}')
-    for name, position in requested.items():
+    for name, value in requested.items():
         if name not in known:
             raise ValueError(f"no setting is called {name!r}; there is {', '.join(known)}")
-        if position not in known[name].positions:
-            raise ValueError(f"the setting {name} has no value {position!r}; it has {', '.join(known[name].positions)}")
-    return {name: position for name, position in requested.items() if position != known[name].default}
+        if value not in known[name].values:
+            raise ValueError(f"the setting {name} has no value {value!r}; it has {', '.join(known[name].values)}")
+    return {name: value for name, value in requested.items() if value != known[name].default}

@@ -63,23 +63,23 @@ Results = dict[tuple[str, str], dict[str, Any]]
 COPIED = ("name", "title", "question", "positions", "fault", "measure", "unit", "lesson", "chapter", "seconds")
 
 
-def setting_status(setting: Setting, positions: Mapping[str, str]) -> dict[str, Any]:
-    """Return a setting as plain JSON data.  `positions` has the values that are not defaults."""
+def setting_status(setting: Setting, values: Mapping[str, str]) -> dict[str, Any]:
+    """Return a setting as plain JSON data.  `values` has the values that are not defaults."""
     return {
         "name": setting.name,
         "server": setting.server,
-        "positions": setting.positions,
+        "positions": setting.values,
         "default": setting.default,
         "setting": setting.description,
         "whole_server": setting.whole_server,
-        "position": positions.get(setting.name, setting.default),
+        "position": values.get(setting.name, setting.default),
     }
 
 
 def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
     """Return an experiment and its results as plain JSON data."""
-    own = {position: results[loop.name, position] for position in loop.positions if (loop.name, position) in results}
-    values = [result["value"] for result in own.values()]
+    own = {value: results[loop.name, value] for value in loop.values if (loop.name, value) in results}
+    measured = [result["value"] for result in own.values()]
     return {
         **{field: getattr(loop, field) for field in COPIED},
         "server": loop.setting.server,
@@ -90,6 +90,6 @@ def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str
         "also": loop.also,
         "obstacle": obstacle,
         "results": own,
-        "unfinished": {position: each for (name, position), each in unfinished.items() if name == loop.name},
-        "as_promised": values[0] > values[1] if len(values) == 2 else None,
+        "unfinished": {value: each for (name, value), each in unfinished.items() if name == loop.name},
+        "as_promised": measured[0] > measured[1] if len(measured) == 2 else None,
     }

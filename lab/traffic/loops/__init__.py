@@ -20,7 +20,7 @@ class Loop:
     title: str
     question: str  # for the user to guess before the first round
     setting: Setting
-    positions: tuple[str, str]  # the first value is expected to measure more than the second
+    values: tuple[str, str]  # the first value is expected to measure more than the second
     fault: str  # a sentence that says what `play` does
     play: Callable[[Harness], Awaitable[None]]  # causes the fault, and returns when the round may restore all nodes
     measure: str  # "lost", "doubled", "failed", or a key of `Client.counts` under which the ledger notes the orders

@@ -33,7 +33,7 @@ async def cut_the_master_off(harness: Harness) -> None:
     async with harness.client(RedisWithSentinels) as client:
         former = client.master["name"]
         found = (await directives_of(client.redis))[MIN_REPLICAS.name]
-        if found != client.position(MIN_REPLICAS):
+        if found != client.value_of(MIN_REPLICAS):
             raise Spoiled(f"{former} has its own {MIN_REPLICAS.name} {found}")
     await harness.do("cut", former)
     await harness.hold(CUT_S, f"{former} is isolated, but its client still reaches it.")
@@ -52,7 +52,7 @@ LOOPS = (
         question="The master is isolated from its replicas and sentinels, but its client still reaches it.  "
         "How many acknowledged orders are lost?",
         setting=MIN_REPLICAS,
-        positions=("0", "1"),
+        values=("0", "1"),
         fault=f"The master is isolated for {CUT_S} s, and the sentinels promote a replica.",
         play=cut_the_master_off,
         measure="lost",

@@ -81,11 +81,11 @@ def test_the_topics_min_insync_replicas_is_put_back_at_a_stop_or_else_by_the_nex
         shared = {}
         async with client(shared) as first:
             before = await setting()
-            await first.turn(MIN_ISR, "3")
+            await first.apply(MIN_ISR, "3")
         async with client(shared) as second:
             assert await setting() == "3" != before
             if not is_killed:
-                await second.turn(MIN_ISR, MIN_ISR.default)
+                await second.apply(MIN_ISR, MIN_ISR.default)
         async with client({} if is_killed else shared):
             assert await setting() == before
 

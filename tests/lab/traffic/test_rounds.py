@@ -132,7 +132,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
     ("method", "why"),
     [
         ("send", "the orders flow (no)"),
-        ("turn", "the orders flow (a setting cannot be changed: no)"),
+        ("apply", "the orders flow (a setting cannot be changed: no)"),
         ("read_back", "all orders"),
     ],
 )
@@ -252,10 +252,10 @@ def test_a_bad_request_gets_a_clear_error_and_starts_nothing(tmp_path, verb, det
 def test_a_setting_lasts_until_the_traffic_stops_or_gets_other_settings(tmp_path):
     async def story(lab):
         async def after(verb, **details):
-            position = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
+            value = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
             await asyncio.sleep(1)
-            assert lab.care == position
-            return position
+            assert lab.care == value
+            return value
 
         safe = {"care": "safe"}
         steps = [("start", {}), ("start", {"knobs": safe}), ("start", {}), ("start", {"knobs": {}})]
@@ -269,7 +269,7 @@ def test_a_setting_that_cannot_be_put_back_is_reported_and_the_next_stop_tries_a
     async def story(lab):
         await lab.traffic.act("start", knobs={"care": "safe"})
         await asyncio.sleep(1)
-        lab.errors["turn"] = Failed("no")
+        lab.errors["apply"] = Failed("no")
         text = (await lab.traffic.answer("stop"))["text"]
         lab.errors.clear()
         await lab.traffic.act("stop")
@@ -309,9 +309,7 @@ def test_each_setting_has_its_own_name_one_experiment_and_a_row_in_the_manual():
     manual = (ROOT / "docs/traffic.md").read_text().splitlines()
     for loop in all_loops().values():
         setting = loop.setting
-        assert {setting.default, *loop.positions} <= set(setting.positions) and setting in client_of(
-            setting.server
-        ).SETTINGS
+        assert {setting.default, *loop.values} <= set(setting.values) and setting in client_of(setting.server).SETTINGS
         assert any(line.startswith(f"| `{loop.name}` |") and f"`{setting.name}`" in line for line in manual), loop.name
 
 

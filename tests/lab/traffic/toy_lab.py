@@ -69,9 +69,9 @@ class ToyLab:
                     raise lab.errors[method]
                 return lab.orders.setdefault(self.name, Counter())
 
-            async def turn(self, setting, position):
-                self.step("turn")
-                lab.care = position
+            async def apply(self, setting, value):
+                self.step("apply")
+                lab.care = value
 
             async def send(self, number):
                 orders = self.step("send")
@@ -94,8 +94,8 @@ class ToyLab:
     def figures(self, *names):
         return tuple(map(self.traffic.status()["servers"]["toy"].get, names))
 
-    async def begin(self, position):
-        return await self.traffic.answer("round", {"loop": "toy-care", "position": position})
+    async def begin(self, value):
+        return await self.traffic.answer("round", {"loop": "toy-care", "position": value})
 
     async def until(self, *phases):
         """Wait until the round is in one of these phases, and return its status."""
@@ -103,9 +103,9 @@ class ToyLab:
             await asyncio.sleep(0.05)
         return now
 
-    async def play(self, position):
+    async def play(self, value):
         """Run a whole round, and return its last status."""
-        assert (await self.begin(position))["ok"]
+        assert (await self.begin(value))["ok"]
         return await self.until("done", "failed", "cancelled")
 
 
@@ -115,7 +115,7 @@ def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
     loop = Loop(
         "toy-care",
         setting=CARE,
-        positions=CARE.positions,
+        values=CARE.values,
         play=fault,
         seconds=5,
         **texts,
