@@ -124,9 +124,9 @@ def _cell(figures: dict[str, Any], column: str) -> object:
 def _lines_of_rounds(status: dict[str, Any]) -> list[str]:
     """Return the verdict of each round.  Its orders are no part of the steady traffic."""
     return [
-        terminal.printable(f"Experiment {loop['name']}, {loop['knob']} = {value}: {outcome['text']}")
-        for loop in status.get("loops", ())
-        for value, outcome in (*loop["results"].items(), *loop.get("unfinished", {}).items())
+        terminal.printable(f"Experiment {experiment['name']}, {experiment['knob']} = {value}: {outcome['text']}")
+        for experiment in status.get("loops", ())
+        for value, outcome in (*experiment["results"].items(), *experiment.get("unfinished", {}).items())
     ]
 
 
@@ -175,33 +175,34 @@ def experiment(name: str | None, data: Path, as_json: bool) -> None:
     The exit code is 1 if a round has no result, or if the two results do not differ as the lesson says.
     """
     try:
-        loops = {loop["name"]: loop for loop in status_after(data, "status")["loops"]}
+        experiments = {each["name"]: each for each in status_after(data, "status")["loops"]}
     except click.ClickException as no_lab:
-        loops = experiments_without_a_lab(obstacle=no_lab.message)
-        if name in loops:
+        experiments = experiments_without_a_lab(obstacle=no_lab.message)
+        if name in experiments:
             raise
         if name is not None:
-            raise click.ClickException(unknown_experiment(name, loops)) from None
+            raise click.ClickException(unknown_experiment(name, experiments)) from None
     if name is None:
         rows = [
-            (each, f"{loop['knob']}: {' or '.join(loop['positions'])}", loop["fault"]) for each, loop in loops.items()
+            (each["name"], f"{each['knob']}: {' or '.join(each['positions'])}", each["fault"])
+            for each in experiments.values()
         ]
         click.echo(
-            json.dumps([*loops.values()], indent=2)
+            json.dumps([*experiments.values()], indent=2)
             if as_json
             else terminal.table(("experiment", "setting", "fault"), rows)
         )
         return
-    if name not in loops:
-        raise click.BadParameter(unknown_experiment(name, loops), param_hint="NAME")
-    loop = loops[name]
-    click.echo("\n".join(fill(loop[part], terminal.WIDTH) for part in ("question", "fault")), err=as_json)
-    for value in loop["positions"]:
-        click.echo(f"\n{loop['knob']} = {value}", err=as_json)
+    if name not in experiments:
+        raise click.BadParameter(unknown_experiment(name, experiments), param_hint="NAME")
+    chosen = experiments[name]
+    click.echo("\n".join(fill(chosen[part], terminal.WIDTH) for part in ("question", "fault")), err=as_json)
+    for value in chosen["positions"]:
+        click.echo(f"\n{chosen['knob']} = {value}", err=as_json)
         status = play_round(data, name, value, as_json)
-        loop = next(each for each in status["loops"] if each["name"] == name)
-    click.echo(json.dumps(loop, indent=2) if as_json else "\n".join(lines_of_results(loop)))
-    sys.exit(0 if loop["as_promised"] else 1)
+        chosen = next(each for each in status["loops"] if each["name"] == name)
+    click.echo(json.dumps(chosen, indent=2) if as_json else "\n".join(lines_of_results(chosen)))
+    sys.exit(0 if chosen["as_promised"] else 1)
 
 
 def unknown_experiment(name: str, known: Iterable[str]) -> str:
@@ -211,10 +212,13 @@ def unknown_experiment(name: str, known: Iterable[str]) -> str:
 
 def experiments_without_a_lab(obstacle: str) -> dict[str, dict[str, Any]]:
     """Return the experiments by name, as a lab describes them before their first round."""
-    from lab.traffic.catalog import all_loops
-    from lab.traffic.status import loop_status
+    from lab.traffic.catalog import all_experiments
+    from lab.traffic.status import experiment_status
 
-    return {name: loop_status(loop, results={}, unfinished={}, obstacle=obstacle) for name, loop in all_loops().items()}
+    return {
+        name: experiment_status(experiment, results={}, unfinished={}, obstacle=obstacle)
+        for name, experiment in all_experiments().items()
+    }
 
 
 def play_round(data: Path, name: str, value: str, to_stderr: bool) -> dict[str, Any]:
@@ -246,12 +250,14 @@ def play_round(data: Path, name: str, value: str, to_stderr: bool) -> dict[str, 
     return status
 
 
-def lines_of_results(loop: dict[str, Any]) -> list[str]:
+def lines_of_results(experiment: dict[str, Any]) -> list[str]:
     """Return both results of an experiment side by side, and its lesson."""
-    rows = [(value, f"{result['acknowledged']:,}", result["text"]) for value, result in loop["results"].items()]
-    lesson = loop["lesson"] if loop["as_promised"] else "The results do not differ as expected.  Run it again."
-    table = terminal.table((loop["knob"], "acknowledged", "result"), rows)
-    return ["", table, "", fill(lesson, terminal.WIDTH), f"More: {mini()} book {loop['chapter']}"]
+    rows = [(value, f"{result['acknowledged']:,}", result["text"]) for value, result in experiment["results"].items()]
+    lesson = (
+        experiment["lesson"] if experiment["as_promised"] else "The results do not differ as expected.  Run it again."
+    )
+    table = terminal.table((experiment["knob"], "acknowledged", "result"), rows)
+    return ["", table, "", fill(lesson, terminal.WIDTH), f"More: {mini()} book {experiment['chapter']}"]
 
 
 add_verb("stop", "Stop sending.  The counters and the data stay.")

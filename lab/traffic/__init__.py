@@ -6,7 +6,7 @@
 The traffic runs as tasks on the supervisor's loop.  It keeps all its data under one name, such as `traffic-3fa9c1`.  That
 name is drawn at random once for each lab, so no user has data under it.
 
-A setting (settings.py) changes how the traffic uses a server.  An experiment (loops/) shows its effect in a fault.
+A setting (settings.py) changes how the traffic uses a server.  An experiment (experiments/) shows its effect in a fault.
 Each of its rounds (round.py) has a flow of its own, whose data has the name `traffic-3fa9c1-round`.
 
 Next: flow.py sends and checks, ledger.py keeps the accounts, and client.py says what the file of each server provides.
@@ -25,15 +25,15 @@ from pathlib import Path
 from typing import Any
 
 from chaos.frame import cancel
-from lab.traffic.catalog import CLIENTS, all_loops, all_settings, client_of
+from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_of
 from lab.traffic.client import Row
+from lab.traffic.experiments import Experiment
 from lab.traffic.flow import Flow, Pace
 from lab.traffic.harm import harm_of
 from lab.traffic.harness import Act, Harness
-from lab.traffic.loops import Loop
 from lab.traffic.round import Round
 from lab.traffic.settings import valid_values
-from lab.traffic.status import Results, loop_status, setting_status
+from lab.traffic.status import Results, experiment_status, setting_status
 
 VERBS = ("start", "stop", "status", "check", "remove", "round", "cancel")
 DETAILS = {"start": {"knobs": "settings"}, "round": {"loop": "name", "position": "value"}}
@@ -88,8 +88,8 @@ class Traffic:
             "servers": {server: flow.status() for server, flow in self._flows.items()},
             "knobs": [setting_status(setting, self._settings) for setting in all_settings().values()],
             "loops": [
-                loop_status(loop, self._results, self._unfinished, self._obstacle_of(loop))
-                for loop in all_loops().values()
+                experiment_status(experiment, self._results, self._unfinished, self._obstacle_of(experiment))
+                for experiment in all_experiments().values()
             ],
             "round": self._round and self._round.status(),
             "round_is_latest": self._round_is_latest(),
@@ -113,8 +113,8 @@ class Traffic:
         parameters = DETAILS.get(verb, {})
         if unknown := details.keys() - parameters.keys():
             raise ValueError(f"the traffic's {verb} takes no {min(unknown)!r}")
-        if not all_loops.cache_info().currsize:  # the imports would hold up the relays
-            await asyncio.to_thread(lambda: (all_settings(), all_loops()))
+        if not all_experiments.cache_info().currsize:  # the imports would hold up the relays
+            await asyncio.to_thread(lambda: (all_settings(), all_experiments()))
         if verb != "status":
             async with self._busy:
                 await getattr(self, verb)(**{parameters[key]: detail for key, detail in details.items()})
@@ -172,8 +172,8 @@ class Traffic:
         await self.stop()
         if self._file.exists():
             self._add_flows(also_starting=True)
-        with_loops = self._flows.keys() & {loop.setting.server for loop in all_loops().values()}
-        flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_loops)]
+        with_experiments = self._flows.keys() & {experiment.setting.server for experiment in all_experiments().values()}
+        flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_experiments)]
         self._flows = {}
         self._name = ""
         self._has_earlier_run = False
@@ -190,9 +190,9 @@ class Traffic:
 
     async def round(self, name: object = None, value: object = None) -> None:
         """Begin a round of the experiment with that name, and return at once.  Raises ValueError if it cannot run now."""
-        if not isinstance(name, str) or name not in all_loops():
-            raise ValueError(f"no experiment is called {name!r}; there is {', '.join(all_loops())}")
-        chosen = all_loops()[name]
+        if not isinstance(name, str) or name not in all_experiments():
+            raise ValueError(f"no experiment is called {name!r}; there is {', '.join(all_experiments())}")
+        chosen = all_experiments()[name]
         if not isinstance(value, str) or value not in chosen.values:
             raise ValueError(f"the experiment {name} has no value {value!r}; it has {', '.join(chosen.values)}")
         if (obstacle := self._obstacle_of(chosen)) or self._act is None:
@@ -213,14 +213,14 @@ class Traffic:
             raise ValueError("no round runs")
         await self._round.cancel()
 
-    def _obstacle_of(self, loop: Loop) -> str:
+    def _obstacle_of(self, experiment: Experiment) -> str:
         """Return why a round of an experiment cannot begin now, or "" if it can."""
-        setting = loop.setting
+        setting = experiment.setting
         if self._round and self._round.is_running:
-            return f"a round of {self._round.loop.name} runs"
+            return f"a round of {self._round.experiment.name} runs"
         if not self._nodes(setting.server):
             return f"{setting.server} is not in this lab"
-        for server, needed in loop.nodes_min.items():
+        for server, needed in experiment.nodes_min.items():
             if (present := len(self._nodes(server))) < needed:
                 return f"it needs {needed} nodes of {server}, and this lab has {present}"
         if setting.whole_server and setting.name in self._settings:
@@ -230,7 +230,7 @@ class Traffic:
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""
         if (last := self._round) and not last.is_running:
-            key = last.loop.name, last.value
+            key = last.experiment.name, last.value
             if last.result:
                 self._results[key] = last.result
                 self._unfinished.pop(key, None)

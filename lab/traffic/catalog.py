@@ -4,7 +4,7 @@ from functools import cache
 from importlib import import_module
 
 from lab.traffic.client import Client
-from lab.traffic.loops import Loop
+from lab.traffic.experiments import Experiment
 from lab.traffic.settings import Setting
 
 CLIENTS = {
@@ -19,7 +19,7 @@ CLIENTS = {
     "rabbit-cluster": "lab.traffic.rabbit_cluster.RabbitCluster",
 }
 """The client of each server."""
-LOOP_MODULES = ("kafka", "redis_ha", "rabbit", "kv", "lb", "ratelimit")
+EXPERIMENT_MODULES = ("kafka", "redis_ha", "rabbit", "kv", "lb", "ratelimit")
 
 
 def client_of(server: str) -> type[Client]:
@@ -36,6 +36,7 @@ def all_settings() -> dict[str, Setting]:
 
 
 @cache
-def all_loops() -> dict[str, Loop]:
+def all_experiments() -> dict[str, Experiment]:
     """Return the experiments of all servers by their names."""
-    return {loop.name: loop for name in LOOP_MODULES for loop in import_module(f"lab.traffic.loops.{name}").LOOPS}
+    modules = [import_module(f"lab.traffic.experiments.{name}") for name in EXPERIMENT_MODULES]
+    return {experiment.name: experiment for module in modules for experiment in module.EXPERIMENTS}

@@ -11,9 +11,9 @@ import time
 from typing import Any
 
 from chaos.frame import cancel
+from lab.traffic.experiments import Experiment
 from lab.traffic.flow import reason
 from lab.traffic.harness import ASK_S, Harness, Spoiled
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import copies, take_snapshot
 from tooling.plurals import count_of, words_for
 
@@ -24,8 +24,8 @@ CALM_ORDERS = 10
 class Round:
     """A round that begins at once, in a task of its own.  `result` is None unless it has ended in the phase "done"."""
 
-    def __init__(self, loop: Loop, value: str, harness: Harness) -> None:
-        self.loop = loop
+    def __init__(self, experiment: Experiment, value: str, harness: Harness) -> None:
+        self.experiment = experiment
         self.value = value
         self._harness = harness
         self._flow = harness.flow
@@ -45,8 +45,8 @@ class Round:
     def status(self) -> dict[str, Any]:
         """Return the progress as plain JSON data."""
         return {
-            "loop": self.loop.name,
-            "server": self.loop.setting.server,
+            "loop": self.experiment.name,
+            "server": self.experiment.setting.server,
             "position": self.value,
             "running": self.is_running,
             "phase": self._phase,
@@ -98,19 +98,19 @@ class Round:
         """Go through the phases, and return the result.  Raises Spoiled, or any error of a client."""
         harness = self._harness
         flow = self._flow
-        if self.loop.check:
-            await self.loop.check(harness)
+        if self.experiment.check:
+            await self.experiment.check(harness)
         if why := await flow.remove():
             raise Spoiled(f"the data of the last round cannot be deleted ({why})")
         sending = asyncio.create_task(flow.run())
         try:
             await self._until_stable()
-            await take_snapshot(harness, "before", self.loop.holders)
+            await take_snapshot(harness, "before", self.experiment.holders)
             failed_before = flow.status()["failed"]
             flow.longest_outage_s = 0.0
-            self._phase, harness.doing, self._fault_from = "fault", self.loop.fault, time.time()
-            await self.loop.play(harness)
-            await take_snapshot(harness, "during", self.loop.holders)
+            self._phase, harness.doing, self._fault_from = "fault", self.experiment.fault, time.time()
+            await self.experiment.play(harness)
+            await take_snapshot(harness, "during", self.experiment.holders)
             harness.demand_undisturbed()
             self._phase, self._fault_to = "restore", time.time()
             await harness.restore()
@@ -120,7 +120,7 @@ class Round:
             await cancel([sending])
         self._phase = "read"
         await harness.until(self._is_read_back, "all orders are read back")
-        await take_snapshot(harness, "after", self.loop.holders)
+        await take_snapshot(harness, "after", self.experiment.holders)
         return self._result(failed_before)
 
     async def _until_stable(self) -> None:
@@ -133,7 +133,7 @@ class Round:
             return bool(figures["acknowledged"] >= goal)
 
         async def is_settled() -> bool:
-            async with asyncio.timeout(self.loop.pace.check_s), self._flow.client() as client:
+            async with asyncio.timeout(self.experiment.pace.check_s), self._flow.client() as client:
                 if why := await client.unsettled():
                     raise Spoiled(why)
             return True
@@ -162,19 +162,19 @@ class Round:
     def _result(self, failed_before: int) -> dict[str, Any]:
         figures = self._flow.status()
         figures["failed"] -= failed_before
-        measures = [(self.loop.measure, self.loop.unit), *filter(None, [self.loop.also])]
-        if figures["lost"] and self.loop.measure != "lost":
+        measures = [(self.experiment.measure, self.experiment.unit), *filter(None, [self.experiment.also])]
+        if figures["lost"] and self.experiment.measure != "lost":
             measures.append(("lost", "acknowledged orders are lost"))
         measured = [(figures.get(measure, self._flow.counts[measure]), unit) for measure, unit in measures]
         ledger = self._flow.ledger
-        counted = {"lost": ledger.lost, "doubled": ledger.duplicated}.get(self.loop.measure)
+        counted = {"lost": ledger.lost, "doubled": ledger.duplicated}.get(self.experiment.measure)
         return {
             "value": measured[0][0],
-            "also": measured[1][0] if self.loop.also else None,
+            "also": measured[1][0] if self.experiment.also else None,
             "units": [words_for(number, unit) for number, unit in measured],
             "longest_outage_s": figures["longest_outage_s"],
             "snapshots": self._harness.snapshots,
-            "marked": copies(self._harness, counted or ledger.noted(self.loop.measure)),
+            "marked": copies(self._harness, counted or ledger.noted(self.experiment.measure)),
             "text": ", and ".join(count_of(number, unit) for number, unit in measured) + ".",
             "time": time.time(),
             "fault_from": self._fault_from,

@@ -8,13 +8,13 @@ The dashboard posts these to /TOKEN/act.  On the control socket, the further fie
     {"do": "traffic", "name": "start", "knobs": {"acks": "1"}}   also while it runs; other settings go to their defaults
     {"do": "traffic", "name": "start"}                           likewise "stop", "status", "check" and "remove"
 
-The status, in which a knob is a setting, a position is its value, and a loop is an experiment:
+The status:
 
     running, name      whether the steady traffic runs, and the name of its data
     earlier_run        whether an earlier run of the lab had traffic, which cannot be checked any more
     servers            for each server, the FIGURES of the steady traffic
-    knobs              a list of {name, server, positions, default, setting, whole_server, position}
-    loops              a list of LOOP
+    knobs              a list of SETTING
+    loops              a list of EXPERIMENT
     round              null, or the ROUND that runs or has run last
     round_is_latest    whether that round runs, or has ended with no steady traffic after it
 
@@ -28,24 +28,34 @@ The status, in which a knob is a setting, a position is its value, and a loop is
                           retired, newer, lost, lost_numbers, doubled, unreadable}; verdict.py lists the verdicts
              withdrawn    whether `check` is null because a fault has begun or ended since the last verdict
 
-    LOOP     name, server, title, question, knob, positions, fault, measure, unit, lesson, chapter, seconds
+    SETTING  name, server, default, whole_server
+             positions    its possible values
+             position     its current value
+             setting      its description
+
+    EXPERIMENT
+             name, server, title, question, fault, measure, unit, lesson, chapter, seconds
+             knob         the name of its setting
+             positions    the two values that it compares
              legend       how to read its snapshots
              also         null, or a second measure and its unit
-             setting, whole_server    those of its knob
+             setting, whole_server    as in its SETTING
              obstacle     why no round can begin now, or ""
-             results      for each position that has one: {value, text, time, fault_from, fault_to, acknowledged,
+             results      for each value that has one: {value, text, time, fault_from, fault_to, acknowledged,
                           failed, lost, doubled, rate, lost_at, longest_outage_s, also, units, snapshots, marked}.
                           `value` and `also` are the measured numbers, and `units` the words that follow them.
                           `snapshots` has a list of HOLDER for before, during and after.  `marked` is like `copies`,
                           for the orders that `value` counts
-             unfinished   for each position whose last round was cancelled or has failed: {text}
-             as_promised  null until both results are there; then whether the first position has measured more
+             unfinished   for each value whose last round was cancelled or has failed: {text}
+             as_promised  null until both results are there; then whether the first value has measured more
 
     HOLDER   name, note
              node         null, or {state, killed, cut} at that moment
              copies       a text with a digit for each order: how often the holder has it; null if that is unknown
 
-    ROUND    loop, server, position, running, began, ended
+    ROUND    server, running, began, ended
+             loop         the name of its experiment
+             position     the value of the setting in this round
              phase        prepare, fault, restore, settle or read; at the end done, cancelled or failed
              text         a sentence about what happens now; at the end the result, or why there is none
              data         the name of the round's own topic, bucket and so on
@@ -55,12 +65,11 @@ The status, in which a knob is a setting, a position is its value, and a loop is
 from collections.abc import Mapping
 from typing import Any
 
-from lab.traffic.loops import Loop
+from lab.traffic.experiments import Experiment
 from lab.traffic.settings import Setting
 
 Results = dict[tuple[str, str], dict[str, Any]]
-"""The result of the last round for each name of an experiment and each position."""
-COPIED = ("name", "title", "question", "positions", "fault", "measure", "unit", "lesson", "chapter", "seconds")
+"""The result of the last round for each name of an experiment and each value of its setting."""
 
 
 def setting_status(setting: Setting, values: Mapping[str, str]) -> dict[str, Any]:
@@ -76,20 +85,29 @@ def setting_status(setting: Setting, values: Mapping[str, str]) -> dict[str, Any
     }
 
 
-def loop_status(loop: Loop, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
+def experiment_status(experiment: Experiment, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
     """Return an experiment and its results as plain JSON data."""
-    own = {value: results[loop.name, value] for value in loop.values if (loop.name, value) in results}
+    own = {value: results[experiment.name, value] for value in experiment.values if (experiment.name, value) in results}
     measured = [result["value"] for result in own.values()]
     return {
-        **{field: getattr(loop, field) for field in COPIED},
-        "server": loop.setting.server,
-        "knob": loop.setting.name,
-        "setting": loop.setting.description,
-        "whole_server": loop.setting.whole_server,
-        "legend": loop.legend,
-        "also": loop.also,
+        "name": experiment.name,
+        "title": experiment.title,
+        "question": experiment.question,
+        "positions": experiment.values,
+        "fault": experiment.fault,
+        "measure": experiment.measure,
+        "unit": experiment.unit,
+        "lesson": experiment.lesson,
+        "chapter": experiment.chapter,
+        "seconds": experiment.seconds,
+        "server": experiment.setting.server,
+        "knob": experiment.setting.name,
+        "setting": experiment.setting.description,
+        "whole_server": experiment.setting.whole_server,
+        "legend": experiment.legend,
+        "also": experiment.also,
         "obstacle": obstacle,
         "results": own,
-        "unfinished": {value: each for (name, value), each in unfinished.items() if name == loop.name},
+        "unfinished": {value: each for (name, value), each in unfinished.items() if name == experiment.name},
         "as_promised": measured[0] > measured[1] if len(measured) == 2 else None,
     }

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from chaos.planted import Change, bugs_of
 from cli.main import main
-from lab.traffic.catalog import all_loops
+from lab.traffic.catalog import all_experiments
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def test_a_name_of_another_command_is_refused_with_that_command(typed, exit_code
 
 
 def test_experiments_are_listed_without_a_lab_but_do_not_run(mini):
-    assert [each["name"] for each in json.loads(mini("experiment --json").stdout)] == list(all_loops())
+    assert [each["name"] for each in json.loads(mini("experiment --json").stdout)] == list(all_experiments())
     assert "\nkafka-acks " in mini("experiment").stdout
     refused = mini("experiment kafka-acks")
     assert (refused.exit_code, refused.stdout, "mini up" in refused.stderr) == (1, "", True)

@@ -9,8 +9,8 @@ from tests.page.visitor import (
     expect_more,
     press,
     red,
+    run_both_rounds,
     run_experiment,
-    run_loop,
     start_traffic,
     unfold,
     visit,
@@ -27,7 +27,7 @@ def backend(page, name):
 
 def test_a_killed_backend_shows_users_an_error_only_without_retries(page):
     visit(page, TITLE)
-    errors = run_loop(page, "Kill a busy backend")
+    errors = run_both_rounds(page, "Kill a busy backend")
     assert errors["off"] > errors["on"] == 0
     assert red(page, "During", "off", "waiting")[0] > 0
     assert red(page, "After", "on", "failed") == [0]
@@ -45,11 +45,11 @@ def test_a_killed_backend_shows_users_an_error_only_without_retries(page):
 
 def test_a_round_that_is_cancelled_has_no_result_and_leaves_no_fault(page):
     visit(page, TITLE)
-    loop = unfold(page, "Kill a busy backend")
-    loop.get_by_role("button", name="Run").click()
+    experiment = unfold(page, "Kill a busy backend")
+    experiment.get_by_role("button", name="Run").click()
     press(page, "Cancel the round")
-    expect(loop.locator(".unfinished")).to_contain_text("The round was cancelled.")
-    expect(loop.locator("output")).to_have_text("?")
+    expect(experiment.locator(".unfinished")).to_contain_text("The round was cancelled.")
+    expect(experiment.locator("output")).to_have_text("?")
     expect(counter(page, "acknowledged")).to_have_text("–")
     expect(page.locator(".node.running")).to_have_count(4)
 

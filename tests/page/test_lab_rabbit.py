@@ -9,8 +9,8 @@ from tests.page.visitor import (
     holders,
     red,
     restore,
+    run_both_rounds,
     run_experiment,
-    run_loop,
     start_traffic,
     visit,
 )
@@ -30,7 +30,7 @@ def test_after_a_crash_the_confirmed_messages_are_there_and_some_are_redelivered
 
 def test_a_broker_that_hangs_and_dies_loses_orders_only_without_confirms(page):
     visit(page, "RabbitMQ")
-    lost = run_loop(page, "Freeze the broker, then kill it")
+    lost = run_both_rounds(page, "Freeze the broker, then kill it")
     assert lost["off"] > lost["on"] == 0
     expect(holders(page, "During", "off", "killed")).to_contain_text("Unknown")
     assert red(page, "After", "off", "acknowledged") == [lost["off"]]
@@ -40,7 +40,7 @@ def test_a_broker_that_hangs_and_dies_loses_orders_only_without_confirms(page):
 def test_the_orders_of_a_dropped_worker_are_never_packed_only_with_automatic_acks(page):
     visit(page, "RabbitMQ")
     start_traffic(page)
-    unpacked = run_loop(page, "Crash the consumer")
+    unpacked = run_both_rounds(page, "Crash the consumer")
     assert unpacked["on"] > unpacked["off"] == 0
     assert red(page, "During", "on", "received")[0] > 0
     assert red(page, "After", "on", "processed") == [0]

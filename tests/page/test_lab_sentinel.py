@@ -15,8 +15,8 @@ from tests.page.visitor import (
     press,
     red,
     restore,
+    run_both_rounds,
     run_experiment,
-    run_loop,
     start_traffic,
     unfold,
     visit,
@@ -35,7 +35,7 @@ def start_healthy(page):
 def test_an_isolated_master_loses_less_if_it_demands_a_replica(page, lab):
     visit(page, "Sentinel")
     expect(unfold(page, "Isolate the master").locator("legend")).to_contain_text("It changes the whole server.")
-    lost = run_loop(page, "Isolate the master")
+    lost = run_both_rounds(page, "Isolate the master")
     assert lost["0"] > lost["1"] > 0
     assert red(page, "During", "0", "master (isolated)")[0] > 0
     assert red(page, "After", "0", "acknowledged") == [lost["0"]]

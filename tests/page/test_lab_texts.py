@@ -1,4 +1,4 @@
-"""Each experiment and loop has a test, each link of the dashboard leads to its place, and its commands can be pasted."""
+"""Each experiment has a test, each link of the dashboard leads to its place, and its commands can be pasted."""
 
 import re
 import subprocess
@@ -10,7 +10,7 @@ import pytest
 
 from lab.dashboard.readers import READERS
 from lab.dashboard.routes import STATIC
-from lab.traffic.catalog import all_loops
+from lab.traffic.catalog import all_experiments
 from tests.page.visitor import expect, node, visit
 
 SERVERS = ("redis",)
@@ -25,16 +25,18 @@ FILE_OF_VIEW = {
 
 @pytest.fixture
 def experiments(page):
-    """The server, the function of visitor.py that runs it, the title and the chapter of each experiment and loop."""
+    """The server, the function of visitor.py that runs it, the title and the chapter of each experiment."""
     of_view = "async (server) => (await import(`./views/${server}.js`)).experiments()"
-    return [(loop.setting.server, "run_loop", loop.title, loop.chapter) for loop in all_loops().values()] + [
+    return [
+        (each.setting.server, "run_both_rounds", each.title, each.chapter) for each in all_experiments().values()
+    ] + [
         (server, "run_experiment", each["title"], each["chapter"])
         for server in READERS
         for each in page.evaluate(of_view, server)
     ]
 
 
-def test_each_experiment_and_each_loop_is_run_by_a_test(experiments):
+def test_each_experiment_is_run_by_a_test(experiments):
     def tests_of(server):
         return (Path(__file__).parent / f"test_lab_{FILE_OF_VIEW.get(server, server)}.py").read_text()
 

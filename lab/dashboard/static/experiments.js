@@ -3,21 +3,22 @@
 import { commandButton } from "./buttons.js";
 import { h } from "./dom.js";
 import { lab, nodesOf } from "./lab.js";
-import { loopBody, loopsOf } from "./loops.js";
+import { roundsBody, experimentsOf } from "./rounds.js";
 import { chapterLink, explained } from "./words.js";
 
-/** Describe the loops of a server, and then a list of {title, expect, chapter, action, nodesMin}. */
+/** Describe the two-round experiments of a server, and then its single faults: a list of {title, expect, chapter, action, nodesMin}. */
 export function experiments(server, list) {
-  const loops = loopsOf(server), opened = loops.find((loop) => loop.name === lab.loop)?.title ?? [...loops, ...list][0]?.title;
+  const compared = experimentsOf(server);
+  const opened = compared.find((each) => each.name === lab.experiment)?.title ?? [...compared, ...list][0]?.title;
   const fold = (title, body) => h("details", { key: `${server} ${title}`, name: "experiment", open: title === opened ? "" : null }, h("summary", {}, title), body);
   return [
-    loops.length > 0 && [h("h2", {}, "Experiments: one fault, two settings"), loops.map((loop) => fold(loop.title, loopBody(loop)))],
-    list.length > 0 && [h("h2", {}, "Inject a fault, and watch"), list.map((each) => fold(each.title, experimentBody(each)))],
+    compared.length > 0 && [h("h2", {}, "Experiments: one fault, two settings"), compared.map((each) => fold(each.title, roundsBody(each)))],
+    list.length > 0 && [h("h2", {}, "Inject a fault, and watch"), list.map((each) => fold(each.title, faultBody(each)))],
   ];
 }
 
 /** An experiment needs enough nodes and traffic, and all the nodes in its action must be healthy. */
-function experimentBody({ expect, chapter, action, nodesMin = {} }) {
+function faultBody({ expect, chapter, action, nodesMin = {} }) {
   for (const [server, needed] of Object.entries(nodesMin)) {
     const present = nodesOf(server).length;
     if (present < needed) return h("p", {}, `This needs ${needed} nodes of ${server}, and this lab has ${present}.`);

@@ -19,8 +19,8 @@ export const lab = {
 
   // The user decides these.
   view: "stack",
-  loop: "", // the name of the loop that the address opens
-  snapshot: null, // {loop, moment}, while a snapshot of an experiment replaces the live view
+  experiment: "", // the name of the experiment that the address opens
+  snapshot: null, // {experiment, moment}, while a snapshot of an experiment replaces the live view
   about: {}, // for each view, what was typed or chosen in it
   selected: [], // names of nodes
   outcome: null, // the last command: {command, text, ok}
@@ -51,7 +51,7 @@ const RECEIVERS = {
   traffic(traffic) {
     const { round } = traffic, last = lab.traffic?.round;
     const hasEnded = lab.traffic && round?.phase === "done" && round.ended !== last?.ended;
-    return { traffic, snapshot: hasEnded ? { loop: round.loop, moment: "during" } : lab.snapshot };
+    return { traffic, snapshot: hasEnded ? { experiment: round.loop, moment: "during" } : lab.snapshot };
   },
   exercise: (exercise) => ({ exercise }),
   clock(clock) {

@@ -7,7 +7,7 @@ import { h, render } from "./dom.js";
 import { exerciseSign } from "./exercise.js";
 import { experiments, offer } from "./experiments.js";
 import { change, changes, lab, listen, nodesOf } from "./lab.js";
-import { loopIndex, loopsOf } from "./loops.js";
+import { experimentIndex, experimentsOf } from "./rounds.js";
 import { conditionOf, icon } from "./nodes.js";
 import { HEIGHT, WIDTH, at, label } from "./shapes.js";
 import { faultAndLesson, snapshotView } from "./snapshots.js";
@@ -40,11 +40,11 @@ async function draw() {
   document.body.classList.toggle("silent", Boolean(lab.feedError));
   render(part("header"), header(name));
   const stage = !nodes.length && view.offer ? offer(name, view) : picture(view, reading, nodes, lab.errors[name]);
-  const kept = loopsOf(name).find((loop) => loop.name === lab.snapshot?.loop);
+  const kept = experimentsOf(name).find((experiment) => experiment.name === lab.snapshot?.experiment);
   render(part("main"), kept ? [snapshotView(kept), outcome(), faultAndLesson(kept)]
     : [heading(view, reading), h("div.stage", { key: name }, stage), outcome(), nodeButtons()]);
   render(part("#traffic"), trafficPanel(servers));
-  render(part("#experiments"), view === stack ? [loopIndex(views), offers()] : experiments(name, nodes.length ? view.experiments(reading?.status) : []));
+  render(part("#experiments"), view === stack ? [experimentIndex(views), offers()] : experiments(name, nodes.length ? view.experiments(reading?.status) : []));
 
   const events = view === stack ? lab.events : eventsOf(nodes, (view.needs ?? []).flatMap(nodesOf));
   const times = { from: lab.clock + 1 - TIMELINE_S, to: lab.clock + 1 };
@@ -111,8 +111,8 @@ function outcome() {
 }
 
 function followAddress() {
-  const [view, loop] = location.hash.slice(1).split("/");
-  change({ view: view || "stack", loop, snapshot: null, selected: [] });
+  const [view, experiment] = location.hash.slice(1).split("/");
+  change({ view: view || "stack", experiment, snapshot: null, selected: [] });
   listen();
 }
 

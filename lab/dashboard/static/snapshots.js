@@ -4,7 +4,7 @@
 
 import { count, h } from "./dom.js";
 import { change, lab } from "./lab.js";
-import { priceOf } from "./loops.js";
+import { priceOf } from "./rounds.js";
 import { conditionOf, glyph } from "./nodes.js";
 import { HEIGHT, WIDTH, at, box, caption, label, several } from "./shapes.js";
 import { explained } from "./words.js";
@@ -15,42 +15,42 @@ const ORDERS = { x: 240, width: 490 };
 const ROUND_HEIGHT = 146;
 
 /** Describe the heading and the picture that replace those of the live view. */
-export function snapshotView(loop) {
+export function snapshotView(experiment) {
   const { moment } = lab.snapshot;
   const step = ([each, words]) => h("button.step", {
-    class: each === moment && "primary", "aria-pressed": each === moment, onclick: () => change({ snapshot: { loop: loop.name, moment: each } }),
+    class: each === moment && "primary", "aria-pressed": each === moment, onclick: () => change({ snapshot: { experiment: experiment.name, moment: each } }),
   }, words);
   return [
     h("div.heading", {},
-      h("h1", {}, loop.title),
+      h("h1", {}, experiment.title),
       lab.feedError ? h("p.old", { role: "alert" }, lab.feedError) : h("p.quiet", {}, `Who has which order${moment === "after" ? "" : " so far"}?`),
       Object.entries(MOMENTS).map(step),
       h("button", { onclick: () => change({ snapshot: null }) }, "Live view")),
     h("div.stage", { key: "snapshot" },
       h("svg.picture.wide", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "group" },
-        loop.positions.map((position, index) => at(0, 18 + index * ROUND_HEIGHT, { "data-round": position }, round(loop, position, moment))),
-        label(16, HEIGHT - 18, loop.legend, "small"),
+        experiment.positions.map((position, index) => at(0, 18 + index * ROUND_HEIGHT, { "data-round": position }, round(experiment, position, moment))),
+        label(16, HEIGHT - 18, experiment.legend, "small"),
         label(16, HEIGHT - 3, HOW_TO_READ, "small soft")),
       h("p.sideways", {}, "The picture scrolls sideways.")),
   ];
 }
 
 /** Describe what was done and what it shows.  This replaces the buttons, since a snapshot has no node to select. */
-export function faultAndLesson(loop) {
+export function faultAndLesson(experiment) {
   return h("div.lesson", {},
-    h("p", {}, h("b", {}, "Fault: "), explained(loop.fault)),
-    loop.as_promised && h("p", {}, h("b", {}, "Lesson: "), explained(loop.lesson)));
+    h("p", {}, h("b", {}, "Fault: "), explained(experiment.fault)),
+    experiment.as_promised && h("p", {}, h("b", {}, "Lesson: "), explained(experiment.lesson)));
 }
 
-function round(loop, position, moment) {
-  const result = loop.results[position], setting = `${loop.knob} = ${position}`;
+function round(experiment, position, moment) {
+  const result = experiment.results[position], setting = `${experiment.knob} = ${position}`;
   if (!result) return [caption(16, 0, WIDTH - 32, setting), label(WIDTH / 2, 64, "Unknown: this round has no result yet.", "soft middle")];
   const holders = result.snapshots[moment], height = Math.min(28, (ROUND_HEIGHT - 32) / holders.length);
   // An order keeps its column in all three snapshots, unless a long recovery would squeeze the first two.
   const columns = Math.min(result.marked.length, moment === "after" ? Infinity : 3 * result.snapshots.during[0].copies.length);
   const redInAll = [...result.marked].filter((mark) => mark !== "0").length;
   return [
-    caption(16, 0, WIDTH - 32, `${setting}. In the end, ${count(result.value)} ${result.units[0]}.`, priceOf(loop, result).join(" · ")),
+    caption(16, 0, WIDTH - 32, `${setting}. In the end, ${count(result.value)} ${result.units[0]}.`, priceOf(experiment, result).join(" · ")),
     holders.map((each, row) => at(0, 12 + (row + 0.5) * height, { class: "holder" }, holder(each, result.marked.slice(0, columns), redInAll, height - 4))),
   ];
 }

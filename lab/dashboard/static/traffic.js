@@ -15,10 +15,10 @@ function steadyOf(servers) {
   return Object.entries(lab.traffic?.servers ?? {}).filter(([server]) => servers.includes(server)).map(([server, each]) => ({ server, ...each }));
 }
 
-/** Return the figures of the rounds that loops have run on some servers.  Each round has traffic of its own. */
+/** Return the figures of the rounds that experiments have run on some servers.  Each round has traffic of its own. */
 function roundsOf(servers) {
-  const { loops = [], round } = lab.traffic ?? {};
-  const done = loops.filter((loop) => servers.includes(loop.server)).flatMap((loop) => Object.values(loop.results));
+  const { loops: experiments = [], round } = lab.traffic ?? {};
+  const done = experiments.filter((experiment) => servers.includes(experiment.server)).flatMap((experiment) => Object.values(experiment.results));
   return round && round.phase !== "done" && servers.includes(round.server) ? [...done, round.figures] : done;
 }
 
@@ -43,7 +43,7 @@ export function flowTo(server) {
   return !figures ? "" : isFailing(figures) ? "failing" : "flowing";
 }
 
-/** Describe the panel.  It adds up the steady traffic of all `servers`.  Each round has its figures in loops.js. */
+/** Describe the panel.  It adds up the steady traffic of all `servers`.  Each round has its figures in rounds.js. */
 export function trafficPanel(servers) {
   const { running, name } = lab.traffic ?? {};
   const steady = steadyOf(servers);

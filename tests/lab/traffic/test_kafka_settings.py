@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from chaos.kafka.admin import TOPIC_RESOURCE
+from lab.traffic.experiments.kafka import EXPERIMENTS
 from lab.traffic.harness import Spoiled
 from lab.traffic.kafka import MIN_ISR, Kafka
 from lab.traffic.ledger import Ledger, Reading
-from lab.traffic.loops.kafka import LOOPS
 from minikafka.client import admin
 from tests.contracts.servers.kafka import subject as kafka
 from tests.contracts.subject import play
@@ -98,8 +98,8 @@ def test_a_cluster_that_has_grown_from_one_broker_settles_but_gets_no_fault():
         async with client({}) as grown:
             grown.nodes = lambda: [NODE] * 3
             assert await grown.unsettled() == ""
-        for loop in LOOPS:
+        for experiment in EXPERIMENTS:
             with pytest.raises(Spoiled, match=r"replicas, and default\.replication\.factor is 1"):
-                await loop.play(SimpleNamespace(client=lambda _: client({})))
+                await experiment.play(SimpleNamespace(client=lambda _: client({})))
 
     play(kafka.OneNode, scenario)

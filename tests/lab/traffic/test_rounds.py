@@ -8,7 +8,7 @@ import pytest
 
 from lab.members import UNHARMED
 from lab.traffic import Traffic
-from lab.traffic.catalog import CLIENTS, all_loops, all_settings, client_of
+from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_of
 from lab.traffic.client import Failed
 from lab.traffic.snapshots import Holder, read_nodes
 from serving.logs import ROOT
@@ -32,16 +32,16 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
         last = await lab.play("safe")
         return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.care
 
-    last, loop, asked, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
-    fast, safe = loop["results"].values()
-    assert (fast["value"], safe["value"], loop["as_promised"]) == (30, 0, True)
+    last, experiment, asked, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
+    fast, safe = experiment["results"].values()
+    assert (fast["value"], safe["value"], experiment["as_promised"]) == (30, 0, True)
     assert (fast["text"], last["text"]) == (
         "30 are lost, and 0 are refused.",
         f"0 are lost, and {safe['failed']} are refused.",
     )
     assert safe["failed"] > 10 and sum(count for _, count in fast["lost_at"]) == 30
     assert all(int(fast["fault_from"]) <= second <= fast["fault_to"] for second, _ in fast["lost_at"])
-    assert (asked, setting) == (["cut toy-1", "heal toy-1"] * 2, "fast")
+    assert (asked, care) == (["cut toy-1", "heal toy-1"] * 2, "fast")
 
 
 def test_the_status_says_whether_a_round_or_the_steady_traffic_has_written_last(tmp_path):
@@ -296,8 +296,8 @@ def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, se
     def obstacle(size):
         servers = ["lb", *[server] * size]
         rows = [{"name": each, "server": each, "state": "running", "pid": 1, **UNHARMED} for each in servers]
-        loops = Traffic(tmp_path, lambda: rows).status()["loops"]
-        return next(loop["obstacle"] for loop in loops if loop["name"] == name)
+        experiments = Traffic(tmp_path, lambda: rows).status()["loops"]
+        return next(experiment["obstacle"] for experiment in experiments if experiment["name"] == name)
 
     assert obstacle(needed - 1) == f"it needs {needed} nodes of {server}, and this lab has {needed - 1}"
     assert obstacle(needed) == ""
@@ -305,16 +305,20 @@ def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, se
 
 def test_each_setting_has_its_own_name_one_experiment_and_a_row_in_the_manual():
     declared = {setting for server in CLIENTS for setting in client_of(server).SETTINGS}
-    assert declared == set(all_settings().values()) == {loop.setting for loop in all_loops().values()}
+    assert declared == set(all_settings().values()) == {experiment.setting for experiment in all_experiments().values()}
     manual = (ROOT / "docs/traffic.md").read_text().splitlines()
-    for loop in all_loops().values():
-        setting = loop.setting
-        assert {setting.default, *loop.values} <= set(setting.values) and setting in client_of(setting.server).SETTINGS
-        assert any(line.startswith(f"| `{loop.name}` |") and f"`{setting.name}`" in line for line in manual), loop.name
+    for experiment in all_experiments().values():
+        setting = experiment.setting
+        assert {setting.default, *experiment.values} <= set(setting.values) and setting in client_of(
+            setting.server
+        ).SETTINGS
+        assert any(line.startswith(f"| `{experiment.name}` |") and f"`{setting.name}`" in line for line in manual), (
+            experiment.name
+        )
 
 
-@pytest.mark.parametrize("name", all_loops())
+@pytest.mark.parametrize("name", all_experiments())
 def test_each_experiment_links_to_a_heading_of_a_chapter(name):
-    file, anchor = all_loops()[name].chapter.split("#")
+    file, anchor = all_experiments()[name].chapter.split("#")
     headings = re.findall(r"(?m)^#+ (.*)", (ROOT / file).read_text())
     assert anchor in [re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings]

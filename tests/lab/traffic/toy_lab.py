@@ -14,7 +14,7 @@ from lab.members import UNHARMED
 from lab.traffic import Traffic, flow
 from lab.traffic import round as round_module
 from lab.traffic.client import Client, Failed
-from lab.traffic.loops import Loop
+from lab.traffic.experiments import Experiment
 from lab.traffic.settings import Setting
 from simulation.world import World
 
@@ -112,7 +112,7 @@ class ToyLab:
 def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
     """Run `story(lab)`, and return its result.  `more` has further fields of the experiment."""
     texts = dict.fromkeys(("title", "question", "fault", "lesson", "chapter"), "Text.")
-    loop = Loop(
+    experiment = Experiment(
         "toy-care",
         setting=CARE,
         values=CARE.values,
@@ -121,15 +121,15 @@ def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
         **texts,
         **{"measure": "lost", "unit": "are lost"} | more,
     )
-    all_loops = cache(lambda: {loop.name: loop})
-    all_loops()
+    all_experiments = cache(lambda: {experiment.name: experiment})
+    all_experiments()
 
     async def scenario(world):
         lab, clock = ToyLab(folder), SimpleNamespace(time=asyncio.get_running_loop().time)
         kind = lab.client()
         catalog = {"CLIENTS": ["toy"], "client_of": lambda _: kind, "all_settings": lambda: {"care": CARE}}
         with (
-            patch.multiple(traffic_module, all_loops=all_loops, **catalog),
+            patch.multiple(traffic_module, all_experiments=all_experiments, **catalog),
             patch.object(flow, "time", clock),
             patch.object(round_module, "time", clock),
         ):

@@ -1,10 +1,10 @@
 """The experiments of the key-value store.  Both inject a network partition, with clients on both sides."""
 
 from lab.traffic.client import Row
+from lab.traffic.experiments import Experiment
 from lab.traffic.harness import Harness
 from lab.traffic.kv import CONFLICTS, QUORUM, KeyValueStore, beliefs_in
 from lab.traffic.ledger import orders_in
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, read_nodes
 
 W = 2
@@ -36,8 +36,8 @@ async def cut_in_two(harness: Harness) -> None:
 
 
 FAULT = f"A network partition separates two nodes from the rest.  It heals {CUT_S} s after each side declares the other dead."
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="kv-siblings",
         title="Write during a network partition",
         question="Both sides add orders to the same carts.  How many acknowledged orders are lost?",
@@ -56,7 +56,7 @@ LOOPS = (
         seconds=12,
         nodes_min={"kv": 2 * W},
     ),
-    Loop(
+    Experiment(
         name="kv-quorum",
         title="Write without the owners",
         question="One side of a network partition has fewer than two of a cart's three owners.  "

@@ -1,6 +1,6 @@
-"""The experiments of the lab.  Each is a `Loop`, which runs the same fault with two values of one setting.
+"""The experiments of the lab.  Each runs the same fault with two values of one setting.
 
-Each file of this folder has the table `LOOPS` of one server.  One run with one value is a round (../round.py).
+Each file of this folder has the table `EXPERIMENTS` of one server.  One run with one value is a round (../round.py).
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -13,7 +13,7 @@ from lab.traffic.snapshots import Holders
 
 
 @dataclass(frozen=True)
-class Loop:
+class Experiment:
     """One row of the table of experiments.  Its server is that of its setting."""
 
     name: str  # as in `mini experiment NAME`

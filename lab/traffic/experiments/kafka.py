@@ -4,11 +4,11 @@ import asyncio
 
 from chaos.kafka.wire import LeaderAndIsr
 from lab.traffic.client import Row
+from lab.traffic.experiments import Experiment
 from lab.traffic.flow import Pace
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.kafka import ACKS, EARLIEST, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
 from lab.traffic.ledger import orders_in
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, read_nodes
 
 
@@ -68,8 +68,8 @@ async def freeze_the_followers(harness: Harness) -> None:
     await harness.until(lambda: harness.flow.status()["failed"] >= goal, "the producers have sent their orders again")
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="kafka-acks",
         title="Isolate the leader",
         question="A network partition isolates a leader, but its producer still reaches it.  How many orders are lost?",
@@ -88,7 +88,7 @@ LOOPS = (
         pace=Pace(rate=30),
         nodes_min={"kafka": 3},
     ),
-    Loop(
+    Experiment(
         name="kafka-min-isr",
         title="Kill one broker of three",
         question="Each partition has three replicas, and one broker dies.  How many attempts are refused?",
@@ -106,7 +106,7 @@ LOOPS = (
         seconds=12,
         nodes_min={"kafka": 3},
     ),
-    Loop(
+    Experiment(
         name="kafka-idempotence",
         title="Freeze the followers",
         question="Acknowledgements are late, so three producers retry.  How many orders are stored more than once?",

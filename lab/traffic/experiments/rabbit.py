@@ -1,7 +1,7 @@
 """The experiments of RabbitMQ."""
 
+from lab.traffic.experiments import Experiment
 from lab.traffic.harness import Harness
-from lab.traffic.loops import Loop
 from lab.traffic.rabbit import AUTO_ACK, CONFIRMS, Rabbit
 from lab.traffic.snapshots import Holder, take_snapshot
 from tooling.plurals import count_of
@@ -51,8 +51,8 @@ async def drop_the_worker(harness: Harness) -> None:
         rabbit.ledger.note(NEVER_PACKED, *dropped)
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="rabbit-confirms",
         title="Freeze the broker, then kill it",
         question="The broker hangs, and is killed.  The orders are persistent, and the queue is durable.  How many are lost?",
@@ -69,7 +69,7 @@ LOOPS = (
         chapter="learn/5-rabbit.md#the-broker-crashes-publisher-confirms",
         seconds=7,
     ),
-    Loop(
+    Experiment(
         name="rabbit-auto-ack",
         title="Crash the consumer",
         question="A consumer crashes while it processes some orders.  How many are never processed?",

@@ -4,9 +4,9 @@ from typing import cast
 
 from chaos.redis import wire
 from lab.traffic.client import Row
+from lab.traffic.experiments import Experiment
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.ledger import orders_in
-from lab.traffic.loops import Loop
 from lab.traffic.redis_ha import MAX_LAG_S, MIN_REPLICAS, RedisWithSentinels, directives_of
 from lab.traffic.snapshots import Holder, read_nodes
 from tooling.processes.redis_ha import SERVERS
@@ -45,8 +45,8 @@ async def cut_the_master_off(harness: Harness) -> None:
     await harness.until(is_replaced, "the sentinels have promoted a replica")
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="sentinel-min-replicas",
         title="Isolate the master",
         question="The master is isolated from its replicas and sentinels, but its client still reaches it.  "

@@ -1,7 +1,7 @@
 """The experiments of the rate limiter."""
 
+from lab.traffic.experiments import Experiment
 from lab.traffic.harness import Harness
-from lab.traffic.loops import Loop
 from lab.traffic.ratelimit import ON_FAILURE, RateLimiter
 from lab.traffic.snapshots import Holder
 
@@ -28,8 +28,8 @@ async def kill_the_store(harness: Harness) -> None:
     ledger.note("passed", *passed)
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="ratelimit-store",
         title="Kill its store",
         question="The limiter cannot count, because its Redis is dead.  How many requests pass?",

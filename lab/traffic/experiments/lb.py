@@ -1,9 +1,9 @@
 """The experiments of the load balancer."""
 
+from lab.traffic.experiments import Experiment
 from lab.traffic.flow import Pace
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.lb import RETRIES, LoadBalancer
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, take_snapshot
 
 VICTIM = "demo-1"
@@ -52,8 +52,8 @@ async def kill_a_busy_backend(harness: Harness) -> None:
     harness.flow.counts["retries"] = await retries() - before
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="lb-retries",
         title="Kill a busy backend",
         question="A backend dies while it holds some requests, and the others are healthy.  How many users see an error?",
