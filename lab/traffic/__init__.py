@@ -28,8 +28,8 @@ from chaos.frame import cancel
 from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_of
 from lab.traffic.client import Row
 from lab.traffic.experiments import Experiment
+from lab.traffic.faults import active_fault
 from lab.traffic.flow import Flow, Pace
-from lab.traffic.harm import harm_of
 from lab.traffic.harness import Act, Harness
 from lab.traffic.round import Round
 from lab.traffic.settings import valid_values
@@ -225,7 +225,7 @@ class Traffic:
                 return f"it needs {needed} nodes of {server}, and this lab has {present}"
         if setting.whole_server and setting.name in self._settings:
             return f"the traffic has changed the setting {setting.name} for the whole server"
-        return harm_of(self._watched(setting.server))
+        return active_fault(self._watched(setting.server))
 
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""

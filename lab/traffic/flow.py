@@ -19,7 +19,7 @@ from typing import Any
 
 from lab.traffic import verdict
 from lab.traffic.client import Client, Limited, Row
-from lab.traffic.harm import harm_of, state_of
+from lab.traffic.faults import active_fault, state_of
 from lab.traffic.ledger import Ledger
 from lab.traffic.settings import Setting
 
@@ -41,7 +41,7 @@ class Pace:
     retry_s: float = 0.2
     check_s: float = 6.0  # for reading everything back, or for removing it
     lanes: int = 0  # how many clients send at the same time; with 0, the server's client decides
-    follow_ups_s: tuple[float, ...] = (1, 4, 8, 12, 20)  # the checks after a fault, which may do its harm late
+    follow_ups_s: tuple[float, ...] = (1, 4, 8, 12, 20)  # the checks after a fault, whose losses may show late
 
 
 class Flow:
@@ -245,7 +245,7 @@ class Flow:
         return result
 
     async def _check_when_due(self) -> None:
-        """Check after each fault or outage, to count its harm, and after every `kept` orders, to retire the old ones.
+        """Check after each fault or outage, to count its losses, and after every `kept` orders, to retire the old ones.
 
         Such a check reports every loss, and renews a verdict that is shown.  It brings back a withdrawn "ok" only
         after the fault, because a master that is isolated still has all the orders that it is going to lose.
@@ -256,7 +256,7 @@ class Flow:
             changes = self._changes
             result = await self._read_back()
             is_current = changes == self._changes
-            is_safe = self._is_withdrawn and result["verdict"] == "ok" and not harm_of(self._watched())
+            is_safe = self._is_withdrawn and result["verdict"] == "ok" and not active_fault(self._watched())
             if result["lost"] or (is_current and (self._checked or is_safe)):
                 self._checked = result
                 self._is_withdrawn = False

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from lab.traffic.client import Client, Row
+from lab.traffic.faults import active_fault, state_of
 from lab.traffic.flow import Flow, reason
-from lab.traffic.harm import harm_of, state_of
 
 Act = Callable[..., Awaitable[dict[str, Any]]]
 """Carries out a request to the lab, such as `act("kill", "kafka-2")`, and returns the answer of the control socket."""
@@ -114,10 +114,12 @@ class Harness:
         def has_new_fault() -> bool:
             return any(is_needed(node) for node in self.nodes() for is_needed in needs.values())
 
-        if harm_of(self.nodes()):
-            await self.until(lambda: self.is_over or has_new_fault() or not harm_of(self.nodes()), "all nodes answer")
+        if active_fault(self.nodes()):
+            await self.until(
+                lambda: self.is_over or has_new_fault() or not active_fault(self.nodes()), "all nodes answer"
+            )
         if has_new_fault():
-            raise Spoiled(harm_of(self.nodes()))
+            raise Spoiled(active_fault(self.nodes()))
 
     async def _carry_out(self, action: str, *names: str, **details: Any) -> None:
         self._acting_on = names

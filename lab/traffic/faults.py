@@ -8,7 +8,7 @@ def state_of(nodes: list[Row]) -> dict[str, tuple[object, ...]]:
     return {node["name"]: (node["pid"], node["state"] == "paused", node["side"], node["slow_ms"]) for node in nodes}
 
 
-def harm_of(nodes: list[Row]) -> str:
+def active_fault(nodes: list[Row]) -> str:
     """Return words such as "kafka-2 is isolated" for the first node that has a fault, or "" if none has."""
     for node in nodes:
         faults = {
