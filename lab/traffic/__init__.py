@@ -29,7 +29,7 @@ from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_o
 from lab.traffic.client import Row
 from lab.traffic.experiments import Experiment
 from lab.traffic.faults import active_fault
-from lab.traffic.flow import Flow, Pace
+from lab.traffic.flow import Flow, Workload
 from lab.traffic.harness import Act, Harness
 from lab.traffic.round import Round
 from lab.traffic.settings import valid_values
@@ -57,13 +57,13 @@ class Traffic:
         self,
         data: Path,
         rows: Callable[[], list[Row]],
-        pace: Pace | None = None,
+        workload: Workload | None = None,
         act: Act | None = None,
         log: logging.Logger | None = None,
     ) -> None:
         self._file = data / NAME_FILE
         self._rows = rows
-        self._pace = pace or Pace()
+        self._workload = workload or Workload()
         self._act = act
         self._data = data
         self._log = log
@@ -173,7 +173,10 @@ class Traffic:
         if self._file.exists():
             self._add_flows(also_starting=True)
         with_experiments = self._flows.keys() & {experiment.setting.server for experiment in all_experiments().values()}
-        flows = [*self._flows.items(), *((server, self._round_flow(server, self._pace)) for server in with_experiments)]
+        flows = [
+            *self._flows.items(),
+            *((server, self._round_flow(server, self._workload)) for server in with_experiments),
+        ]
         self._flows = {}
         self._name = ""
         self._has_earlier_run = False
@@ -201,7 +204,7 @@ class Traffic:
             self._begin_run()
         self._keep_result()
         self._rounds += 1
-        flow = self._round_flow(chosen.setting.server, replace(chosen.pace, kept=KEPT_IN_ROUND))
+        flow = self._round_flow(chosen.setting.server, replace(chosen.workload, kept=KEPT_IN_ROUND))
         flow.settings = valid_values({chosen.setting.name: value}, [chosen.setting])
         harness = Harness(flow, partial(self._watched, chosen.setting.server), self._act, self._data, self._log)
         self._round = Round(chosen, value, harness)
@@ -237,9 +240,9 @@ class Traffic:
             else:
                 self._unfinished[key] = {"text": last.status()["text"]}
 
-    def _round_flow(self, server: str, pace: Pace) -> Flow:
+    def _round_flow(self, server: str, workload: Workload) -> Flow:
         first = self._run * ORDERS_EACH_RUN + self._rounds * ORDERS_EACH_ROUND
-        return self._flow(server, f"{self._name}-round", first, pace)
+        return self._flow(server, f"{self._name}-round", first, workload)
 
     # Flows
 
@@ -261,11 +264,13 @@ class Traffic:
         for server in CLIENTS:
             is_there = any(also_starting or node["state"] != "starting" for node in self._nodes(server))
             if server not in self._flows and is_there:
-                self._flows[server] = self._flow(server, self._name, self._run * ORDERS_EACH_RUN, self._pace)
+                self._flows[server] = self._flow(server, self._name, self._run * ORDERS_EACH_RUN, self._workload)
                 self._flows[server].settings = self._settings
 
-    def _flow(self, server: str, name: str, first: int, pace: Pace) -> Flow:
-        return Flow(client_of(server), name, partial(self._nodes, server), first, pace, partial(self._watched, server))
+    def _flow(self, server: str, name: str, first: int, workload: Workload) -> Flow:
+        return Flow(
+            client_of(server), name, partial(self._nodes, server), first, workload, partial(self._watched, server)
+        )
 
     def _watched(self, server: str) -> list[Row]:
         """Return the nodes of a server, and then those of the servers that it needs."""

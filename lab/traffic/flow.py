@@ -30,7 +30,7 @@ TIMER_ERROR_S = 0.001  # a timer may end this much too early
 
 
 @dataclass(frozen=True)
-class Pace:
+class Workload:
     """How much traffic each server gets, and how long its clients wait."""
 
     rate: float = 10.0  # orders a second
@@ -58,13 +58,13 @@ class Flow:
         name: str,
         nodes: Callable[[], list[Row]],
         first: int,
-        pace: Pace,
+        workload: Workload,
         watched: Callable[[], list[Row]] | None = None,
     ) -> None:
         self._kind = kind
         self.name = name
         self._nodes = nodes
-        self._pace = pace
+        self._workload = workload
         self.settings: Mapping[str, str] = {}
         self.counts: Counter[str] = Counter()
         self._shared: dict[str, Any] = {}
@@ -113,23 +113,23 @@ class Flow:
             self._state, self._changes = state, self._changes + 1
             self._is_withdrawn |= self._checked is not None
             self._checked = None
-            self._follow_ups = [self._now() + delay_s for delay_s in self._pace.follow_ups_s]
+            self._follow_ups = [self._now() + delay_s for delay_s in self._workload.follow_ups_s]
 
     # Sending
 
     async def run(self) -> None:
         """Send, consume and check until this task is cancelled."""
-        lanes = self._pace.lanes or self._kind(self.name, self._nodes, self.ledger, settings=self.settings).lanes()
+        lanes = self._workload.lanes or self._kind(self.name, self._nodes, self.ledger, settings=self.settings).lanes()
         try:
             while why := await self._apply_settings():
                 self._begin_outage(SETTINGS_LANE, self._now(), f"a setting cannot be changed: {why}")
-                await asyncio.sleep(self._pace.retry_s)
+                await asyncio.sleep(self._workload.retry_s)
             self._end_outage(SETTINGS_LANE)
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._consume())
                 tasks.create_task(self._check_when_due())
                 for lane in range(lanes):
-                    tasks.create_task(self._run_lane(lane, lanes / self._pace.rate))
+                    tasks.create_task(self._run_lane(lane, lanes / self._workload.rate))
                 while True:
                     self._counts_of_this_second()  # a second without any attempt is shown too
                     self.notice_faults()
@@ -145,7 +145,7 @@ class Flow:
     async def _run_lane(self, lane: int, interval_s: float) -> None:
         """Send an order every `interval_s`.  After a failure, send the same order again with a new client."""
         number = None
-        timeout_s = self._pace.first_timeout_s
+        timeout_s = self._workload.first_timeout_s
         while True:
             began = self._now()
             try:
@@ -160,28 +160,28 @@ class Flow:
                         async with asyncio.timeout(timeout_s):
                             await self._send(client, number)
                         self._end_outage(lane)
-                        number, timeout_s = None, max(self._pace.timeout_s, 2 * (self._now() - began))
+                        number, timeout_s = None, max(self._workload.timeout_s, 2 * (self._now() - began))
             except Exception as error:
                 self._failed += 1
                 if number is not None:
                     self.ledger.note("failed", number)
                 self._counts_of_this_second()[1] += 1
                 self._begin_outage(lane, began, reason(error))
-                timeout_s += self._pace.timeout_s / 4 if isinstance(error, TimeoutError) else 0
-                await asyncio.sleep(self._pace.retry_s)
+                timeout_s += self._workload.timeout_s / 4 if isinstance(error, TimeoutError) else 0
+                await asyncio.sleep(self._workload.retry_s)
 
     async def _wait_for_turn(self, lane: int, interval_s: float) -> None:
         """Sleep until a lane's next turn.  The turns are fixed, so the lanes never drift together."""
-        since_last_s = (self._now() - lane / self._pace.rate) % interval_s
+        since_last_s = (self._now() - lane / self._workload.rate) % interval_s
         await asyncio.sleep(interval_s - since_last_s + TIMER_ERROR_S)
 
     async def _next_order(self, lane: int) -> int:
         """Return the number of a new order, as soon as the ledger has room for it."""
-        while self.ledger.next - self.ledger.floor >= self._pace.kept_max:
+        while self.ledger.next - self.ledger.floor >= self._workload.kept_max:
             self._begin_outage(lane, self._now(), "waits until its old orders can be read back")
             self._check_is_due.set()
-            await asyncio.sleep(self._pace.check_s)
-        if self.ledger.next % self._pace.kept == 0:
+            await asyncio.sleep(self._workload.check_s)
+        if self.ledger.next % self._workload.kept == 0:
             self._check_is_due.set()
         return self.ledger.begin()
 
@@ -205,7 +205,7 @@ class Flow:
                 async with self.client() as client:
                     await client.open()
                     await client.consume()
-            await asyncio.sleep(self._pace.timeout_s)
+            await asyncio.sleep(self._workload.timeout_s)
 
     @asynccontextmanager
     async def client(self, lane: int = 0) -> AsyncIterator[Client]:
@@ -251,7 +251,7 @@ class Flow:
         after the fault, because a master that is isolated still has all the orders that it is going to lose.
         """
         while await self._check_is_due.wait():
-            await asyncio.sleep(self._pace.retry_s)
+            await asyncio.sleep(self._workload.retry_s)
             self._check_is_due.clear()
             changes = self._changes
             result = await self._read_back()
@@ -268,15 +268,15 @@ class Flow:
             why = "they are on nodes that have not handed them over yet"
             reading = ledger.reading()
             retired = self._acknowledged - len(reading.expected)
-            backlog = max(1, len(reading.expected) / (2 * self._pace.kept))  # more orders than usual get more time
+            backlog = max(1, len(reading.expected) / (2 * self._workload.kept))  # more orders than usual get more time
             try:
-                async with asyncio.timeout(self._pace.check_s * backlog), self.client() as client:
+                async with asyncio.timeout(self._workload.check_s * backlog), self.client() as client:
                     if reading.expected:
                         await client.open()
                         await client.read_back(reading)
             except Exception as error:
                 why = reason(error)
-            ledger.enter(reading, self._pace.kept)
+            ledger.enter(reading, self._workload.kept)
         self.notice_faults()
         if not self._kind.STORES:
             return {"time": time.time(), **verdict.of_stateless(self._acknowledged, self._failed)}
@@ -311,7 +311,7 @@ class Flow:
         """Do a job with a new client, and try that for a while."""
         why = reason(TimeoutError())
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._pace.check_s):
+            async with asyncio.timeout(self._workload.check_s):
                 while True:
                     try:
                         async with self.client() as client:
@@ -321,7 +321,7 @@ class Flow:
                         return reason(error)
                     except Exception as error:
                         why = reason(error)
-                        await asyncio.sleep(self._pace.retry_s)
+                        await asyncio.sleep(self._workload.retry_s)
         return why
 
 

@@ -133,7 +133,7 @@ class Round:
             return bool(figures["acknowledged"] >= goal)
 
         async def is_settled() -> bool:
-            async with asyncio.timeout(self.experiment.pace.check_s), self._flow.client() as client:
+            async with asyncio.timeout(self.experiment.workload.check_s), self._flow.client() as client:
                 if why := await client.unsettled():
                     raise Spoiled(why)
             return True

@@ -6,7 +6,7 @@ Each file of this folder has the table `EXPERIMENTS` of one server.  One run wit
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
-from lab.traffic.flow import Pace
+from lab.traffic.flow import Workload
 from lab.traffic.harness import Harness
 from lab.traffic.settings import Setting
 from lab.traffic.snapshots import Holders
@@ -28,7 +28,7 @@ class Experiment:
     lesson: str
     chapter: str  # the paragraph that explains it, as "learn/FILE.md#anchor"
     seconds: int  # about how long a round takes
-    pace: Pace = field(default_factory=Pace)
+    workload: Workload = field(default_factory=Workload)
     also: tuple[str, str] | None = None  # a second measure and its unit, which show the price of the second value
     nodes_min: Mapping[str, int] = field(default_factory=dict)  # how many nodes of a server the fault needs
     check: Callable[[Harness], Awaitable[None]] | None = None  # raises Spoiled if the lab does not fit

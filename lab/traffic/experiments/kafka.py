@@ -5,7 +5,7 @@ import asyncio
 from chaos.kafka.wire import LeaderAndIsr
 from lab.traffic.client import Row
 from lab.traffic.experiments import Experiment
-from lab.traffic.flow import Pace
+from lab.traffic.flow import Workload
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.kafka import ACKS, EARLIEST, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
 from lab.traffic.ledger import orders_in
@@ -85,7 +85,7 @@ EXPERIMENTS = (
         "With acks=all, it cannot acknowledge them, so the producer sends them again to the new leader.",
         chapter="learn/7-kafka.md#acks-and-mininsyncreplicas",
         seconds=8,
-        pace=Pace(rate=30),
+        workload=Workload(rate=30),
         nodes_min={"kafka": 3},
     ),
     Experiment(

@@ -1,7 +1,7 @@
 """The experiments of the load balancer."""
 
 from lab.traffic.experiments import Experiment
-from lab.traffic.flow import Pace
+from lab.traffic.flow import Workload
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.lb import RETRIES, LoadBalancer
 from lab.traffic.snapshots import Holder, take_snapshot
@@ -72,6 +72,6 @@ EXPERIMENTS = (
         seconds=6,
         nodes_min={"demo": 2},
         check=require_demo_backends,
-        pace=Pace(rate=60, lanes=USERS, timeout_s=30, first_timeout_s=30),  # no user gives up before the kill
+        workload=Workload(rate=60, lanes=USERS, timeout_s=30, first_timeout_s=30),  # no user gives up before the kill
     ),
 )

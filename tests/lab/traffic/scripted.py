@@ -9,7 +9,7 @@ from unittest.mock import patch
 from chaos.frame import cancel
 from lab.traffic import flow as flow_module
 from lab.traffic.client import Client
-from lab.traffic.flow import Flow, Pace
+from lab.traffic.flow import Flow, Workload
 from simulation.world import World
 
 NEVER = 10**6
@@ -33,7 +33,7 @@ class Scripted:
     hidden   the orders that a check can neither find nor prove to be lost
     """
 
-    def __init__(self, script, lanes, stores, consumes, pace):
+    def __init__(self, script, lanes, stores, consumes, workload):
         self.script = {method: list(steps) for method, steps in script.items()}
         self.orders, self.calls, self.sent, self.stalled, self.hidden = Counter(), [], [], set(), set()
         server = self
@@ -69,7 +69,9 @@ class Scripted:
             async def consume(self):
                 await server.step("consume", self.lane)
 
-        self.flow = Flow(Consuming if consumes else ScriptedClient, "traffic", list, 0, replace(Pace(rate=1), **pace))
+        self.flow = Flow(
+            Consuming if consumes else ScriptedClient, "traffic", list, 0, replace(Workload(rate=1), **workload)
+        )
 
     async def step(self, method, lane):
         self.calls.append((now(), method, lane))
@@ -97,11 +99,11 @@ class Scripted:
         assert await cancel([self._running]) == []
 
 
-def play(story, script=(), lanes=1, stores=True, consumes=False, **pace):
-    """Run `story(server)` while the flow sends, and return its result.  `pace` has what differs from the usual Pace."""
+def play(story, script=(), lanes=1, stores=True, consumes=False, **workload):
+    """Run `story(server)` while the flow sends, and return its result.  `workload` has what differs from the usual Workload."""
 
     async def scenario(world):
-        server = Scripted(dict(script), lanes, stores, consumes, pace)
+        server = Scripted(dict(script), lanes, stores, consumes, workload)
         with patch.object(flow_module, "time", SimpleNamespace(time=asyncio.get_running_loop().time)):
             server.start()
             result = await story(server)

@@ -11,10 +11,10 @@ import pytest
 from chaos.frame import cancel
 from lab.traffic import flow as flow_module
 from lab.traffic.client import Client
-from lab.traffic.flow import Flow, Pace
+from lab.traffic.flow import Flow, Workload
 from simulation.world import World
 
-PACE = Pace()
+WORKLOAD = Workload()
 
 
 class Store:
@@ -59,7 +59,7 @@ def play(monkeypatch):
     def run(story):
         async def scenario(world):
             store = Store()
-            flow = Flow(store.client(), "traffic", list, 0, PACE)
+            flow = Flow(store.client(), "traffic", list, 0, WORKLOAD)
             running = asyncio.create_task(flow.run())
             await story(store, flow)
             assert await cancel([running]) == []
@@ -93,7 +93,7 @@ def test_after_an_hour_of_faults_the_counts_are_exact_and_nothing_has_grown(play
         result = await checked(flow)
         assert (result["lost"], result["doubled"], result["unreadable"]) == (len(store.lost), len(store.doubled), 0)
         assert min(result["lost"], result["doubled"]) > 50 and flow.status()["acknowledged"] > 30_000
-        assert max(orders for orders, _ in sizes) <= 4 * PACE.kept
+        assert max(orders for orders, _ in sizes) <= 4 * WORKLOAD.kept
         assert max(size for _, size in sizes[60:]) < 1.2 * max(size for _, size in sizes[:30])
 
     play(story)
@@ -123,11 +123,11 @@ def test_the_lanes_wait_instead_of_forgetting_orders_that_were_never_read_back(p
     async def story(store, flow):
         store.is_readable = False
         await asyncio.sleep(900)
-        assert len(store.orders) == flow.status()["acknowledged"] == PACE.kept_max
+        assert len(store.orders) == flow.status()["acknowledged"] == WORKLOAD.kept_max
         del store.orders[0]
         store.is_readable = True
         await asyncio.sleep(20)
-        assert flow.status()["acknowledged"] > PACE.kept_max
+        assert flow.status()["acknowledged"] > WORKLOAD.kept_max
         assert (await checked(flow))["lost"] == 1
 
     play(story)

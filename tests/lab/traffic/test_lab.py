@@ -22,7 +22,7 @@ from confluent_kafka.admin import AdminClient
 from cli.main import main
 from lab import control
 from lab.traffic import CLIENTS, Traffic, kafka, kv
-from lab.traffic.flow import Pace
+from lab.traffic.flow import Workload
 from lab.traffic.ledger import order, orders_in
 from tests.waiting import until
 from tooling.processes.child import our_program, python_path
@@ -31,7 +31,7 @@ from tooling.status import kafka as kafka_status
 pytestmark = pytest.mark.slow
 
 STORES = ("redis", "kafka", "rabbit", "kv")
-FAST = Pace(rate=50, retry_s=0.05, check_s=20)
+FAST = Workload(rate=50, retry_s=0.05, check_s=20)
 PROJECT = """
 [redis]
 settings = { auto-aof-rewrite-min-size = "2kb" }
@@ -125,9 +125,9 @@ async def checked(traffic, *fields):
 
 
 @asynccontextmanager
-async def sending(lab, folder, servers, pace=FAST):
+async def sending(lab, folder, servers, workload=FAST):
     """Yield a running Traffic with a name of its own, and that name."""
-    traffic = Traffic(folder, lambda: [row for row in lab.rows if row["server"] in servers], pace)
+    traffic = Traffic(folder, lambda: [row for row in lab.rows if row["server"] in servers], workload)
     try:
         name = (await traffic.act("start"))["name"]
         await acknowledges(traffic, 30)
@@ -231,7 +231,7 @@ async def test_a_message_that_another_client_holds_is_not_lost(lab, tmp_path):
 
 
 async def test_an_order_that_is_sent_again_to_a_frozen_server_is_duplicated(lab, tmp_path):
-    async with sending(lab, tmp_path, ["redis"], Pace(rate=200, timeout_s=0.2, retry_s=0.01)) as (traffic, _):
+    async with sending(lab, tmp_path, ["redis"], Workload(rate=200, timeout_s=0.2, retry_s=0.01)) as (traffic, _):
         await lab.act("pause", "redis")
         failed = traffic.status()["servers"]["redis"]["failed"]
         await asyncio.to_thread(until, lambda: traffic.status()["servers"]["redis"]["failed"] > failed + 1)
