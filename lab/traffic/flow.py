@@ -94,7 +94,7 @@ class Flow:
             "acknowledged": self._acknowledged,
             "failed": self._failed,
             "limited": self._limited,
-            "doubled": self.ledger.doubled_count if self._kind.STORES else None,
+            "doubled": self.ledger.duplicated_count if self._kind.STORES else None,
             "lost": self.ledger.lost_count if self._kind.STORES else None,
             **({} if self.ledger.redelivered is None else {"redelivered": self.ledger.redelivered}),
             "outage_s": round(outage_s, 2),

@@ -67,7 +67,7 @@ class Ledger:
         return self._retired_lost + len(self.lost)
 
     @property
-    def doubled_count(self) -> int:
+    def duplicated_count(self) -> int:
         """How many orders were stored more than once, since the first one."""
         return self._retired_duplicates + len(self.duplicated)
 

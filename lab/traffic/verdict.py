@@ -52,7 +52,7 @@ def of_reading(reading: Reading, ledger: Ledger, acknowledged: int, retired: int
         "newer": newer,
         "lost": lost,
         "lost_numbers": sorted(reading.lost)[:NUMBERS_SHOWN],
-        "doubled": ledger.doubled_count,
+        "doubled": ledger.duplicated_count,
         "unreadable": unreadable,
     }
 

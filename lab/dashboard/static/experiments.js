@@ -3,7 +3,7 @@
 import { commandButton } from "./buttons.js";
 import { h } from "./dom.js";
 import { lab, nodesOf } from "./lab.js";
-import { roundsBody, experimentsOf } from "./rounds.js";
+import { experimentsOf, roundsBody } from "./rounds.js";
 import { chapterLink, explained } from "./words.js";
 
 /** Describe the two-round experiments of a server, and then its single faults: a list of {title, expect, chapter, action, nodesMin}. */

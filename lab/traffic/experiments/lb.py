@@ -29,7 +29,7 @@ async def require_demo_backends(harness: Harness) -> None:
 
 
 async def kill_a_busy_backend(harness: Harness) -> None:
-    """Kill a backend that holds requests.  The death of an idle one would fail no request, since lb repeats every failed connect."""
+    """Kill a backend that holds requests.  With an idle one no request would fail, as lb repeats every failed connect."""
     address = next((node["address"] for node in harness.nodes() if node["name"] == VICTIM), None)
 
     async def requests_held() -> list[int]:

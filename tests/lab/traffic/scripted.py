@@ -100,7 +100,7 @@ class Scripted:
 
 
 def play(story, script=(), lanes=1, stores=True, consumes=False, **workload):
-    """Run `story(server)` while the flow sends, and return its result.  `workload` has what differs from the usual Workload."""
+    """Run `story(server)` while the flow sends, and return its result.  `workload` overrides fields of the Workload."""
 
     async def scenario(world):
         server = Scripted(dict(script), lanes, stores, consumes, workload)

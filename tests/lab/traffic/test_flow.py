@@ -21,7 +21,7 @@ class Store:
     """The orders of a server, and the truth about them."""
 
     def __init__(self):
-        self.orders, self.lost, self.doubled = Counter(), set(), set()
+        self.orders, self.lost, self.duplicated = Counter(), set(), set()
         self.is_up = self.is_readable = True
         self.delay_s = 0.01  # of each acknowledgement
 
@@ -35,7 +35,7 @@ class Store:
                     raise ConnectionRefusedError("it is down")
                 store.orders[number] += 1
                 if store.orders[number] > 1:
-                    store.doubled.add(number)
+                    store.duplicated.add(number)
                 await asyncio.sleep(store.delay_s)
 
             async def read_back(self, reading):
@@ -82,7 +82,7 @@ def test_after_an_hour_of_faults_the_counts_are_exact_and_nothing_has_grown(play
             fault = random.choice(["down", "slow", "unreadable", "loss", "none"])
             store.is_up, store.is_readable = fault != "down", fault != "unreadable"
             store.delay_s = 1.6 if fault == "slow" else 0.01
-            for number in sorted(set(store.orders) - store.doubled)[-50:-45] if fault == "loss" else ():
+            for number in sorted(set(store.orders) - store.duplicated)[-50:-45] if fault == "loss" else ():
                 store.lost.add(number)
                 del store.orders[number]
             await asyncio.sleep(5)
@@ -91,7 +91,7 @@ def test_after_an_hour_of_faults_the_counts_are_exact_and_nothing_has_grown(play
             sizes.append((len(store.orders), len(pickle.dumps((flow.ledger, flow.status())))))
 
         result = await checked(flow)
-        assert (result["lost"], result["doubled"], result["unreadable"]) == (len(store.lost), len(store.doubled), 0)
+        assert (result["lost"], result["doubled"], result["unreadable"]) == (len(store.lost), len(store.duplicated), 0)
         assert min(result["lost"], result["doubled"]) > 50 and flow.status()["acknowledged"] > 30_000
         assert max(orders for orders, _ in sizes) <= 4 * WORKLOAD.kept
         assert max(size for _, size in sizes[60:]) < 1.2 * max(size for _, size in sizes[:30])

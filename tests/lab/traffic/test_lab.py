@@ -191,7 +191,7 @@ async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_
     async with sending(lab, tmp_path, STORES) as (traffic, name):
         assert await checked(traffic, "verdict") == dict.fromkeys(STORES, ("ok",))
         await traffic.stop()
-        doubled, before = await checked(traffic, "doubled"), traffic.status()["servers"]
+        duplicated, before = await checked(traffic, "doubled"), traffic.status()["servers"]
 
         # Order 25 is stored again, and then some early orders are deleted through other clients.
         for flow in traffic._flows.values():
@@ -215,7 +215,9 @@ async def test_a_check_counts_exactly_the_orders_that_were_taken_away_or_stored_
             "rabbit": ("lost", [0], 0),
             "kv": ("lost", list(range(20)), 0),
         }
-        more = {server: count - doubled[server][0] for server, (count,) in (await checked(traffic, "doubled")).items()}
+        more = {
+            server: count - duplicated[server][0] for server, (count,) in (await checked(traffic, "doubled")).items()
+        }
         for server, expected in {"redis": 1, "kafka": 1, "rabbit": 1, "kv": 0}.items():
             retried = traffic.status()["servers"][server]["failed"] - before[server]["failed"]  # on a busy machine
             assert expected <= more[server] <= expected + retried, server

@@ -22,10 +22,10 @@ def ledger_of(count, first=0):
     return ledger
 
 
-def check(ledger, kept, lost=(), unreadable=(), doubled=(), reading=None):
+def check(ledger, kept, lost=(), unreadable=(), duplicated=(), reading=None):
     """Enter a check that finds one copy of each order, except those named."""
     reading = reading or ledger.reading()
-    reading.found.update([*(reading.expected - {*lost, *unreadable}), *doubled])
+    reading.found.update([*(reading.expected - {*lost, *unreadable}), *duplicated])
     reading.lost = set(lost)
     ledger.enter(reading, kept)
 
@@ -38,7 +38,7 @@ def test_orders_are_found_among_other_bytes_but_not_if_they_are_cut_short():
 def test_orders_are_numbered_from_the_first_and_are_pending_at_once():
     ledger = Ledger(70)
     assert ([ledger.begin(), ledger.begin()], ledger.pending, ledger.floor) == ([70, 71], {70, 71}, 70)
-    assert (ledger.reading(), ledger.lost_count, ledger.doubled_count) == (Reading(frozenset()), 0, 0)
+    assert (ledger.reading(), ledger.lost_count, ledger.duplicated_count) == (Reading(frozenset()), 0, 0)
 
 
 def test_an_order_of_which_no_copy_was_found_is_missing():
@@ -75,9 +75,15 @@ def test_an_undecided_order_holds_the_floor_so_that_the_next_check_counts_its_lo
 
 def test_an_order_counts_once_before_and_after_it_is_retired():
     ledger, counts = ledger_of(6), []
-    for kept, lost, doubled in (6, [0, 4], [1, 2, 2, 5]), (6, [0, 4], [5]), (2, [0, 4], [5]), (0, [4], []), (0, [], []):
-        check(ledger, kept, lost, doubled=doubled)
-        counts.append((ledger.lost_count, ledger.doubled_count))
+    for kept, lost, duplicated in (
+        (6, [0, 4], [1, 2, 2, 5]),
+        (6, [0, 4], [5]),
+        (2, [0, 4], [5]),
+        (0, [4], []),
+        (0, [], []),
+    ):
+        check(ledger, kept, lost, duplicated=duplicated)
+        counts.append((ledger.lost_count, ledger.duplicated_count))
     assert (counts, ledger.acknowledged, ledger.lost) == ([(2, 3)] * 5, set(), set())
 
 
@@ -98,8 +104,8 @@ def test_a_lost_order_that_is_found_again_is_no_longer_lost():
 def test_copies_of_an_order_count_only_once_it_is_acknowledged():
     ledger = Ledger(0)
     number = ledger.begin()
-    check(ledger, 0, doubled=[number, number])
-    assert ledger.doubled_count == 0
+    check(ledger, 0, duplicated=[number, number])
+    assert ledger.duplicated_count == 0
 
 
 @pytest.mark.parametrize("seed", range(200 if THOROUGH else 5))
