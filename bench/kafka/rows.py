@@ -28,9 +28,9 @@ from bench.kafka import driver, keyed, synced
 from bench.kafka.driver import Measured
 from bench.kafka.moves import move_all
 from bench.kafka.servers import (
+    BASELINE,
     CONTESTANTS,
     EACH_FSYNC,
-    FLOOR,
     NO_FSYNC,
     REAL,
     Contestant,
@@ -211,7 +211,7 @@ def measure_loads(
             if size.warms_jvm and (jvm := dict(fleet).get(REAL.name)):
                 titles = {title: row for title, row in titles.items() if warm_up_jvm(results, jvm, title, row, note)}
             for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
-                if row.kind == "client" and name == FLOOR.name:
+                if row.kind == "client" and name == BASELINE.name:
                     continue  # it understands only the driver
                 figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
                 try:
@@ -446,7 +446,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
     faster = Aim("rates", 1.5 if one else 1.3, True, REAL.name)
     cheaper = Aim("cpu_ms", 0.5, False, REAL.name)
     return {
-        "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
+        "produce": (faster, cheaper, Aim("rates", 0.5, True, BASELINE.name)) if one else (faster,),
         "client": (Aim("cpu_us", 1.3, False, REAL.name),) if row.compacted else (),
         "consume": (Aim("rates", 0.9, True, REAL.name),),
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
@@ -477,7 +477,7 @@ def lines(results: Results) -> list[str]:
             if row.compacted:
                 compacted[row.text] = compared(measured, "cpu_us", REAL.name) | judged(measured, *aims(row))
             elif row.kind in ("client", "produce", "consume", "move"):
-                rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
+                rates[row.text] = compared(measured, "rates", REAL.name, BASELINE.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
             elif row.kind == "throttle":
                 throttled[row.text] = medians(measured, "rate_percent") | judged(measured, *aims(row))

@@ -60,13 +60,13 @@ def mini_cluster(size: int, *overrides: str) -> Iterator[Kafka]:
 
 
 @contextmanager
-def floor(size: int = 1) -> Iterator[Kafka]:
+def baseline(size: int = 1) -> Iterator[Kafka]:
     """Start the baseline, which is always a single broker."""
     assert size == 1
 
     def command(port: int, folder: Path) -> list[str]:
         (folder / "data").mkdir(exist_ok=True)
-        return our_program("bench.kafka.floor", str(port), str(folder / "data"))
+        return our_program("bench.kafka.baseline", str(port), str(folder / "data"))
 
     with running("floor", command, kafka_answers) as peer:
         yield Kafka([KafkaNode(1, peer.port, peer.port, peer.child, peer.directory)])
@@ -130,5 +130,5 @@ OURS = Contestant(
     start=lambda size: mini_cluster(size, *OVERRIDES),
     start_synced=lambda size: mini_cluster(size, *QUICK_DELETION),
 )
-FLOOR = Contestant("floor", floor, sizes=(1,))
-CONTESTANTS = (REAL, OURS, FLOOR)
+BASELINE = Contestant("floor", baseline, sizes=(1,))
+CONTESTANTS = (REAL, OURS, BASELINE)

@@ -103,12 +103,12 @@ def cost_of_syncing(rounds: int, seconds: float, note: Note) -> list[str]:
     return heading(method) + table("SETs of one node with N=1, by how often it syncs.", lines)
 
 
-def _start_floor(stack: ExitStack, folder: Path, kind: str) -> Servers:
+def _start_baseline(stack: ExitStack, folder: Path, kind: str) -> Servers:
     ports = distinct_ports(2 * NODES)
     children = []
     for index in range(NODES):
         arguments = map(str, (kind, index, folder / f"{kind}-{index}", ports[index], *ports[NODES:]))
-        children.append(Child("floor", our_program("bench.kv.floor", *arguments), folder / "floor.log"))
+        children.append(Child("floor", our_program("bench.kv.baseline", *arguments), folder / "floor.log"))
         children[-1].start()
         stack.callback(children[-1].kill)
     for child, port in zip(children, ports, strict=False):
@@ -120,9 +120,9 @@ def five_nodes(folder: Path, rounds: int, seconds: float, note: Note) -> Iterato
     """Yield the table of five nodes beside the baselines, and then their balance, their siblings and their tail latency."""
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(folder / "five", NODES, fast_arguments("kv")))
-        floors = {f"{kind} floor": _start_floor(stack, folder, kind) for kind in ("plain", "batching")}
+        baselines = {f"{kind} floor": _start_baseline(stack, folder, kind) for kind in ("plain", "batching")}
         ports = [each.resp for each in cluster.ports.values()]
-        servers = {MINI: (ports, cluster.children.values()), **floors}
+        servers = {MINI: (ports, cluster.children.values()), **baselines}
         note(f"five nodes: writing {KEYS:,} keys")
         for each, _ in servers.values():
             uvloop.run(Load(each, 250).fill())
@@ -132,7 +132,9 @@ def five_nodes(folder: Path, rounds: int, seconds: float, note: Note) -> Iterato
         seen = uvloop.run(versions_seen(ports, SHOPPERS, 8 * seconds))
         rows = {f"{connections} connections": connections for connections in (50, 250)}
         found = collect(rounds, rows, servers, lambda each, count: _flat_out(each, count, seconds)._asdict(), note)
-        yield from table("Operations of five nodes with N=3 and R=W=2; half are GET, half SET.", _lines(found, *floors))
+        yield from table(
+            "Operations of five nodes with N=3 and R=W=2; half are GET, half SET.", _lines(found, *baselines)
+        )
         yield from paragraph(
             f"The fullest node holds {max(held) / mean(held):.3f} of the mean. {seen.count(1) / len(seen):.2%} of "
             f"{len(seen):,} reads by {SHOPPERS} clients saw one version; the Dynamo paper reports 99.94%."

@@ -141,11 +141,11 @@ def _nginx(folder: Path, row: Row, port: int, backends: Sequence[int], tuning: s
     return nginx_command(folder, "proxy", http) if row.mode == "http" else []  # its TCP proxy is a separate package
 
 
-def _floor(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
+def _baseline(folder: Path, row: Row, port: int, backends: Sequence[int]) -> list[str]:
     if row.http2:
         return []
     certificate = str(folder / "localhost.pem") if row.tls else "-"
-    return our_program("bench.lb.floor", row.mode, certificate, str(port), *map(str, backends))
+    return our_program("bench.lb.baseline", row.mode, certificate, str(port), *map(str, backends))
 
 
 CONTESTANTS: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
@@ -153,7 +153,7 @@ CONTESTANTS: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
     "haproxy": _haproxy,
     "plain haproxy": lambda folder, row, port, backends: _haproxy(folder, row, port, backends, plain=True),
     "nginx": _nginx,
-    "floor": _floor,
+    "floor": _baseline,
 }
 CACHES: dict[str, Callable[[Path, Row, int, Sequence[int]], list[str]]] = {
     "ours": _ours,

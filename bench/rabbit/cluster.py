@@ -20,7 +20,7 @@ from pathlib import Path
 from bench.machine import cpu_seconds, peak_mb, with_cpu
 from bench.printer import MINI, Aim, by_server, compared, heading, judged, medians, table
 from bench.rabbit.load import Preparing, binary, drive, version_at
-from bench.rabbit.rows import KEPT, QUORUM, REAL, Broker, fill, floor, start_seconds
+from bench.rabbit.rows import KEPT, QUORUM, REAL, Broker, baseline, fill, start_seconds
 from bench.runner import Note, collect, may_be_absent
 from tooling.processes.child import Child, ChildError
 from tooling.processes.rabbit import newest_script, rabbitmq_cluster
@@ -70,15 +70,15 @@ def last_term_led(node: Node) -> int:
 
 
 @contextmanager
-def one_floor() -> Iterator[list[Broker]]:
-    with floor() as broker:
+def one_baseline() -> Iterator[list[Broker]]:
+    with baseline() as broker:
         yield [broker]
 
 
 CONTESTANTS: dict[str, Callable[[], AbstractContextManager[Sequence[Broker]]]] = {
     REAL.name: lambda: rabbitmq_cluster(script=newest_script()),
     MINI: ours,
-    "floor": one_floor,
+    "floor": one_baseline,
 }
 
 

@@ -58,19 +58,19 @@ class Contestant:
     start: Callable[[], AbstractContextManager[Rabbit | Peer]]
 
 
-def floor() -> AbstractContextManager[Peer]:
+def baseline() -> AbstractContextManager[Peer]:
     """Return a context that runs the baseline."""
 
     def command(port: int, folder: Path) -> list[str]:
-        return our_program("bench.rabbit.floor", str(port), str(folder))
+        return our_program("bench.rabbit.baseline", str(port), str(folder))
 
     return running("floor", command, rabbit_answers)
 
 
 REAL = Contestant("RabbitMQ", lambda: rabbitmq_server(script=newest_script()))
 OURS = Contestant(MINI, mini_rabbit)
-FLOOR = Contestant("floor", floor)
-CONTESTANTS = (REAL, OURS, FLOOR)
+BASELINE = Contestant("floor", baseline)
+CONTESTANTS = (REAL, OURS, BASELINE)
 NAMES = tuple(contestant.name for contestant in CONTESTANTS)
 
 
@@ -198,7 +198,7 @@ def measure_loads(results: Results, rows: list[Row], contestants: tuple[Contesta
             results.version = version_at(real.port)
         titles = {row.text: row for row in rows}
         for number, row, (name, broker) in turns(results.size.rounds, titles, fleet, note, warm_up=True):
-            if row.kind == "client" and name == FLOOR.name:
+            if row.kind == "client" and name == BASELINE.name:
                 continue  # it understands only the driver
             figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
             try:
@@ -291,7 +291,7 @@ def measure_starts(results: Results, row: Row, contestants: tuple[Contestant, ..
     """Stop and start each broker alone on the machine, either empty or with a long queue."""
     messages = results.size.restarted if row.kind == "restart" else 0
     for contestant in contestants:
-        if row.kind == "restart" and contestant.name == FLOOR.name:
+        if row.kind == "restart" and contestant.name == BASELINE.name:
             continue  # it recovers nothing
         note(f"{row.text}: {contestant.name}")
         figures = results.figures.setdefault((row.key, contestant.name), Figures())

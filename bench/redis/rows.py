@@ -58,7 +58,7 @@ class Contestant:
 
 REAL = Contestant("redis-server", redis.redis_server, streams=True)
 OURS = Contestant(MINI, redis.mini_redis, streams=True)
-FLOOR = Contestant("floor", redis.floor_server, takes_directives=False)
+BASELINE = Contestant("floor", redis.baseline_server, takes_directives=False)
 FAKE = Contestant("fakeredis", redis.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
 
 
@@ -165,9 +165,9 @@ def run(size: Size, note: Note = lambda _: None, only_jobs: bool = False) -> Res
     measure_jobs(results, (REAL, OURS), size, note)
     if only_jobs:
         return results
-    measure_rates(results, "off", OFF, (REAL, OURS, FLOOR, FAKE), size, note)
+    measure_rates(results, "off", OFF, (REAL, OURS, BASELINE, FAKE), size, note)
     measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note)
-    measure_loads(results, (REAL, OURS, FLOOR), size, note)
+    measure_loads(results, (REAL, OURS, BASELINE), size, note)
     measure_stream_memory(results, (REAL, OURS), size, note)
     return results
 
@@ -302,9 +302,9 @@ def rates(results: Results, persistence: str, depth: int) -> list[str]:
     """Return the table of all tests with one kind of persistence and one depth of the pipeline."""
     found = {}
     for test in TESTS + STREAM_TESTS:
-        measured = of_row(results.figures, (REAL.name, MINI, FLOOR.name, FAKE.name), persistence, depth, test.name)
+        measured = of_row(results.figures, (REAL.name, MINI, BASELINE.name, FAKE.name), persistence, depth, test.name)
         other, share = aim(depth, test.name)
-        found[test.name] = compared(measured, "rates", REAL.name, FLOOR.name) | medians(measured, "cpu_us", "µs")
+        found[test.name] = compared(measured, "rates", REAL.name, BASELINE.name) | medians(measured, "cpu_us", "µs")
         found[test.name] |= judged(measured, Aim("rates", share, True, other))
     return table(f"-P {depth}, persistence {persistence}: requests a second, and the CPU time for each.", found)
 

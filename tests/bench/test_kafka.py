@@ -11,7 +11,7 @@ from bench.kafka import rows as kafka
 from bench.kafka import tls
 from bench.kafka.driver import Measured
 from bench.kafka.rows import ROWS, Figures, Results, Size
-from bench.kafka.servers import FLOOR, OURS, REAL, Contestant
+from bench.kafka.servers import BASELINE, OURS, REAL, Contestant
 from cli.main import main
 from tooling.processes.peer import running
 
@@ -25,7 +25,7 @@ def test_every_row_of_one_broker_is_measured_on_the_baseline(monkeypatch):
     monkeypatch.setattr(kafka, "FILL_BYTES", 10 * kafka.MB)
     monkeypatch.setattr(kafka, "VOLUME", 10 * kafka.MB)
     monkeypatch.setattr(kafka, "REST_S", 0)
-    results = kafka.run(TINY, [row for row in ROWS if row.brokers == 1], [FLOOR])
+    results = kafka.run(TINY, [row for row in ROWS if row.brokers == 1], [BASELINE])
     assert (results.faults, results.absent) == ([], {})
     assert set(results.figures) == {(key, "floor") for key in [*RATES, "latency", "crowd", "start"]}
     assert all(results.figures[key, "floor"].median("rates") > 0 for key in [*RATES, "latency", "crowd"])
@@ -53,7 +53,7 @@ def test_the_synced_rows_are_measured_on_a_broker_with_our_defaults(monkeypatch)
         lambda broker, *_: settings.append((broker.nodes[0].directory / "server.properties").read_text()),
     )
     keys = ["synced-1", "window-100", "commits"]
-    results = kafka.run(Size(rounds=0, seconds=0.1), [BY_KEY[key] for key in keys], [OURS, FLOOR])
+    results = kafka.run(Size(rounds=0, seconds=0.1), [BY_KEY[key] for key in keys], [OURS, BASELINE])
     assert (results.faults, results.absent) == ([], {})
     assert set(results.warm_up) == {(key, "mini") for key in keys}
     assert all(figures.rates[0] > 0 for figures in results.warm_up.values())
@@ -95,7 +95,7 @@ def test_a_move_is_timed_with_and_without_a_throttle(monkeypatch):
 @pytest.mark.slow
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
     lost = Contestant("lost", lambda size: running("lost", lambda *_: ["/nonexistent/server"], bool), sizes=(1,))
-    results = kafka.run(TINY, [BY_KEY["1"]], [lost, FLOOR])
+    results = kafka.run(TINY, [BY_KEY["1"]], [lost, BASELINE])
     assert "lost cannot be started" in results.absent["lost, one broker"]
     assert set(results.figures) == {("1", "floor")}
 
@@ -185,4 +185,4 @@ def test_an_unknown_name_is_refused_with_the_valid_ones(wrong):
 
 
 def test_kafka_and_ours_form_clusters_of_three():
-    assert [contestant.sizes for contestant in (REAL, OURS, FLOOR)] == [(1, 2, 3), (1, 2, 3), (1,)]
+    assert [contestant.sizes for contestant in (REAL, OURS, BASELINE)] == [(1, 2, 3), (1, 2, 3), (1,)]

@@ -4,7 +4,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from bench.kafka import driver
-from bench.kafka.servers import floor
+from bench.kafka.servers import baseline
 from minikafka.records.batch import walk
 from tooling.processes.child import ChildError, free_port
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def bootstrap():
-    with floor() as kafka:
+    with baseline() as kafka:
         yield kafka.bootstrap
 
 
@@ -47,7 +47,7 @@ def test_what_is_reported_as_produced_is_stored_and_readable(bootstrap):
 
 
 def test_idempotent_batches_are_numbered_and_have_a_sound_checksum():
-    with floor() as kafka:
+    with baseline() as kafka:
         driver.create(kafka.bootstrap, "counted", 2)
         load = ["--idempotent", "--records=3", "--size=10", "--connections=2", "--in-flight=4", "--messages=600"]
         measured = driver.measure("produce", kafka.bootstrap, "counted", *load)

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from bench.kafka import driver, floor
+from bench.kafka import baseline, driver
 from bench.kafka.rows import ROWS
 
 pytestmark = pytest.mark.slow
@@ -17,7 +17,7 @@ PRODUCE = 0
 FETCH = 1
 
 
-class Withholding(floor.Broker):
+class Withholding(baseline.Broker):
     """A broker that withholds produces and fetches until it has `window` of them.  It does so `times` times."""
 
     def __init__(self, folder, window, times):
@@ -29,7 +29,7 @@ class Withholding(floor.Broker):
         self.windows = []  # for each release, the number of requests of each connection
 
     def accept(self):
-        connection = floor.Connection(self)
+        connection = baseline.Connection(self)
         for key in (PRODUCE, FETCH):
             connection.handlers[key] = partial(self.withhold, connection, connection.handlers[key])
         self.connections.append(connection)

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from bench.rabbit import rows as rabbit
 from bench.rabbit import tls
 from bench.rabbit.load import Preparing, drive
-from bench.rabbit.rows import FLOOR, OURS, ROWS, Contestant, Figures, Results, Size
+from bench.rabbit.rows import BASELINE, OURS, ROWS, Contestant, Figures, Results, Size
 from cli.main import main
 from tooling.processes.child import ChildError
 from tooling.processes.peer import running
@@ -23,7 +23,7 @@ def test_every_row_is_measured_on_the_baseline(monkeypatch):
     monkeypatch.setattr(rabbit, "REST_S", 0)
     monkeypatch.setattr(rabbit, "BACKLOG_BYTES", 1_000_000)
     rows = [row for row in ROWS if row.kind not in ("restart", "client")]
-    results = rabbit.run(TINY, rows, [FLOOR])
+    results = rabbit.run(TINY, rows, [BASELINE])
     assert (results.faults, results.absent) == ([], {})
     assert set(results.figures) == {(row.key, "floor") for row in rows}
     assert all(len(results.figures[row.key, "floor"].rates) == 1 for row in rows if row.kind != "start")
@@ -32,7 +32,7 @@ def test_every_row_is_measured_on_the_baseline(monkeypatch):
 
 @pytest.mark.slow
 def test_pika_is_measured_on_ours_and_not_on_the_baseline():
-    results = rabbit.run(TINY, [BY_KEY["pika"]], [OURS, FLOOR])
+    results = rabbit.run(TINY, [BY_KEY["pika"]], [OURS, BASELINE])
     assert (results.faults, set(results.figures)) == ([], {("pika", "mini")})
     assert results.figures["pika", "mini"].median("rates") > 0
 
@@ -66,21 +66,21 @@ def test_ours_has_all_messages_after_a_kill(monkeypatch):
 @pytest.mark.slow
 def test_a_broker_that_does_not_start_is_named_and_the_rest_goes_on():
     lost = Contestant("lost", lambda: running("lost", lambda *_: ["/nonexistent/server"], bool))
-    results = rabbit.run(TINY, [BY_KEY["transient"]], [lost, FLOOR])
+    results = rabbit.run(TINY, [BY_KEY["transient"]], [lost, BASELINE])
     assert "lost cannot be started" in results.absent["lost"]
     assert set(results.figures) == {("transient", "floor")}
 
 
 @pytest.mark.slow
 def test_each_message_is_counted_once_for_each_queue():
-    with rabbit.floor() as broker, rabbit.prepared(broker.port, BY_KEY["fanout"]):
+    with rabbit.baseline() as broker, rabbit.prepared(broker.port, BY_KEY["fanout"]):
         measured = drive(broker.port, *BY_KEY["fanout"].load, "--count=100", "--seconds=10")
     assert (measured.published, measured.delivered) == (100, 1000)
 
 
 @pytest.mark.slow
 def test_confirms_are_counted_and_the_messages_are_there():
-    with rabbit.floor() as broker, Preparing(broker.port) as client:
+    with rabbit.baseline() as broker, Preparing(broker.port) as client:
         client.queue("q0", durable=True)
         measured = drive(broker.port, *BY_KEY["kept-100"].load, "--count=300", "--seconds=10")
         assert (measured.published, measured.confirmed, client.queue("q0", passive=True)) == (300, 300, 300)

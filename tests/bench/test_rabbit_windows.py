@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from bench.rabbit import floor
+from bench.rabbit import baseline
 from bench.rabbit.load import Preparing, drive
 from bench.rabbit.rows import ROWS, prepared
 from chaos.rabbit.wire import content, frame, method
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.slow
 BY_KEY = {row.key: row for row in ROWS}
 
 
-class Withholding(floor.Floor):
+class Withholding(baseline.Baseline):
     """A broker that neither confirms nor delivers before it has `window` more messages."""
 
     def __init__(self, folder, window):
@@ -25,7 +25,7 @@ class Withholding(floor.Floor):
         self.windows = []  # how many messages each release has answered
 
     def accept(self):
-        self.clients.append(floor.Client(self))
+        self.clients.append(baseline.Client(self))
         return self.clients[-1]
 
     def flush(self):
@@ -102,7 +102,7 @@ def test_the_time_of_a_consumer_includes_the_wait_for_its_first_delivery(tmp_pat
 
 @pytest.mark.parametrize(("body_bytes", "batch"), [(100, 335), (100_000, 1)])
 def test_a_backlog_is_filled_with_transient_messages_in_batches_of_50_kb(tmp_path, body_bytes, batch):
-    class Blocked(floor.Client):
+    class Blocked(baseline.Client):
         """A client whose third batch is not confirmed, because the broker blocks it."""
 
         def confirm(self, tag):
@@ -128,7 +128,7 @@ def test_a_backlog_is_filled_with_transient_messages_in_batches_of_50_kb(tmp_pat
 
 
 def test_eight_clients_connect_at_once(tmp_path):
-    class Unheard(floor.Client):
+    class Unheard(baseline.Client):
         """A client whose protocol header is answered only when all eight have sent theirs."""
 
         def data_received(self, data):

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from bench.redis import cluster, fsync, jobs, replication, stored_data
 from bench.redis import rows as redis
 from bench.redis.datasets import DATASETS
-from bench.redis.rows import FLOOR, OURS, REAL, Figures, Load, Results, Size
+from bench.redis.rows import BASELINE, OURS, REAL, Figures, Load, Results, Size
 from cli.main import main
 from tooling.processes.peer import running
 
@@ -20,7 +20,7 @@ BY_NAME = {test.name: test for test in redis.TESTS}
 @pytest.mark.slow
 def test_each_test_runs_on_the_real_server_and_on_the_baseline():
     results = Results(1, TINY.keys)
-    redis.measure_rates(results, "off", redis.OFF, (REAL, FLOOR), TINY, lambda _: None)
+    redis.measure_rates(results, "off", redis.OFF, (REAL, BASELINE), TINY, lambda _: None)
     measured = {(depth, test, name) for _, depth, test, name in results.figures}
     everywhere = {(16, test.name, name) for test in redis.TESTS for name in ("redis-server", "floor")}
     unpipelined = {
@@ -56,9 +56,9 @@ def test_the_file_of_sets_is_what_a_client_would_send(tmp_path):
     )
 
 
-def judged(test, depth, ours, real, floor):
+def judged(test, depth, ours, real, baseline):
     results = Results(1, 10)
-    for contestant, rate in ((OURS, ours), (REAL, real), (FLOOR, floor)):
+    for contestant, rate in ((OURS, ours), (REAL, real), (BASELINE, baseline)):
         results.figures["off", depth, test, contestant.name] = Figures([rate, rate * 9, rate / 9], [1.0])
     return next(line for line in redis.lines(results) if line.startswith(f"| {test}"))
 

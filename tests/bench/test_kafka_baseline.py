@@ -6,8 +6,8 @@ import struct
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from bench.kafka.floor import SMALLEST_BUFFER, Broker, Connection
-from bench.kafka.servers import floor
+from bench.kafka.baseline import SMALLEST_BUFFER, Broker, Connection
+from bench.kafka.servers import baseline
 from minikafka.records.batch import build_batch, read_records
 from minikafka.records.record import Record
 from minikafka.wire.frame import read_response, request_frame
@@ -212,7 +212,7 @@ async def test_a_fetch_that_times_out_gets_an_empty_response(wire):
 
 @pytest.mark.slow
 def test_librdkafka_reads_what_it_wrote():
-    with floor() as kafka:
+    with baseline() as kafka:
         producer = Producer({"bootstrap.servers": kafka.bootstrap, "compression.type": "zstd", "linger.ms": 1})
         sent = [b"%d" % number for number in range(1000)]
         for value in sent:

@@ -1,4 +1,4 @@
-"""The baseline: the smallest replicated store in Python: `python -m bench.kv.floor KIND INDEX FILE RESP PEER ...`.
+"""The baseline: the smallest replicated store in Python: `python -m bench.kv.baseline KIND INDEX FILE RESP PEER ...`.
 
 The node that a client asks sends the request to three replicas and replies after two.  A SET is one append on each, and a
 GET is one lookup in a dict.  There are no versions, checksums, trees, forwarding, deadlines or failures, and every read
@@ -22,7 +22,7 @@ N = 3
 QUORUM = 2
 
 
-class Floor:
+class Baseline:
     """The state of one node."""
 
     def __init__(self, kind: str, index: int, path: str) -> None:
@@ -61,22 +61,22 @@ class Floor:
 
 
 class Client(asyncio.Protocol):
-    def __init__(self, floor: Floor) -> None:
-        self.floor = floor
+    def __init__(self, baseline: Baseline) -> None:
+        self.baseline = baseline
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
         lines = data.split(b"\r\n")
-        self.floor.coordinate(self.transport, lines[4], lines[6] if lines[2] == b"SET" else None)
+        self.baseline.coordinate(self.transport, lines[4], lines[6] if lines[2] == b"SET" else None)
 
 
 class Peer(Client):
     """Either end of a connection between two nodes.  A request has three fields, and a reply has two."""
 
-    def __init__(self, floor: Floor) -> None:
-        super().__init__(floor)
+    def __init__(self, baseline: Baseline) -> None:
+        super().__init__(baseline)
         self._frames = msgpack.Unpacker()
         self._pack = msgpack.Packer().pack
         self._loop = asyncio.get_running_loop()
@@ -87,12 +87,12 @@ class Peer(Client):
         for frame in self._frames:
             for message in frame:
                 if len(message) == 3:
-                    self.queue((message[0], self.floor.execute(message[1], message[2])))
+                    self.queue((message[0], self.baseline.execute(message[1], message[2])))
                 else:
-                    self.floor.answered(*message)
+                    self.baseline.answered(*message)
 
     def queue(self, message: tuple[Any, ...]) -> None:
-        if not self.floor.is_batching:
+        if not self.baseline.is_batching:
             self.transport.write(self._pack((message,)))
             return
         if not self._batch:
@@ -104,18 +104,20 @@ class Peer(Client):
         self._batch = []
 
 
-async def serve(floor: Floor, resp_port: int, *peer_ports: int) -> None:
+async def serve(baseline: Baseline, resp_port: int, *peer_ports: int) -> None:
     """Connect to all peers, and then serve clients until the process is killed."""
     loop = asyncio.get_running_loop()
-    async with await loop.create_server(lambda: Peer(floor), "127.0.0.1", peer_ports[floor.index]):
-        while len(floor.peers) < len(peer_ports):
+    async with await loop.create_server(lambda: Peer(baseline), "127.0.0.1", peer_ports[baseline.index]):
+        while len(baseline.peers) < len(peer_ports):
             try:
-                _, peer = await loop.create_connection(lambda: Peer(floor), "127.0.0.1", peer_ports[len(floor.peers)])
-                floor.peers.append(peer)
+                _, peer = await loop.create_connection(
+                    lambda: Peer(baseline), "127.0.0.1", peer_ports[len(baseline.peers)]
+                )
+                baseline.peers.append(peer)
             except OSError:
                 await asyncio.sleep(0.05)
-        await (await loop.create_server(lambda: Client(floor), "127.0.0.1", resp_port)).serve_forever()
+        await (await loop.create_server(lambda: Client(baseline), "127.0.0.1", resp_port)).serve_forever()
 
 
 if __name__ == "__main__":
-    uvloop.run(serve(Floor(sys.argv[1], int(sys.argv[2]), sys.argv[3]), *map(int, sys.argv[4:])))
+    uvloop.run(serve(Baseline(sys.argv[1], int(sys.argv[2]), sys.argv[3]), *map(int, sys.argv[4:])))

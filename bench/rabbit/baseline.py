@@ -7,7 +7,7 @@ The bytes of a publish method are the key under which its queues are cached, and
 
 A persistent message that no consumer takes is appended to a file, and confirmed after a group commit.
 
-    python -m bench.rabbit.floor PORT FOLDER
+    python -m bench.rabbit.baseline PORT FOLDER
 """
 
 from __future__ import annotations
@@ -77,10 +77,10 @@ class Consumer:
         client.out += (head, self.tag, TAG.pack(client.delivered, 0), address, b"\xce", content)
         if not client.waits:
             client.waits = True
-            client.floor.to_flush.append(client)
+            client.baseline.to_flush.append(client)
 
 
-class Floor:
+class Baseline:
     """All queues, and the cached route for the bytes of each publish method."""
 
     def __init__(self, folder: Path) -> None:
@@ -129,8 +129,8 @@ class Floor:
 class Client(asyncio.Protocol):
     """One connection."""
 
-    def __init__(self, floor: Floor) -> None:
-        self.floor = floor
+    def __init__(self, baseline: Baseline) -> None:
+        self.baseline = baseline
         self.rest = b""
         self.out: list[bytes] = []
         self.waits = self.confirms = False
@@ -153,8 +153,8 @@ class Client(asyncio.Protocol):
         data = self.rest + data
         at = 0
         size = len(data)
-        routes = self.floor.routes
-        floor = self.floor
+        routes = self.baseline.routes
+        baseline = self.baseline
         on_disk = False
         before = self.published
         while size - at >= 8:
@@ -167,12 +167,12 @@ class Client(asyncio.Protocol):
                 if not stop:
                     break
                 payload = data[at + 7 : end - 1]
-                address, queues = routes.get(payload) or floor.route(payload)
+                address, queues = routes.get(payload) or baseline.route(payload)
                 content = data[end:stop]
                 self.published += 1
                 for queue in queues:
                     if not queue.publish(address, content) and content[19:22] == DURABLE:
-                        floor.pieces += (address, content)
+                        baseline.pieces += (address, content)
                         on_disk = True
                 at = stop
                 continue
@@ -185,18 +185,18 @@ class Client(asyncio.Protocol):
 
         # Confirm all publishes together: after the next fsync if one went to the log, and otherwise now.
         if self.confirms and self.published > before:
-            if on_disk or self in floor.unsure:
-                floor.unsure[self] = self.published
+            if on_disk or self in baseline.unsure:
+                baseline.unsure[self] = self.published
             else:
                 self.confirm(self.published)
-        floor.flush()
+        baseline.flush()
 
     def confirm(self, tag: int) -> None:
         """Confirm all messages up to `tag`."""
         self.out.append(frame(1, 1, method("basic.ack", tag, True)))
         if not self.waits:
             self.waits = True
-            self.floor.to_flush.append(self)
+            self.baseline.to_flush.append(self)
 
     def acknowledged(self) -> None:
         for consumer in self.consumers:
@@ -209,7 +209,7 @@ class Client(asyncio.Protocol):
         name = NAMES[reader.number("H"), reader.number("H")]
 
         # The usual reply is the method's "-ok" without arguments.  The handshake needs more.
-        floor = self.floor
+        baseline = self.baseline
         reply: tuple[str, *tuple[str | int, ...]] = (f"{name}-ok",)
         if name == "connection.start-ok":
             reply = ("connection.tune", 2047, 131072, 0)
@@ -219,18 +219,18 @@ class Client(asyncio.Protocol):
         elif name == "queue.declare":
             reader.number("H")
             queue = reader.value("s")
-            reply = (f"{name}-ok", queue, len(floor.queues.setdefault(queue, Queue()).messages), 0)
+            reply = (f"{name}-ok", queue, len(baseline.queues.setdefault(queue, Queue()).messages), 0)
         elif name == "queue.delete":
             reader.number("H")
-            floor.queues.pop(reader.value("s"), None)
-            floor.bindings.clear()
-            floor.routes.clear()
+            baseline.queues.pop(reader.value("s"), None)
+            baseline.bindings.clear()
+            baseline.routes.clear()
             reply = (f"{name}-ok", 0)
         elif name == "queue.bind":
             reader.number("H")
             queue, exchange, key = (reader.value("s") for _ in range(3))
             pattern = re.escape(key).replace(r"\*", r"[^.]*").replace(r"\.\#", r"(\..*)?") if key else ".*"
-            floor.bindings.append((exchange, re.compile(pattern), floor.queues[queue]))
+            baseline.bindings.append((exchange, re.compile(pattern), baseline.queues[queue]))
         # Consumers and confirms.
         elif name == "basic.qos":
             reader.number("I")
@@ -240,7 +240,7 @@ class Client(asyncio.Protocol):
             queue = reader.value("s")
             tag = reader.value("s")
             room = sys.maxsize if reader.number("B") & 2 or not self.prefetch else self.prefetch
-            consumer = Consumer(self, tag, floor.queues[queue], room)
+            consumer = Consumer(self, tag, baseline.queues[queue], room)
             self.consumers.append(consumer)
             consumer.queue.consumers.append(consumer)
             consumer.queue.feed(consumer)
@@ -270,9 +270,9 @@ def content_end(data: bytes, at: int, size: int) -> int:
 async def serve(port: int, folder: Path) -> None:
     """Listen on the loopback until the process is told to end."""
     allow_many_files()
-    floor = Floor(folder)
+    baseline = Baseline(folder)
     loop = asyncio.get_running_loop()
-    server = await loop.create_server(lambda: Client(floor), "127.0.0.1", port, backlog=2048)
+    server = await loop.create_server(lambda: Client(baseline), "127.0.0.1", port, backlog=2048)
     await server.serve_forever()
 
 

@@ -14,7 +14,7 @@ for its partition, or until its time is over.
 What it speaks: Produce 3-9, Fetch 4-12, ListOffsets 1-2, Metadata 1-4, ApiVersions 0-3, CreateTopics 2-4, DeleteTopics
 1, InitProducerId 0-1 (sequences are not looked at): kcat, librdkafka and the driver ask for no more.
 
-    python -m bench.kafka.floor PORT FOLDER
+    python -m bench.kafka.baseline PORT FOLDER
 """
 
 import asyncio

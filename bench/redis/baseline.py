@@ -14,7 +14,7 @@ reads that one request by its lengths.
 If all requests of a read have the same arity, the tokens form a table whose columns are slices.  Otherwise each request
 is a slice of its own.
 
-    python -m bench.redis.floor PORT
+    python -m bench.redis.baseline PORT
 """
 
 import asyncio

@@ -3,7 +3,7 @@
 Each client gets one connection to the next backend.  In mode http both directions are parsed, with a call for each field, and
 the bytes go on unchanged.  There is no backpressure, timeout, retry or log, so this is a yardstick and not a proxy to use.
 
-    python -m bench.lb.floor http|tcp CERTIFICATE|- PORT BACKEND_PORT ...
+    python -m bench.lb.baseline http|tcp CERTIFICATE|- PORT BACKEND_PORT ...
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bench.redis.floor import ProtocolError, Reader, Store, as_table
+from bench.redis.baseline import ProtocolError, Reader, Store, as_table
 from chaos.redis.wire import encode
 
 REQUESTS = [
