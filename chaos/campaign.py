@@ -20,9 +20,9 @@ from pathlib import Path
 from textwrap import fill, indent
 
 from chaos import failed_seeds, mechanisms
+from chaos.guarantees import GUARANTEES
 from chaos.planted import Bug, judge_planted, search_from
 from chaos.printing import wrapped
-from chaos.promises import PROMISES
 from chaos.story import tell
 from simulation import runner
 from simulation.runner import SeedResult
@@ -108,9 +108,9 @@ def _print_failures(name: str, failures: list[SeedResult], twice: bool) -> None:
 
 
 def _print_guarantees(name: str) -> None:
-    promises = PROMISES.get(name.split()[0], ())
+    guarantees = GUARANTEES.get(name.split()[0], ())
     sys.stdout.flush()
-    print("\nGuarantees that held:", *(f"  {guarantee}" for guarantee in promises), sep="\n", file=sys.stderr)
+    print("\nGuarantees that held:", *(f"  {guarantee}" for guarantee in guarantees), sep="\n", file=sys.stderr)
 
 
 def _error_lines(result: SeedResult) -> list[str]:

@@ -8,8 +8,8 @@ from click.testing import CliRunner
 
 from chaos import campaign
 from chaos.frame import Violated
+from chaos.guarantees import GUARANTEES
 from chaos.planted import bugs_of
-from chaos.promises import PROMISES
 from chaos.timeline import Moment
 from chaos.violations import Severity, join_violations, with_story
 from cli.simulate import simulate
@@ -92,7 +92,7 @@ def test_every_bug_is_listed(server):
 
 @pytest.mark.parametrize("server", simulate.commands)
 def test_every_simulation_says_what_it_checks(server):
-    assert all(len(promise) <= 78 for promise in PROMISES[server])
+    assert all(len(guarantee) <= 78 for guarantee in GUARANTEES[server])
 
 
 @pytest.mark.slow
@@ -100,7 +100,7 @@ def test_seeds_that_pass_say_which_faults_they_met_and_what_held():
     lines = run("lb --seeds 1 --first-seed 2 --workers 1").output.splitlines()
     assert any(line.startswith("  fault ") for line in lines)
     assert lines[lines.index("Guarantees that held:") + 1 : -1] == [
-        *(f"  {promise}" for promise in PROMISES["lb"]),
+        *(f"  {guarantee}" for guarantee in GUARANTEES["lb"]),
         "Not tested here, or only in part:",
         "  cache: `mini simulate cache --seeds 20`",
         "An edit can break a rule and still keep the guarantees. To test the rules:",

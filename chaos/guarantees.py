@@ -3,7 +3,7 @@
 These are summaries.  The checker in each server's folder states the guarantees exactly, with their conditions.
 """
 
-PROMISES = {
+GUARANTEES = {
     "redis": (
         "No acknowledged write was lost, beyond what appendfsync allows.",
         "Transactions and scripts survived whole or not at all.",
