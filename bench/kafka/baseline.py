@@ -46,7 +46,7 @@ BATCH_HEAD = Struct(">qiiBIhi")  # base offset, length, leader epoch, magic, CRC
 CRC_START = 21
 PRODUCED = Struct(">ihqqq")  # partition, error, base offset, log append time, log start offset
 FETCH_HEAD = Struct(">iiiibii")  # replica, wait, bytes at least, bytes at most, isolation, session, its epoch
-ASKED = Struct(">iiqiqi")  # partition, leader epoch, offset, last fetched epoch, log start offset, bytes at most
+FETCH_PARTITION = Struct(">iiqiqi")  # partition, leader epoch, offset, last fetched epoch, log start offset, max bytes
 FETCHED = Struct(">ihqqq")  # partition, error, high watermark, last stable offset, log start offset
 INT16 = Struct(">h")
 INT32 = Struct(">i")
@@ -58,14 +58,14 @@ VERSIONS = {0: (3, 9), 1: (4, 12), 2: (1, 2), 3: (1, 4), 18: (0, 3), 19: (2, 4),
 class Partition:
     """A file of batches, and where each of them begins."""
 
-    __slots__ = ("bases", "end", "file", "places", "size", "waiting")
+    __slots__ = ("bases", "end", "file", "positions", "size", "waiting")
 
     def __init__(self, path: Path) -> None:
         self.file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND)
         self.end = 0  # the next offset
         self.size = 0  # of the file, in bytes
         self.bases: list[int] = []  # the base offset of each batch
-        self.places: list[int] = []  # the position of each batch in the file
+        self.positions: list[int] = []  # the position of each batch in the file
         self.waiting: set[WaitingFetch] = set()
 
     def append(self, batches: memoryview) -> tuple[int, int]:
@@ -74,7 +74,7 @@ class Partition:
         end = self.end
         at = 0
         bases = []
-        places = []
+        positions = []
         while at < len(batches):
             _, length, _, magic, crc, _, last_delta = BATCH_HEAD.unpack_from(batches, at)
             after = at + 12 + length
@@ -82,12 +82,12 @@ class Partition:
                 return CORRUPT_MESSAGE, -1
             INT64.pack_into(batches, at, end)
             bases.append(end)
-            places.append(self.size + at)
+            positions.append(self.size + at)
             end += last_delta + 1
             at = after
         os.write(self.file, batches)
         self.bases += bases
-        self.places += places
+        self.positions += positions
         self.end = end
         self.size += at
         if self.waiting:
@@ -98,8 +98,8 @@ class Partition:
     def read(self, offset: int, size: int) -> bytes:
         """Return up to `size` bytes, beginning with the batch that holds `offset`.  That batch is always whole."""
         number = bisect_right(self.bases, offset) - 1
-        position = self.places[number]
-        after = self.places[number + 1] if number + 1 < len(self.places) else self.size
+        position = self.positions[number]
+        after = self.positions[number + 1] if number + 1 < len(self.positions) else self.size
         return os.pread(self.file, max(min(size, self.size - position), after - position), position)
 
 
@@ -335,8 +335,8 @@ class Connection(asyncio.BufferedProtocol):
         wait_ms, _, bytes_max = reader.take(FETCH_HEAD)[1:4]
         if version < 7:
             reader.at -= 8  # no session yet
-        layout = ASKED_BEFORE[version] if version < 12 else ASKED
-        asked: list[tuple[str, list[tuple[int, int, int]]]] = []
+        layout = OLD_FETCH_PARTITIONS[version] if version < 12 else FETCH_PARTITION
+        requested: list[tuple[str, list[tuple[int, int, int]]]] = []
         for _ in range(reader.count()):
             topic = reader.string()
             partitions = []
@@ -345,33 +345,33 @@ class Connection(asyncio.BufferedProtocol):
                 reader.end_of_structure()
                 partitions.append((fields[0], fields[OFFSET_FIELD[version]], fields[-1]))
             reader.end_of_structure()
-            asked.append((topic, partitions))
+            requested.append((topic, partitions))
 
         def respond() -> None:
             self.waiting = None
-            self.send_fetched(asked, bytes_max, version, correlation)
+            self.send_fetched(requested, bytes_max, version, correlation)
             self.answer_frames()
 
         # Answer at once, unless the client is at the end of every partition.
         empty: list[Partition] = []
-        for topic, partitions in asked:
+        for topic, partitions in requested:
             for index, offset, _ in partitions:
                 partition = self.broker.partition(topic, index)
                 if partition is None or partition.end != offset:
-                    self.send_fetched(asked, bytes_max, version, correlation)
+                    self.send_fetched(requested, bytes_max, version, correlation)
                     return
                 empty.append(partition)
         self.waiting = WaitingFetch(empty, respond, wait_ms)
 
     def send_fetched(
-        self, asked: list[tuple[str, list[tuple[int, int, int]]]], bytes_max: int, version: int, correlation: bytes
+        self, requested: list[tuple[str, list[tuple[int, int, int]]]], bytes_max: int, version: int, correlation: bytes
     ) -> None:
         flexible = version >= 12
-        count = uvarint(len(asked) + 1) if flexible else INT32.pack(len(asked))
+        count = uvarint(len(requested) + 1) if flexible else INT32.pack(len(requested))
         head = b"\0" if flexible else b""
         session = b"\0\0\0\0\0\0" if version >= 7 else b""  # error, session id
         reply: list[bytes] = [correlation + head + b"\0\0\0\0" + session + count]
-        for topic, partitions in asked:
+        for topic, partitions in requested:
             count = uvarint(len(partitions) + 1) if flexible else INT32.pack(len(partitions))
             reply.append((compact(topic) if flexible else text(topic)) + count)
             for index, offset, size in partitions:
@@ -488,10 +488,14 @@ LISTED_OFFSET = Struct(">ihqq")  # partition, error, timestamp, offset
 LED_PARTITION = Struct(">hiiiiii")  # error, partition, leader, one replica: broker 1, one in sync: broker 1
 API = Struct(">hhh")
 NEW_TOPIC = Struct(">ih")  # partitions, replicas
-ASKED_4 = Struct(">iqi")
-ASKED_5 = Struct(">iqqi")
-ASKED_9 = Struct(">iiqqi")
-ASKED_BEFORE = {4: ASKED_4, **dict.fromkeys(range(5, 9), ASKED_5), **dict.fromkeys(range(9, 12), ASKED_9)}
+FETCH_PARTITION_V4 = Struct(">iqi")
+FETCH_PARTITION_V5 = Struct(">iqqi")
+FETCH_PARTITION_V9 = Struct(">iiqqi")
+OLD_FETCH_PARTITIONS = {
+    4: FETCH_PARTITION_V4,
+    **dict.fromkeys(range(5, 9), FETCH_PARTITION_V5),
+    **dict.fromkeys(range(9, 12), FETCH_PARTITION_V9),
+}
 OFFSET_FIELD = {version: 1 if version < 9 else 2 for version in range(4, 13)}
 
 

@@ -26,7 +26,7 @@ from typing import Any
 
 from bench.kafka import driver, keyed, synced
 from bench.kafka.driver import Measured
-from bench.kafka.moves import move_all
+from bench.kafka.reassignment import reassign_topic
 from bench.kafka.servers import (
     BASELINE,
     CONTESTANTS,
@@ -328,12 +328,12 @@ def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -
     """Fill a topic on broker 1, and move it to broker 2."""
     throttle = THROTTLE if row.kind == "throttle" else 0
     with a_topic(kafka, topic, replace(row, brokers=1)):
-        move_all(kafka.bootstrap, topic, 1)
+        reassign_topic(kafka.bootstrap, topic, 1)
         time.sleep(REST_S)  # the driver does not try again if a broker still names the former leader
         filled = fill(kafka, topic, row, throttle * THROTTLED_S or FILL_BYTES)
         touch_memory(filled.bytes)
         brokers = [node.child for node in kafka.nodes]
-        took_s, cpu_s = with_cpu(brokers, lambda: move_all(kafka.bootstrap, topic, 2, throttle))
+        took_s, cpu_s = with_cpu(brokers, lambda: reassign_topic(kafka.bootstrap, topic, 2, throttle))
     if throttle:
         figures.add(rate_percent=100 * filled.bytes / took_s / throttle)
     else:

@@ -58,7 +58,7 @@ static double now_s(void) {
 int main(int count, char **arguments) {
     require(count == 4, "usage: PORT CONNECTIONS ENTRIES");
     struct sockaddr_in address = {AF_INET, htons(atoi(arguments[1])), {htonl(INADDR_LOOPBACK)}};
-    int connections = atoi(arguments[2]), entries = atoi(arguments[3]), poller = epoll_create1(0), asked = 0, done = 0;
+    int connections = atoi(arguments[2]), entries = atoi(arguments[3]), poller = epoll_create1(0), requested = 0, done = 0;
     struct consumer *consumers = calloc(connections, sizeof *consumers);
     for (struct consumer *consumer = consumers; consumer < consumers + connections; consumer++) {
         consumer->socket = socket(AF_INET, SOCK_STREAM, 0);
@@ -67,7 +67,7 @@ int main(int count, char **arguments) {
     }
 
     double started_s = now_s();
-    while (asked < connections && asked < entries) ask(&consumers[asked++], NULL);
+    while (requested < connections && requested < entries) ask(&consumers[requested++], NULL);
     while (done < entries) {
         struct epoll_event events[64];
         int ready = epoll_wait(poller, events, 64, -1);
@@ -78,7 +78,7 @@ int main(int count, char **arguments) {
             if (consumer->acknowledging) {
                 require(strcmp(consumer->reply, ":1\r\n") == 0, consumer->reply);
                 done++;
-                if (asked++ < entries) ask(consumer, NULL);
+                if (requested++ < entries) ask(consumer, NULL);
             } else {
                 require(sscanf(consumer->reply, "*1 *2 $6 events *1 *2 $%*d %47s", id) == 1, consumer->reply);
                 ask(consumer, id);

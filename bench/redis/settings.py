@@ -67,7 +67,7 @@ def transaction(number: int) -> list[Command]:
 
 def sets_in_transaction(number: int) -> list[Command]:
     """Return a pipeline of SETs within MULTI and EXEC, as redis-py's `pipeline()` sends it by default."""
-    sets: list[Command] = [(b"SET", b"app:%d:%d" % (number, place), VALUE) for place in range(_QUEUED_SETS)]
+    sets: list[Command] = [(b"SET", b"app:%d:%d" % (number, index), VALUE) for index in range(_QUEUED_SETS)]
     return [(b"MULTI",), *sets, (b"EXEC",)]
 
 

@@ -13,13 +13,13 @@ POLL_S = 0.02
 DEADLINE_S = 120.0
 
 
-def move_all(bootstrap: str, topic: str, broker: int, throttle: int = 0) -> float:
-    """Move a topic to `broker`, and return the seconds until the controller has no move left.  Raises ChildError."""
+def reassign_topic(bootstrap: str, topic: str, broker: int, throttle: int = 0) -> float:
+    """Move a topic to `broker`, and return the seconds until the controller has no reassignment left.  Raises ChildError."""
 
-    async def move() -> float:
+    async def reassign() -> float:
         async with asyncio.timeout(DEADLINE_S), Cluster(parse_bootstrap(bootstrap), Random(1)) as cluster:
             before = {(topic, each.index): each.replicas for each in (await cluster.topic(topic)).partitions}
-            targets = {place: [broker] for place in before}
+            targets = {partition: [broker] for partition in before}
             if throttle:
                 await reassignment.set_throttle(cluster, before, targets, throttle)
             since = time.perf_counter()
@@ -31,6 +31,6 @@ def move_all(bootstrap: str, topic: str, broker: int, throttle: int = 0) -> floa
             return seconds
 
     try:
-        return asyncio.run(move())
+        return asyncio.run(reassign())
     except (KafkaError, TimeoutError) as error:
         raise ChildError(f"the move has failed: {error!r}") from None
