@@ -31,12 +31,12 @@ def first_difference(expected: bytes, received: bytes) -> str:
     """Return where two long values begin to differ.  Return nothing if they are equal, or if a report shows it anyway."""
     if expected == received or min(len(expected), len(received)) <= SHOWN_MAX:
         return ""
-    place = 0
-    while expected[place : place + 1] == received[place : place + 1]:
-        place += 1
-    right = as_text(expected[place : place + 8]) or "the end"
-    wrong = as_text(received[place : place + 8]) or "the end"
-    return f"after {place:,} bytes: {wrong} in place of {right}"
+    offset = 0
+    while expected[offset : offset + 1] == received[offset : offset + 1]:
+        offset += 1
+    right = as_text(expected[offset : offset + 8]) or "the end"
+    wrong = as_text(received[offset : offset + 8]) or "the end"
+    return f"after {offset:,} bytes: {wrong} in place of {right}"
 
 
 @dataclass

@@ -124,8 +124,8 @@ class Key:
         lost = self.values - reply.value.values
         extra = reply.value.values - self.values - self.may_return
         if lost:
-            place = first_difference(min(lost).encode(), min(extra, default="").encode())
-            reply.notes["differs"] = place or f"{shown(min(lost))} is missing"
+            difference = first_difference(min(lost).encode(), min(extra, default="").encode())
+            reply.notes["differs"] = difference or f"{shown(min(lost))} is missing"
             reply.expect(False, expected, write=shown(min(lost)))
         if extra:
             reply.notes["differs"] = f"{shown(min(extra))} should not be there"

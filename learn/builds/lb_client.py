@@ -200,37 +200,37 @@ class Request:
 
     def _expect_arrived_whole(self, reply: Reply[Message]) -> None:
         request = self.plan.attempts[-1].request
-        place = f"at node {self.nodes[-1]}, "
-        arrival = replace(reply, value=request, received=place + request.summary())
+        prefix = f"at node {self.nodes[-1]}, "
+        arrival = replace(reply, value=request, received=prefix + request.summary())
         is_same = request.method == self.message.method and request.target == self.message.target
         with self.pool.under_forwarding_rule("Each attempt has the client's method, target, headers and body."):
-            arrival.expect(is_same, place + self.message.summary())
-            expect_body(arrival, self.message.body, place)
-            expect_headers(arrival, self.message.headers, place)
+            arrival.expect(is_same, prefix + self.message.summary())
+            expect_body(arrival, self.message.body, prefix)
+            expect_headers(arrival, self.message.headers, prefix)
         if self.pool.checks_forwarded_for and self.pool.layer == 7:
             addresses = [*self.message.values("X-Forwarded-For"), self.connection.source]
             with self.pool.under_forwarding_rule("The client's address is added to X-Forwarded-For, and only once."):
-                expect_header(arrival, "X-Forwarded-For", addresses, place)
+                expect_header(arrival, "X-Forwarded-For", addresses, prefix)
 
 
-def expect_headers(reply: Reply[Message], headers: Headers, place: str = "") -> None:
+def expect_headers(reply: Reply[Message], headers: Headers, prefix: str = "") -> None:
     """Expect those of the headers that a balancer must pass on."""
     for name, _ in headers:
         if name.lower() not in OWN_HEADERS:
-            expect_header(reply, name, Message("", headers).values(name), place)
+            expect_header(reply, name, Message("", headers).values(name), prefix)
 
 
-def expect_header(reply: Reply[Message], name: str, values: list[str], place: str = "") -> None:
+def expect_header(reply: Reply[Message], name: str, values: list[str], prefix: str = "") -> None:
     """Expect exactly these values of a header."""
     found = reply.value.values(name)
     received = f"{name}: {found}" if found else f"no {name}"
-    replace(reply, received=place + received).expect(found == values, f"{place}{name}: {values}")
+    replace(reply, received=prefix + received).expect(found == values, f"{prefix}{name}: {values}")
 
 
-def expect_body(reply: Reply[Message], body: bytes, place: str = "") -> None:
+def expect_body(reply: Reply[Message], body: bytes, prefix: str = "") -> None:
     """Expect exactly this body."""
     if reply.value.body != body:
         reply.notes["differs"] = first_difference(body, reply.value.body)
         if not reply.value.body:
             reply = replace(reply, received=f"{reply.received}, with an empty body")
-        reply.expect(False, f"{place}the body {as_text(body)}")
+        reply.expect(False, f"{prefix}the body {as_text(body)}")

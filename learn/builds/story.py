@@ -33,8 +33,8 @@ class Story:
         self.entries = cluster.log.entries()
         self.write = cluster.log.find_write(failure.write)
         sent = failure.details.get("sent", "").replace(", in pieces", "")
-        asked = [each for each in self.entries if each.kind == "request" and sent == f"to {each.who}: {each.text}"]
-        self.failed_request = asked[-1] if asked else None
+        requests = [each for each in self.entries if each.kind == "request" and sent == f"to {each.who}: {each.text}"]
+        self.failed_request = requests[-1] if requests else None
         self.names = names_in(sent)
 
     def of_failure(self) -> str:

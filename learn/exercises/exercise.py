@@ -31,7 +31,7 @@ class Story:
         self.lines.append(sentence)
 
     def turning_point(self, sentence: str) -> None:
-        """Add the sentence from which on a wrong answer does harm.  The search for the cause begins after it."""
+        """Add the sentence from which on a wrong answer has an effect.  The search for the cause begins after it."""
         self.say(sentence)
         self.turning_points += 1
 

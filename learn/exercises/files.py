@@ -54,8 +54,8 @@ def solution_of(exercise: "Exercise") -> str:
     """Return our rule as a file that runs alone."""
     rule = exercise.rule
     preamble = exercise.preamble and f"{exercise.preamble}\n\n\n"
-    place = f"{rule.__module__.replace('.', '/')}.py, line {rule.__code__.co_firstlineno}"
-    return f"# {place}\n{preamble}{inspect.getsource(rule)}"
+    location = f"{rule.__module__.replace('.', '/')}.py, line {rule.__code__.co_firstlineno}"
+    return f"# {location}\n{preamble}{inspect.getsource(rule)}"
 
 
 def begin(name: str, exercise: "Exercise") -> bool:

@@ -40,7 +40,7 @@ class Guard(io.TextIOBase):
     """Runs the code of one file, which may import the files beside it.  It counts the steps, and stands in for stdout.
 
     printed   the first lines that the latest call has printed
-    prints    the place of the first `print` that has run, or ""
+    prints    the location of the first `print` that has run, or ""
     def_line  the line that defines the answer; it is shown if a call fails before any line has run
     """
 
@@ -70,20 +70,20 @@ class Guard(io.TextIOBase):
             ]
             what, line = f"Your code has raised {_named(error)}", lines[-1] if lines else self.last_line
             if isinstance(error, NotImplementedError):
-                raise Mistake(f"Your answer is still missing.  Write it here:\n{self.place(line)}") from None
+                raise Mistake(f"Your answer is still missing.  Write it here:\n{self.location(line)}") from None
         finally:
             sys.settrace(before[0])
             sys.stdout, sys.stdin = before[1:]
             if self.folder in sys.path:
                 sys.path.remove(self.folder)
-        raise Mistake(f"{what}\n{self.place(line)}\n{during()}".rstrip())
+        raise Mistake(f"{what}\n{self.location(line)}\n{during()}".rstrip())
 
-    def place(self, line: int) -> str:
+    def location(self, line: int) -> str:
         """Return two lines: the file with the number of a line, and the text of that line."""
         return f"  {self.file}, line {line}:\n    {linecache.getline(self.file, line).strip()}"
 
     def write(self, text: str) -> int:
-        self.prints = self.prints or self.place(self.last_line)
+        self.prints = self.prints or self.location(self.last_line)
         if self.printed.count("\n") < PRINTS_KEPT and len(self.printed) < PRINTS_KEPT * VALUE_WIDTH:
             self.printed += text[:VALUE_WIDTH]
         return len(text)
@@ -125,7 +125,7 @@ class Answer:
                 what = f"Your function must return {wanted}, and no generator or coroutine.  Use no `yield` or `async`."
             if inspect.iscoroutine(result):
                 result.close()  # or Python warns that it was never awaited
-            raise Mistake(f"{what}\n{self.guard.place(self.guard.last_line)}\n{during()}")
+            raise Mistake(f"{what}\n{self.guard.location(self.guard.last_line)}\n{during()}")
         return result
 
     def call_text(self, arguments: Arguments) -> str:
@@ -143,7 +143,7 @@ def read_answer(exercise: Exercise, path: Path) -> Answer:
         tree = _stoppable(ast.parse(path.read_bytes(), guard.file))
         code = compile(tree, guard.file, "exec", dont_inherit=True)
     except SyntaxError as error:
-        raise Mistake(f"Python cannot read your file: {error.msg}\n{guard.place(error.lineno or 1)}") from None
+        raise Mistake(f"Python cannot read your file: {error.msg}\n{guard.location(error.lineno or 1)}") from None
     except (OSError, ValueError) as error:
         raise Mistake(f"{path} cannot be read: {getattr(error, 'strerror', error)}") from None
     _forget_modules_in(guard.folder)

@@ -9,22 +9,22 @@ MENTION = re.compile(r'(?:quote: |\(\.\./)(\S+\.py)\S* "?([\w.]+)')
 """A file and a function, in one of the marks that learn/pages.py explains."""
 
 
-class Place(NamedTuple):
+class BookSection(NamedTuple):
     """Where the book explains a function."""
 
     page: str  # such as "7-kafka.md"
     heading: str
 
 
-def _read_chapters() -> dict[tuple[str, str], Place]:
-    """Return the first place that mentions each function, by its file and its name."""
-    places: dict[tuple[str, str], Place] = {}
+def _read_chapters() -> dict[tuple[str, str], BookSection]:
+    """Return the first section that mentions each function, by its file and its name."""
+    sections: dict[tuple[str, str], BookSection] = {}
     for chapter in sorted(Path(__file__).parents[1].glob("[1-9]-*.md")):
         for section in HEADING_MARK.split(chapter.read_text(encoding="utf-8")):
             heading = section.partition("\n")[0]
             for file, name in MENTION.findall(section):
-                places.setdefault((file, name), Place(chapter.name, heading))
-    return places
+                sections.setdefault((file, name), BookSection(chapter.name, heading))
+    return sections
 
 
 EXPLAINED = _read_chapters()

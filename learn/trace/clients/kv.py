@@ -9,9 +9,9 @@ TEXT = {"Content-Type": "text/plain"}
 
 
 def _owners_of_cart(lab: Lab) -> list[str]:
-    place = locate([f"{HOST}:{lab.ports['kv-1']}"], "carts", "alice", timeout_s=DEADLINE_S)
-    assert place is not None
-    return sorted(place["owners"])
+    location = locate([f"{HOST}:{lab.ports['kv-1']}"], "carts", "alice", timeout_s=DEADLINE_S)
+    assert location is not None
+    return sorted(location["owners"])
 
 
 async def _until_stored(lab: Lab, node: str, value: bytes) -> None:

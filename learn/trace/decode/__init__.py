@@ -41,9 +41,9 @@ def decode(from_dialler: bytes, from_listener: bytes) -> tuple[list[Decoded], li
     """Return the messages of both directions of a connection."""
     protocol = next(each for each in PROTOCOLS if re.match(each.first_bytes, from_dialler or from_listener, re.DOTALL))
     requests: dict[int, Decoded] = {}
-    asked = _read_all(protocol, Reader(from_dialler, is_dialler=True, requests=requests))
-    answered = _read_all(protocol, Reader(from_listener, is_dialler=False, requests=requests))
-    return asked, answered
+    dialler_messages = _read_all(protocol, Reader(from_dialler, is_dialler=True, requests=requests))
+    listener_messages = _read_all(protocol, Reader(from_listener, is_dialler=False, requests=requests))
+    return dialler_messages, listener_messages
 
 
 def _read_all(protocol: Protocol, reader: Reader) -> list[Decoded]:

@@ -72,10 +72,10 @@ def check_usual_ports(planned: plan.Plan, wanted: plan.Wanted, *_: object) -> No
     Redis, can move to a free port.
     """
     names = wanted.names or tomllib.loads(planned.toml)
-    asked_for = {each for name in names for each in meaning_of(name, planned.servers)}
+    requested = {each for name in names for each in meaning_of(name, planned.servers)}
     for server in planned.servers:
         has_usual_port = server.name not in wanted.ports and (server.may_move or not server.exact_ports)
-        if server.name in asked_for and has_usual_port and is_listened_on(server.port):
+        if server.name in requested and has_usual_port and is_listened_on(server.port):
             raise ProjectError(PORT_IS_TAKEN.format(name=server.name, port=server.port))
 
 

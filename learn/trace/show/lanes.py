@@ -55,12 +55,14 @@ class Lanes:
 
     def _in_order(self, lanes: set[str]) -> list[str]:
         """Return the lanes in the order in which a request passes them."""
-        asked = {message.target.partition("-")[0] for message in self._trace.story.messages if message.source == CLIENT}
+        called_servers = {
+            message.target.partition("-")[0] for message in self._trace.story.messages if message.source == CLIENT
+        }
         groups = [
             {CLIENT, *self._consumers.values()},
             {"lb"},
             self._trace.recording.command_nodes,
-            {lane for lane in lanes if lane.partition("-")[0] in asked},
+            {lane for lane in lanes if lane.partition("-")[0] in called_servers},
             lanes - {ELSEWHERE},
             lanes,
         ]

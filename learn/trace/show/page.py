@@ -61,7 +61,7 @@ class ShownField(NamedTuple):
 class Details(TypedDict):
     """What page.js shows for a selected row."""
 
-    place: str
+    location: str
     doc: str
     protocol: str
     fields: list[ShownField]
@@ -166,7 +166,7 @@ class Page:
         message = entry.message
         if message is None:
             return Details(
-                place=entry.step.node,
+                location=entry.step.node,
                 doc=EXPLANATIONS.get(entry.effect.kind, ""),
                 protocol="",
                 fields=self._written(entry),
@@ -186,7 +186,7 @@ class Page:
         source = self.diagram.lane_of(message.source, message.connection)
         target = self.diagram.lane_of(message.target, message.connection)
         return Details(
-            place=f"{source} → {target} · {size} on connection {connection}",
+            location=f"{source} → {target} · {size} on connection {connection}",
             doc=inspect.cleandoc(decoded.doc).partition("\n\n")[0],
             protocol=decoded.protocol,
             fields=fields,

@@ -9,7 +9,7 @@ from pygments import highlight
 from pygments.formatters import HtmlFormatter
 from pygments.lexers.python import PythonLexer
 
-from ..book import EXPLAINED, Place
+from ..book import EXPLAINED, BookSection
 from ..record.calls import ROOT
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef
@@ -28,7 +28,7 @@ class Source(TypedDict):
     first_line: int
     purpose: str  # the first paragraph of its docstring
     html: list[str]  # of each line
-    book: Place | None
+    book: BookSection | None
 
 
 class Loop(NamedTuple):
