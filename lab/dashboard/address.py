@@ -61,7 +61,7 @@ async def serving_page(
         address = f"http://127.0.0.1:{listening.getsockname()[1]}/{token}/"
         _write_address(file, address)
         written = address_of(data)
-        serving = asyncio.create_task(_serve_when_asked(listening, token, data, act, logs))
+        serving = asyncio.create_task(_serve_on_first_connection(listening, token, data, act, logs))
         try:
             yield address
         finally:
@@ -94,13 +94,15 @@ def listen(port: int, strict: bool) -> socket.socket:
     return socket.create_server(("127.0.0.1", port if strict else 0))
 
 
-async def _serve_when_asked(listening: socket.socket, token: str, data: Path, act: Act, logs: Logs | None) -> None:
+async def _serve_on_first_connection(
+    listening: socket.socket, token: str, data: Path, act: Act, logs: Logs | None
+) -> None:
     loop = asyncio.get_running_loop()
-    asked = asyncio.Event()
+    has_visitor = asyncio.Event()
     since = 0.0 if logs else (data / LOCK).stat().st_mtime  # the lab has written this file first
-    loop.add_reader(listening, asked.set)
+    loop.add_reader(listening, has_visitor.set)
     try:
-        await asked.wait()
+        await has_visitor.wait()
     finally:
         loop.remove_reader(listening)
     routes = await asyncio.to_thread(import_module, "lab.dashboard.routes")  # the relays on this loop must not wait

@@ -54,8 +54,8 @@ def _in_order_of(index: str, file: Path, names: list[str]) -> list[str]:
     """Return the pages in the order of the index's last link to each, and then those that it lacks."""
     text = file.read_text(encoding="utf-8")
     folder = posixpath.dirname(index) or "."
-    places = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names}
-    return sorted(names, key=lambda name: (places[name] < 0, places[name]))
+    offsets = {name: text.rfind(f"]({posixpath.relpath(name, folder)})") for name in names}
+    return sorted(names, key=lambda name: (offsets[name] < 0, offsets[name]))
 
 
 def title_of(page: Path) -> str:

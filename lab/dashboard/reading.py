@@ -74,13 +74,13 @@ def readable_files() -> dict[str, Path]:
     """Return the files that can be read, by their paths in the repository."""
     package = Path(mini_infra.__file__).parent  # its docstring draws where the files of an installed mini lie
     manual = package / "manual" if (package / "manual").is_dir() else package.parent
-    places = [
+    patterns = [
         *((manual, pattern) for pattern in (MANUAL, GLOSSARY, "CHANGELOG.md", "docs/**/*")),
         *((Path(top), f"{name}/**/*") for top in mini_infra.__path__ for name in (*NAMES, "learn", "examples")),
         *((package.parent, f"{name}/**/*") for name in ("mini_infra/testing",)),
         (package.parent, "mini_infra/*"),
     ]
-    paths = ((top, path) for top, pattern in places for path in top.glob(pattern))
+    paths = ((top, path) for top, pattern in patterns for path in top.glob(pattern))
     return {path.relative_to(top).as_posix(): path for top, path in paths if path.name.endswith(ENDINGS)}
 
 
@@ -170,7 +170,7 @@ def parse(name: str, text: str) -> list[Token]:
     """Return the tokens of a Markdown file.  Each place that a link can name has an `id`, and a `title` in its `meta`."""
     tokens = markdown.parse(text)
     taken = set[str]()
-    for token, words in _named_places(tokens, is_glossary=name == GLOSSARY):
+    for token, words in _link_targets(tokens, is_glossary=name == GLOSSARY):
         anchor = first = re.sub(r"[^\w\- ]", "", words.lower()).replace(" ", "-")
         number = 0
         while anchor in taken:
@@ -182,7 +182,7 @@ def parse(name: str, text: str) -> list[Token]:
     return tokens
 
 
-def _named_places(tokens: list[Token], is_glossary: bool) -> Iterator[tuple[Token, str]]:
+def _link_targets(tokens: list[Token], is_glossary: bool) -> Iterator[tuple[Token, str]]:
     """Yield each heading with its text.  In the glossary, then yield each bold word without its abbreviation."""
     for token, following in pairwise(tokens):
         if token.type == "heading_open":

@@ -30,9 +30,9 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
         await lab.play("fast")
         assert lab.traffic.status()["loops"][0]["as_promised"] is None
         last = await lab.play("safe")
-        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.care
+        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.actions, lab.care
 
-    last, experiment, asked, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
+    last, experiment, actions, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
     fast, safe = experiment["results"].values()
     assert (fast["value"], safe["value"], experiment["as_promised"]) == (30, 0, True)
     assert (fast["text"], last["text"]) == (
@@ -41,7 +41,7 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
     )
     assert safe["failed"] > 10 and sum(count for _, count in fast["lost_at"]) == 30
     assert all(int(fast["fault_from"]) <= second <= fast["fault_to"] for second, _ in fast["lost_at"])
-    assert (asked, care) == (["cut toy-1", "heal toy-1"] * 2, "fast")
+    assert (actions, care) == (["cut toy-1", "heal toy-1"] * 2, "fast")
 
 
 def test_the_status_says_whether_a_round_or_the_steady_traffic_has_written_last(tmp_path):
@@ -108,10 +108,10 @@ def test_a_cancelled_round_restores_all_nodes_and_the_setting_and_has_no_result(
     async def story(lab):
         await lab.begin("safe")
         await lab.until("fault")
-        lab.asked.clear()
+        lab.actions.clear()
         assert lab.care == "safe"
         status = await lab.traffic.act("cancel")
-        return status["round"]["phase"], status["loops"][0]["results"], lab.asked, lab.care
+        return status["round"]["phase"], status["loops"][0]["results"], lab.actions, lab.care
 
     assert in_toy_lab(tmp_path, story, inject_every_fault) == ("cancelled", {}, RESTORING, "fast")
 
@@ -122,7 +122,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
         raise Failed("it broke")
 
     async def story(lab):
-        return (await lab.play("safe"))["text"].split("  ")[0], lab.asked[3:], lab.care
+        return (await lab.play("safe"))["text"].split("  ")[0], lab.actions[3:], lab.care
 
     assert in_toy_lab(tmp_path, story, fault) == ("The round has no result: it broke.", RESTORING, "fast")
 
@@ -161,7 +161,7 @@ def test_a_round_ends_at_once_if_somebody_else_causes_a_fault(tmp_path, wait, ph
         await lab.until(phase)
         await lab.act("kill", "toy-2")
         async with asyncio.timeout(0.5):
-            return (await lab.until("failed"))["text"], lab.asked[-1]
+            return (await lab.until("failed"))["text"], lab.actions[-1]
 
     text, last_action = in_toy_lab(tmp_path, story, WAITS[wait])
     assert text.startswith("The round has no result: something else has happened to toy-2 during the round.")

@@ -37,21 +37,21 @@ class ToyLab:
     def __init__(self, folder):
         healthy = {"server": "toy", "state": "running", **UNHARMED}
         self.rows = [{"name": f"toy-{number}", "pid": number, **healthy} for number in (1, 2)]
-        self.orders, self.asked, self.errors, self.care = {}, [], {}, "fast"
+        self.orders, self.actions, self.errors, self.care = {}, [], {}, "fast"
         self.is_ending, self.start_s = False, 0
         self.traffic = Traffic(folder, lambda: self.rows, act=self.act)
 
     async def act(self, action, names):
         if self.is_ending:
             return {"ok": False, "text": "`mini up` is stopping"}
-        self.asked.append(f"{action} {names}")
+        self.actions.append(f"{action} {names}")
         changes = {
             "cut": {"cut": True, "side": 1},
             "heal": {"cut": False, "side": 0},
             "pause": {"state": "paused"},
             "resume": {"state": "running"},
             "kill": {"state": "stopped", "pid": None},
-            "start": {"state": "running", "pid": 100 + len(self.asked)},
+            "start": {"state": "running", "pid": 100 + len(self.actions)},
         }
         for row in self.rows:
             row |= changes[action] if row["name"] in names.split() else {}

@@ -20,8 +20,8 @@ const numberOf = (name) => name.replace(/^kv-/, "");
 
 export function summary(status) {
   const silent = status.nodes.filter((member) => !member.answers).length, hints = hintsOf(status);
-  const news = silent && !hints ? `${several(silent, "node")} silent` : several(hints, "hint");
-  return `${several(status.ring.n_val, "copy", "copies")} · ${news}`;
+  const state = silent && !hints ? `${several(silent, "node")} silent` : several(hints, "hint");
+  return `${several(status.ring.n_val, "copy", "copies")} · ${state}`;
 }
 
 export function roleOf(node, status) {
