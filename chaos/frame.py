@@ -126,11 +126,11 @@ class ServerWithDisk(Server, Protocol):
     """A server whose disk can fail while it runs.
 
     break_disk   disk_full: nothing more fits, perhaps after some bytes; append_error, fsync_error: some or all fail
-    mend_disk    repairs the disk, and returns whether the server has exited during the fault
+    repair_disk  repairs the disk, and returns whether the server has exited during the fault
     """
 
     async def break_disk(self, fault: str) -> None: ...
-    async def mend_disk(self) -> bool: ...
+    async def repair_disk(self) -> bool: ...
 
 
 # The steps of a run

@@ -87,13 +87,13 @@ class BaseNemesis(ABC):
                 await under_way[-1]
         for task in under_way:
             await task
-        self.mend()
+        self.end_faults()
 
-    def mend(self) -> None:
+    def end_faults(self) -> None:
         """End all faults."""
         self.cluster.heal()
         for node in self._nodes():
-            self._mend_disk(node)
+            self._repair_disk(node)
             self.cluster.clock_rate(node, 1.0)
             self.cluster.resume(node)
             self._start(node)
@@ -172,5 +172,5 @@ class BaseNemesis(ABC):
         if node in self._nodes() and not self.cluster.running(node):
             self.cluster.start(node)
 
-    def _mend_disk(self, node: int) -> None:
+    def _repair_disk(self, node: int) -> None:
         self.cluster.slow_disk(node, 1.0)

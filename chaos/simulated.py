@@ -105,9 +105,9 @@ class SingleServer(Harness):
     async def break_disk(self, fault: str) -> None:
         break_disk(self.world, self.host(self.name).disk, fault, self._random)
 
-    async def mend_disk(self) -> bool:
+    async def repair_disk(self) -> bool:
         """Repair the disk, and return whether the server has exited because of the fault."""
-        await mend_disk(self.world, self.host(self.name).disk)
+        await repair_disk(self.world, self.host(self.name).disk)
         return not self.running(self.name)
 
     async def _strike(self, crash: Callable[[str], None]) -> None:
@@ -245,7 +245,7 @@ def break_disk(world: World, disk: SimulatedDisk, fault: str, random: Random) ->
         disk.options.fsync_error = random.choice((0.3, 1.0))
 
 
-async def mend_disk(world: World, disk: SimulatedDisk) -> None:
+async def repair_disk(world: World, disk: SimulatedDisk) -> None:
     """Repair a disk, and wait until a server that has given up because of the fault has exited."""
     world.note("the disk is well again")
     disk.options.capacity = None
