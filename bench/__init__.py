@@ -1,1 +1,1 @@
-"""Benchmarks of each server against the real one, and against a baseline (`floor`) that shows what Python can do at best."""
+"""Benchmarks of each server against the real one, and against a baseline that shows what Python can do at best."""

@@ -48,7 +48,7 @@ def time_of_command(start: Start) -> float:
     with start() as server:
         if not isinstance(server, Peer):
             return time.perf_counter() - since
-        # After a peer's first reply, the lab checks which process has the port.  That adds much to the start of
+        # After a peer's first reply, tooling/processes checks which process has the port.  That adds much to the start of
         # redis-server, so a second start is timed, which has no such check.
         server.child.stop()
         shutil.rmtree(server.directory)
