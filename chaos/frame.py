@@ -1,4 +1,4 @@
-"""What all scenarios share: the violation of a guarantee, the report, the chaos test (`ChaosTest`), and the steps of a run.
+"""What all scenarios share: the violation of a guarantee, the report, the chaos test, and the steps of a run.
 
 A scenario uses only the clock of the running event loop and the `Random` that it is given.  So the same scenario runs on
 real processes (real.py) and on simulated hosts (simulated.py).

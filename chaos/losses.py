@@ -37,10 +37,10 @@ class Losses(NamedTuple):
         return "" if self.faults else "Nothing was examined: the chaos test ended before its first fault"
 
     def sentences(self, is_broken: bool) -> list[tuple[Anomaly, str]]:
-        """Return each harm with its sentence.
+        """Return each anomaly with its sentence.
 
         A violated guarantee may end a run before everything is read back.  So then a count of 0 proves nothing and is left
-        out, and no harm is called allowed.
+        out, and no anomaly is called allowed.
         """
         said = []
         for anomaly in self.anomalies:
@@ -54,7 +54,7 @@ class Losses(NamedTuple):
 
 
 def headlines_of(losses: Losses, is_broken: bool) -> list[dict[str, Any]]:
-    """Return the kind, the count and the sentence of each harm, or the reason why nothing was examined."""
+    """Return the kind, the count and the sentence of each anomaly, or the reason why nothing was examined."""
     if not is_broken and losses.why_inconclusive():
         return [{"kind": "unexamined", "count": None, "text": losses.why_inconclusive()}]
     return [

@@ -118,7 +118,7 @@ class Bug:
     mistake   one sentence that says what is wrong
     changes   the changes of the source; most bugs have one
     verdict   a regular expression for the checker's error; a seed that fails in another way has not caught this bug
-    needs     the scenario, with the faults and settings under which the bug does harm
+    needs     the scenario, with the faults and settings under which the bug shows
     seed      a seed that catches it; after a change of the server or the scenario, it may take one of the next seeds
     """
 

@@ -1,4 +1,4 @@
-"""The simulated servers and clusters for a user's own tests: with the user's settings, and without the lab's checkers.
+"""The simulated servers and clusters for a user's own tests: with the user's settings, and without the scenarios' checkers.
 
 Their hosts have the names that the fixtures give their nodes, so several of them fit into one world.  Each class starts
 its hosts when it is made.  `arguments` are words of the server's command line.
@@ -69,7 +69,7 @@ def numbered(name: str, size: int) -> list[str]:
 
 
 class Brokers(kafka.SimulatedCluster):
-    """The lab's Kafka cluster, with minikafka's default timeouts."""
+    """The scenario's Kafka cluster, with minikafka's default timeouts."""
 
     prefix = "kafka-"
 

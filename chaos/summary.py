@@ -10,8 +10,8 @@ from chaos.losses import Anomaly, Losses
 class Summary:
     """What a reader is told about one run.  A figure that is None does not apply, and is left out.
 
-    guaranteed   the headline: how many things had to survive, and the harms that violate the guarantee
-    permitted    the harms that the guarantee allows, each with its reason
+    guaranteed   the headline: how many things had to survive, and the anomalies that violate the guarantee
+    permitted    the anomalies that the guarantee allows, each with its reason
     no_reply     the requests whose clients cannot know whether they took effect
     refused      the requests that got an error
     outage_s     the longest time for which clients were not served; 0 if none was measured

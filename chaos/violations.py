@@ -53,7 +53,7 @@ def with_story(
 
     title      a sentence that says what is wrong
     moments    the facts that contradict each other, such as what was acknowledged and what was found
-    set_up_by  the moments in whose round the harm was done, if the checker knows them; the story shows that round's faults
+    set_up_by  the moments in whose round the anomaly arose, if the checker knows them; the story shows that round's faults
     """
     violation = Violation(text)
     violation.severity = severity
