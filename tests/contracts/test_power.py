@@ -74,12 +74,12 @@ def record(case):
 def violations(case):
     crashes, functions = record(case)
     assert functions, "the procedure has not changed any disk"
-    for images, (step, age_s, promises) in crashes.items():
+    for images, (step, age_s, guarantees) in crashes.items():
 
-        async def scenario(subject, images=images, age_s=age_s, promises=promises):
+        async def scenario(subject, images=images, age_s=age_s, guarantees=guarantees):
             subject.restore({name: dict(image) for name, image in zip(subject.hosts, images, strict=True)}, age_s)
-            subject.owed = frozenset.union(*(owed for owed, _ in promises))
-            subject.allowed = frozenset.intersection(*(allowed for _, allowed in promises))
+            subject.owed = frozenset.union(*(owed for owed, _ in guarantees))
+            subject.allowed = frozenset.intersection(*(allowed for _, allowed in guarantees))
             await subject.start()
             return await subject.what_is_wrong()
 

@@ -1,6 +1,6 @@
 """A setting that says whom to trust replaces the default.  It does not add to it.
 
-A stranger whom nobody trusts is refused either way, and so proves little.  The peers here are those that the default
+A peer whom nobody trusts is refused either way, and so proves little.  The peers here are those that the default
 accepts: one with a certificate of the machine's authority, and the built-in users `default` and `guest`.
 """
 
@@ -45,11 +45,11 @@ from tests.minirabbit.cluster.test_links import Member
 def made(tmp_path_factory):
     folder = tmp_path_factory.mktemp("trust")
     chosen, default = (make_certificate(folder, name) for name in ("chosen", "default"))
-    own, friend, stranger = (
+    own, friend, outsider = (
         with_its_key(*make_certificate(folder, name, issuer))
-        for name, issuer in (("own", chosen), ("friend", chosen), ("stranger", default))
+        for name, issuer in (("own", chosen), ("friend", chosen), ("outsider", default))
     )
-    return SimpleNamespace(own=own, chosen=chosen[0], default=default[0], friend=friend, stranger=stranger)
+    return SimpleNamespace(own=own, chosen=chosen[0], default=default[0], friend=friend, outsider=outsider)
 
 
 @pytest.fixture
@@ -57,7 +57,7 @@ def files(made, monkeypatch, tmp_path):
     """The paths of two authorities, and of three certificates with their keys.
 
     chosen     the authority that the setting names.  It has signed `own`, which our server shows, and `friend`
-    default    the only authority that the machine trusts.  It has signed `stranger`
+    default    the only authority that the machine trusts.  It has signed `outsider`
     """
     monkeypatch.setenv("SSL_CERT_FILE", made.default)
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
@@ -188,7 +188,7 @@ WITH_THE_SETTING = {
 def trusted_by(context, files):
     """Return which of the two peers `context` accepts.  The peers themselves accept anybody."""
     is_accepting, trusted = context.protocol == ssl.PROTOCOL_TLS_SERVER, []
-    for name in "friend", "stranger":
+    for name in "friend", "outsider":
         peer = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT if is_accepting else ssl.PROTOCOL_TLS_SERVER)
         peer.check_hostname, peer.verify_mode = False, ssl.CERT_NONE
         peer.load_cert_chain(getattr(files, name))
@@ -213,7 +213,7 @@ def test_an_authority_that_a_setting_names_replaces_those_of_the_machine(files, 
 
 @pytest.mark.parametrize("build", WITHOUT_THE_SETTING.values(), ids=WITHOUT_THE_SETTING)
 def test_without_such_a_setting_only_the_authorities_of_the_machine_count(files, build):
-    assert trusted_by(build(files), files) == ["stranger"]
+    assert trusted_by(build(files), files) == ["outsider"]
 
 
 @pytest.mark.heavy
@@ -224,7 +224,7 @@ def test_without_such_a_setting_only_the_authorities_of_the_machine_count(files,
         ([("chosen", b"root")], []),
         ([("chosen", b"CN=chosen"), ("default", b"CN=default")], []),
         ([("chosen", b"alias"), ("chosen", b"CN=chosen")], ["friend"]),
-        ([("chosen", b"CN=chosen"), ("default", b"alias")], ["stranger"]),
+        ([("chosen", b"CN=chosen"), ("default", b"alias")], ["outsider"]),
     ],
     ids=["a chain", "a named chain", "another key's chain", "its authority is imported", "another one is imported"],
 )

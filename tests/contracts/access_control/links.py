@@ -44,13 +44,13 @@ class Links:
 
 def joins_as_rabbit_1(ports):
     """Return whether a new node is taken for rabbit-1, which is dead.  `ports` are the cluster ports of the others."""
-    with closing(Rabbit()) as stranger:
-        members = [f"rabbit-{n}=127.0.0.1:{port}" for n, port in enumerate([stranger._port("cluster"), *ports], 1)]
-        stranger.settings = {"node-name": "rabbit-1", "cluster": ",".join(members)}
-        stranger._clear()
-        stranger._fork()
-        until(lambda: "has joined" in stranger.log or stranger.log.count("cluster_secret differs") >= len(ports))
-        return "has joined" in stranger.log
+    with closing(Rabbit()) as impostor:
+        members = [f"rabbit-{n}=127.0.0.1:{port}" for n, port in enumerate([impostor._port("cluster"), *ports], 1)]
+        impostor.settings = {"node-name": "rabbit-1", "cluster": ",".join(members)}
+        impostor._clear()
+        impostor._fork()
+        until(lambda: "has joined" in impostor.log or impostor.log.count("cluster_secret differs") >= len(ports))
+        return "has joined" in impostor.log
 
 
 def impersonate_in_rabbit(cluster):

@@ -35,30 +35,30 @@ async def addresses_are_swapped(case, early, late, subject):
     await recovers_with_leader(case, traffic, late)
 
 
-async def a_stranger_answers(case, has_data, ours):
-    """A node of a second cluster gets the address of a dead member.  `case` is a `Stranger`."""
+async def a_foreign_node_answers(case, has_data, ours):
+    """A node of a second cluster gets the address of a dead member.  `case` is a `ForeignNode`."""
     world = ours.world
     our_traffic = await started(case.ours, ours)
     theirs = case.theirs(world)
-    stranger = theirs.hosts[0]
-    world.network.move(stranger, "10.0.1.9")
+    foreign_node = theirs.hosts[0]
+    world.network.move(foreign_node, "10.0.1.9")
     if has_data:
         await theirs.start()
         await theirs.put(THEIR_NUMBERS)
-        await theirs.stop(stranger)
+        await theirs.stop(foreign_node)
     await asyncio.sleep(CATCH_UP_S)
 
-    # The name of the dead member still has its former address, and so it leads to the stranger.
+    # The name of the dead member still has its former address, and so it leads to the foreign node.
     world.kill(case.dead)
-    world.network.swap_addresses(case.dead, stranger)
-    del world.network.stale_names[stranger]
-    theirs.launch(stranger)
+    world.network.swap_addresses(case.dead, foreign_node)
+    del world.network.stale_names[foreign_node]
+    theirs.launch(foreign_node)
     survivors = [name for name in ours.hosts if name != case.dead]
     await asyncio.sleep(FAILOVER_S)
     assert_running(ours, survivors, "before the elections")
     await force_elections(case, ours, survivors)
     assert_running(ours, survivors, "during the elections")
-    assert_running(theirs, [stranger], "as the stranger")
+    assert_running(theirs, [foreign_node], "as the foreign node")
 
     # The second cluster is completed and used, and the true member returns at another address.
     theirs.launch(*(name for name in theirs.hosts if not theirs.runs(name)))

@@ -28,7 +28,7 @@ HOW_MUCH = {
     "queue": (True, "leaking_bucket", "/, /", "200 200", "200 200+60s"),
     "start_full": (False, "gcra", "/, at=60", "200 200", "429 200"),
 }
-LIMIT_PLACES = {
+LIMIT_SECTIONS = {
     "RULE": RULE,
     "ROUTE": TWO + '[[rules.routes]]\npath = "/"\nlimit = "1/minute"\n',
     "LIMIT": BARE + '[[rules.limit]]\nlimit = "9/minute"\n[[rules.limit]]\nlimit = "1/minute"\n',
@@ -37,7 +37,7 @@ ROWS = {
     f"{section}.{key}": works(
         f"{key} = {value!r}".lower(), *rest,
         rules + (f'algorithm = "{algorithm}"\n' if algorithm else "") + ("burst = 2\n" if key == "queue" else ""))
-    for key, (value, algorithm, *rest) in HOW_MUCH.items() for section, rules in LIMIT_PLACES.items()
+    for key, (value, algorithm, *rest) in HOW_MUCH.items() for section, rules in LIMIT_SECTIONS.items()
 }
 for section, heading in ("RULE", ""), ("DEFAULTS", "[defaults]\n"):
     ROWS |= {
@@ -66,7 +66,7 @@ ROWS |= {
     "LIMIT.name": works(', name = "b"', "/", '"a";q=1;w=1', '"b";q=1;w=1', BARE + 'limit = { limit = "1/s"@ }',
                         show="ratelimit-policy"),
     "ROUTE.name": works(
-        'name = "b"', "/", '"a.all";q=1;w=60', '"b";q=1;w=60', LIMIT_PLACES["ROUTE"], show="ratelimit-policy"),
+        'name = "b"', "/", '"a.all";q=1;w=60', '"b";q=1;w=60', LIMIT_SECTIONS["ROUTE"], show="ratelimit-policy"),
     "ROUTE.path": works(
         'path = "/users"', "/, /, /users/", "200 200 200", "200 429 200", ROUTE + 'method = "GET"\nexempt = true\n'),
     "ROUTE.method": works(

@@ -100,8 +100,8 @@ def configure(sentinels, line):
 def start_sentinel(source, name, folder, ports):
     """Start a sentinel of the servers at `ports`, and return its port.  It suspects nobody until it is told to."""
     port, file = free_port(), folder / f"{name}.conf"
-    patient = f"sentinel down-after-milliseconds {MASTER_NAME} 600000"
-    file.write_text("\n".join([f"port {port}", "bind 127.0.0.1", *sentinel_lines(ports), patient]))
+    long_timeout = f"sentinel down-after-milliseconds {MASTER_NAME} 600000"
+    file.write_text("\n".join([f"port {port}", "bind 127.0.0.1", *sentinel_lines(ports), long_timeout]))
     command = our_program("cli.main", "redis", "sentinel", str(file), "--dir", str(folder))
     start(source, name, command, folder, lambda: redis_answers(port))
     return port

@@ -25,7 +25,7 @@ from minikafka.wire.messages.groups import HeartbeatRequest
 from tests.contracts.cases import Exempt, Scenario
 from tests.contracts.scenarios import started_with_items, within
 from tests.contracts.servers.kafka.lifecycle import Plain, ThreePlain, joined
-from tests.contracts.servers.kafka.subject import PLACE, TOPIC, fetch_request
+from tests.contracts.servers.kafka.subject import TOPIC, TOPIC_PARTITION, fetch_request
 from tests.minikafka.simulated_nodes import Client
 
 VALUE = bytes(1000)
@@ -156,7 +156,7 @@ async def a_heartbeat_passes_a_waiting_fetch(subject):
     await started_with_items(subject)
     async with subject.client() as client, Consumer(client, ConsumerSettings(max_wait_ms=60_000)) as consumer:
         await joined(client, session_ms=6000)
-        await consumer.assign({PLACE: len(subject.owed)})
+        await consumer.assign({TOPIC_PARTITION: len(subject.owed)})
         assert await consumer.poll(0.1) == []
         async with within(3, "a heartbeat"):
             await client.ask_coordinator("g", HeartbeatRequest(group_id="g"))

@@ -12,7 +12,7 @@ from chaos.kafka.transactions.wire import fetch_committed, plain_commit, stable_
 from tests.contracts.cases import Scenario
 from tests.contracts.scenarios import started_with_items
 from tests.contracts.servers.kafka.lifecycle import DAY_MS, Plain
-from tests.contracts.servers.kafka.subject import PLACE
+from tests.contracts.servers.kafka.subject import TOPIC_PARTITION
 
 TIMEOUT_S = 40
 CHECKED_S = 11  # Apache Kafka compares the open transactions with its clock every ten seconds
@@ -51,7 +51,7 @@ async def in_transaction(subject, name):
     client = Transactor(name, subject, Pace(), Random(0), Ledger(subject.world.host("n1").clock.now_ms))
     producer_id, epoch = await client.call(client.coordinator, client.session.init(TIMEOUT_S * 1000))
     client.session = client.session._replace(producer_id=producer_id, epoch=epoch)
-    await client.write(PLACE, [(b"key", name.encode())])
+    await client.write(TOPIC_PARTITION, [(b"key", name.encode())])
     return client
 
 
@@ -67,7 +67,7 @@ async def blocking_a_commit(subject):
 
 async def read_committed(subject, client):
     """Return the values behind the first items."""
-    fetched = await client.call(PLACE, fetch_committed(PLACE, len(subject.owed)))
+    fetched = await client.call(TOPIC_PARTITION, fetch_committed(TOPIC_PARTITION, len(subject.owed)))
     return [value for _, value in fetched.records.values()]
 
 
@@ -105,7 +105,7 @@ async def all_that_is_idle_expires(jump, subject):
         log = subject.replica().log
         held = subject.servers["n1"].broker.transactions.responsible_for("idle")
         return {
-            "offset": await client.call(("g", GROUP), stable_offset("g", PLACE)) == 1,
+            "offset": await client.call(("g", GROUP), stable_offset("g", TOPIC_PARTITION)) == 1,
             "transactional id": "idle" in held.coordinator.transactions,
             "producer id": bool(log.producers.producers),
             "records": log.size > 0,
@@ -114,7 +114,7 @@ async def all_that_is_idle_expires(jump, subject):
     await started_with_items(subject)
     client = await in_transaction(subject, "idle")
     await client.end(commit=True)
-    await client.call(("g", GROUP), plain_commit("g", PLACE, 1))
+    await client.call(("g", GROUP), plain_commit("g", TOPIC_PARTITION, 1))
     await asyncio.sleep(CHECKED_S)
     before = await kept()
     assert all(before.values())

@@ -7,7 +7,7 @@ from minikafka.groups.service import Coordinating
 from minikafka.log import flushing
 from minikafka.records.record import Record
 from tests.contracts.cases import Job
-from tests.contracts.servers.kafka.subject import PLACE, TOPIC, OneNode, fetch_request, produce_request
+from tests.contracts.servers.kafka.subject import TOPIC, TOPIC_PARTITION, OneNode, fetch_request, produce_request
 
 PARTITIONS = 240
 
@@ -113,7 +113,7 @@ async def apply_retention(subject):
 async def many_commits(subject):
     await subject.put([0])
     async with subject.client() as client:
-        await admin.commit_offsets(client, "group", {PLACE: 1})
+        await admin.commit_offsets(client, "group", {TOPIC_PARTITION: 1})
     replica = subject.servers["n1"].broker.partition_named("__consumer_offsets", 0)
     commit = bytes(replica.log.read(0, 1000, 1).records)
     for _ in range(4500):

@@ -3,7 +3,7 @@
 from minikafka.client import admin
 from minikafka.records.batch import checksum_holds, walk
 from tests.contracts.cases import Folder
-from tests.contracts.servers.kafka.subject import PLACE, TOPIC, OneNode, ThreeNodes
+from tests.contracts.servers.kafka.subject import TOPIC, TOPIC_PARTITION, OneNode, ThreeNodes
 
 LIST_SETTING = "follower.replication.throttled.replicas"
 SAYS_LOSS = "has lost records|records are lost|cannot be read"
@@ -25,7 +25,7 @@ class WithOffsetsAndSettings(OneNode):
         async with self.client() as client:
             for number in items:
                 if number % 100 == 8:
-                    await admin.commit_offsets(client, f"group-{number}", {PLACE: number})
+                    await admin.commit_offsets(client, f"group-{number}", {TOPIC_PARTITION: number})
                 elif number % 100 == 9:
                     await admin.alter_configs(client, admin.TOPIC, TOPIC, [(LIST_SETTING, admin.APPEND, f"{number}:1")])
 

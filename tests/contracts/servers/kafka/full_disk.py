@@ -10,7 +10,7 @@ from minikafka.client.offsets import LATEST, offsets_at
 from minikafka.log.full_disk import FENCED_FOR_S
 from minikafka.wire.errors import ErrorCode
 from tests.contracts.cases import Limit, Scenario
-from tests.contracts.servers.kafka.subject import PLACE, PORT, OneNode, ThreeNodes
+from tests.contracts.servers.kafka.subject import PORT, TOPIC_PARTITION, OneNode, ThreeNodes
 from tests.contracts.subject import Refused
 from tooling.status.kafka import reading
 
@@ -24,14 +24,14 @@ class Reserving(OneNode):
     async def read(self):
         items = await super().read()
         async with self.client() as client:
-            await admin.commit_offsets(client, "readers", {PLACE: len(items)})
+            await admin.commit_offsets(client, "readers", {TOPIC_PARTITION: len(items)})
         return items
 
 
 class DeletingTheTopic(Reserving):
     async def delete(self, numbers):
         async with self.client() as client:
-            await admin.delete_topic(client, PLACE[0])
+            await admin.delete_topic(client, TOPIC_PARTITION[0])
 
 
 class Replicated(ThreeNodes):

@@ -21,7 +21,7 @@ from minikafka.wire.messages.metadata import MetadataRequest
 from simulation.machine import EPOCH_MS
 from tests.contracts.cases import Clocks, Names, Ready, Scenario, Stop
 from tests.contracts.scenarios import RECOVERY_S, started_with_items, within
-from tests.contracts.servers.kafka.subject import PLACE, PORT, TOPIC, OneNode, ThreeNodes, fetch_request
+from tests.contracts.servers.kafka.subject import PORT, TOPIC, TOPIC_PARTITION, OneNode, ThreeNodes, fetch_request
 from tests.contracts.subject import Refused
 from tests.minikafka.simulated_nodes import Client
 
@@ -150,10 +150,10 @@ async def markers_are_on_their_way(subject):
     await started_with_items(subject)
     client = Transactor("client", subject, Pace(), Random(0), Ledger(lambda: EPOCH_MS))
     async with within(RECOVERY_S, "the transaction"):
-        await client.call(("plain", GROUP), plain_commit("plain", PLACE, 1))
+        await client.call(("plain", GROUP), plain_commit("plain", TOPIC_PARTITION, 1))
         await client.start("t", protocol=2)
-        await client.write(PLACE, [(b"key", b"value")])
-        await client.send_offset("transactional", PLACE, 2)
+        await client.write(TOPIC_PARTITION, [(b"key", b"value")])
+        await client.send_offset("transactional", TOPIC_PARTITION, 2)
         coordinator = await client.locate(client.coordinator)
         subject.world.pause(lagging := f"n{coordinator % 3 + 1}")
         await client.end(commit=True)
@@ -162,8 +162,11 @@ async def markers_are_on_their_way(subject):
         await subject.stop_at_once(lagging)
         await subject.start()
         await subject.until(subject.is_whole)
-        offsets = [await client.call((each, GROUP), stable_offset(each, PLACE)) for each in ("plain", "transactional")]
-        fetched = await client.call(PLACE, fetch_committed(PLACE, 3, 1000))
+        offsets = [
+            await client.call((each, GROUP), stable_offset(each, TOPIC_PARTITION))
+            for each in ("plain", "transactional")
+        ]
+        fetched = await client.call(TOPIC_PARTITION, fetch_committed(TOPIC_PARTITION, 3, 1000))
     assert (offsets, list(fetched.records.values())) == ([1, 2], [(b"key", b"value")])
 
 

@@ -10,7 +10,7 @@ from minikafka.wire.messages.topics import ElectLeadersRequest
 from tests.contracts.cases import LostDisk, Scenario
 from tests.contracts.scenarios import Traffic, started_with_items
 from tests.contracts.servers.kafka.lifecycle import ThreePlain
-from tests.contracts.servers.kafka.subject import PLACE, PORT, TOPIC
+from tests.contracts.servers.kafka.subject import PORT, TOPIC, TOPIC_PARTITION
 from tests.contracts.servers.older_copy import an_older_copy_elects_a_node_that_lags
 from tooling.status.kafka import ask_controller, quorum_request
 
@@ -88,15 +88,15 @@ async def the_only_replica_loses_its_disk(subject):
     traffic = await started_with_items(subject)
     subject.retry_timeout_s = 3.0
     async with subject.client() as client:
-        await admin.commit_offsets(client, "readers", {PLACE: 3})
+        await admin.commit_offsets(client, "readers", {TOPIC_PARTITION: 3})
     await subject.stop("n4")
     replace_disk(subject.world, "n4")
     await subject.start("n4")
     assert not await traffic.is_taken() and subject.said("mini kafka elect --unclean", "n4")
     async with subject.client() as client:
         elected = await admin.elect_leaders(client, unclean=True)
-        assert elected == dict.fromkeys([PLACE, ("__consumer_offsets", 0)], ErrorCode.NONE)
-        await admin.commit_offsets(client, "readers", {PLACE: 0})
+        assert elected == dict.fromkeys([TOPIC_PARTITION, ("__consumer_offsets", 0)], ErrorCode.NONE)
+        await admin.commit_offsets(client, "readers", {TOPIC_PARTITION: 0})
     subject.owed.clear()
     await traffic.check()
 

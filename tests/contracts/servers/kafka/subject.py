@@ -23,7 +23,7 @@ from serving.readers import read_arguments
 from tests.contracts.subject import Refused, Subject
 
 TOPIC = "items"
-PLACE = (TOPIC, 0)
+TOPIC_PARTITION = (TOPIC, 0)
 PORT = 9092
 SETTINGS = {
     "offsets.topic.num.partitions": 1,
@@ -103,7 +103,7 @@ class OneNode(Subject):
         return self.world.host("n1").disk
 
     def replica(self, name="n1"):
-        return self.servers[name].broker.partition_named(*PLACE)
+        return self.servers[name].broker.partition_named(*TOPIC_PARTITION)
 
     def stored(self, name):
         return b"".join(segment.bytes_at(0, segment.size) for segment in self.replica(name).log.segments)
@@ -134,7 +134,7 @@ class OneNode(Subject):
 
         async def attempt():
             await client.refresh([TOPIC])
-            answer = answer_of(await client.ask(client.leader(*PLACE), request))
+            answer = answer_of(await client.ask(client.leader(*TOPIC_PARTITION), request))
             raise_for(answer.error_code)
             return answer
 
@@ -159,7 +159,9 @@ class OneNode(Subject):
         """Return all records of the topic.  Like every consumer, this one checks the checksums."""
         if TOPIC not in client.topics:
             return []
-        offset, end = [(await offsets_at(client, [PLACE], when))[PLACE] for when in (EARLIEST, LATEST)]
+        offset, end = [
+            (await offsets_at(client, [TOPIC_PARTITION], when))[TOPIC_PARTITION] for when in (EARLIEST, LATEST)
+        ]
         found = []
         while offset < end:
             request, first = fetch_request(client.topics[TOPIC].topic_id, offset), offset
