@@ -122,8 +122,7 @@ store, limit = RedisStore(RedisLink(REDIS)), Limit(LIMIT, 1000, algorithm={algor
 OUR_LINK = OUR_STORE + "async def hit(key): return (await store.hit([Ask(limit, key)]))[0]"
 OUR_BATCHES = OUR_STORE + "async def hit_each(keys): return await store.hit_each([[Ask(limit, key)] for key in keys])"
 OUR_SYNC = """
-from ratelimit import Limit, Limiter
-from ratelimit.stores.redis import SyncRedisStore
+from ratelimit import Limit, Limiter, SyncRedisStore
 hit = Limiter(Limit(LIMIT, 1000, algorithm={algorithm!r}), SyncRedisStore.from_url(REDIS)).hit
 """
 LIMITS_SYNC = """
