@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from chaos.promises import PROMISES
+from chaos.guarantees import GUARANTEES
 from cli.words import Group
 from lab.mechanisms import mechanism_called
 from lab.synonyms import synonym
@@ -28,9 +28,13 @@ KINDS = {"chaos": "a chaos test", "simulate": "a simulation", "experiment": "an 
 def names_of(command: str) -> Collection[str]:
     """Return the names that one of the three commands takes.  The imports are slow, and only a refusal needs them."""
     from chaos.real import all_chaos_tests
-    from lab.traffic.catalog import all_loops
+    from lab.traffic.catalog import all_experiments
 
-    names: dict[str, Collection[str]] = {"chaos": all_chaos_tests(), "simulate": PROMISES, "experiment": all_loops()}
+    names: dict[str, Collection[str]] = {
+        "chaos": all_chaos_tests(),
+        "simulate": GUARANTEES,
+        "experiment": all_experiments(),
+    }
     return names[command]
 
 
@@ -54,7 +58,7 @@ def who_plants(bug: str, typed_name: str) -> str:
     """Return a sentence with the simulation that has this bug, or "" if none has.  That of `typed_name` comes first."""
     from chaos.planted import bugs_of  # it imports the simulator, for which `mini traffic` need not wait
 
-    for name in sorted(PROMISES, key=lambda name: name != typed_name):
+    for name in sorted(GUARANTEES, key=lambda name: name != typed_name):
         if bug in bugs_of(name):
             return f" A simulation has it: type `{mini()} simulate {name} --bug {bug}`."
     return ""

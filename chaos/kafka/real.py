@@ -72,7 +72,7 @@ class RealNemesis(Nemesis):
             await getattr(self, fault)()
             await self.in_sync()
             await asyncio.sleep(self.random.uniform(*self.weather.between_s))
-        self.mend()
+        self.end_faults()
 
     async def in_sync(self) -> None:
         """Wait until all replicas are in sync.  Raises Violated, ChildError."""

@@ -176,7 +176,7 @@ class RealCluster(RealNodes[int]):
             super().resume(node)
 
     def slow_disk(self, node: int, factor: float) -> None:
-        """Do nothing.  Only the simulator has slow disks, but `Nemesis.mend` calls this."""
+        """Do nothing.  Only the simulator has slow disks, but `Nemesis.end_faults` calls this."""
 
     def clock_rate(self, node: int, rate: float) -> None:
         """Do nothing.  Only the simulator can change clocks."""

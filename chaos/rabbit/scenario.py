@@ -319,7 +319,7 @@ class Run(Workload):
         await asyncio.sleep(random.uniform(*self.plan.pause_s))
         if fault != "fsync_error":  # after a failed fsync the server has to end
             await self._check_progress(fault)
-        if await server.mend_disk():
+        if await server.repair_disk():
             self.history.strikes.append(Strike("power_failure", began))
             await self.server.start()
             self.report.restarts += 1

@@ -12,7 +12,7 @@ from chaos.midway import crash_midway
 from chaos.rabbit.host import PORT
 from chaos.rabbit_cluster import scenario
 from chaos.rabbit_cluster.queues import SCRAPS
-from chaos.simulated import STRIKE_WITHIN_S, Nodes, break_disk, mend_disk
+from chaos.simulated import STRIKE_WITHIN_S, Nodes, break_disk, repair_disk
 from simulation.world import World
 
 FAULTS = (*scenario.FAULTS, "one_link", "slow_link", "slow_disk", "reset", "blackout", "empty", *DISK_FAULTS)
@@ -60,7 +60,7 @@ class Cluster(Nodes):
         if fault == "split":
             self.heal()
         elif fault in DISK_FAULTS:
-            await asyncio.gather(*(mend_disk(self.world, self.host(node).disk) for node in nodes))
+            await asyncio.gather(*(repair_disk(self.world, self.host(node).disk) for node in nodes))
             self.broken_disks -= {*nodes}
             await self.mend("kill", [node for node in nodes if not self.running(node)])
         else:

@@ -378,9 +378,9 @@ class Nemesis(BaseNemesis):
         if not may_fail and (fault not in LINK_FAULTS or len(self.cluster.members) > 1):
             self.cluster.met("fault", fault)
 
-    def _mend_disk(self, node: int) -> None:
+    def _repair_disk(self, node: int) -> None:
         self.cluster.strike(node, 0)
-        super()._mend_disk(node)
+        super()._repair_disk(node)
         self.cluster.break_disk(node, False)
 
     async def strike(self) -> None:

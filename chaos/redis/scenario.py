@@ -312,7 +312,7 @@ class Run:
             is_killed = random.random() < KILL_ON_A_FAILED_DISK
         if is_killed:
             await server.kill()
-        ended = await server.mend_disk()
+        ended = await server.repair_disk()
         await self._close_gate()
         if ended:
             if not may_exit and not is_killed:

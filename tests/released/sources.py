@@ -101,7 +101,7 @@ def export(commit, folder):
 def with_bug(changes, folder):
     """Return the source of this tree with these changes (chaos/planted.py), as a copy in `folder`."""
     changed = {change.texts()[0].relative_to(ROOT).parts[0] for change in changes}
-    for package in (*NAMES, "mini_infra"):
+    for package in (*NAMES, "mini_infra", "examples"):
         (shutil.copytree if package in changed else os.symlink)(ROOT / package, folder / package)
     for change in changes:
         path, _, before, after = change.texts()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from lab.traffic.catalog import all_loops
+from lab.traffic.catalog import all_experiments
 from tooling.plurals import count_of
 
 
@@ -21,8 +21,10 @@ def test_the_noun_and_its_verb_agree_with_the_number(number, plural, expected):
 
 
 def test_each_unit_of_an_experiment_has_a_singular():
-    loops = all_loops().values()
-    units = {loop.unit for loop in loops} | {loop.also[1] for loop in loops if loop.also}
+    experiments = all_experiments().values()
+    units = {experiment.unit for experiment in experiments} | {
+        experiment.also[1] for experiment in experiments if experiment.also
+    }
     assert {count_of(1, unit) for unit in units} == {
         "1 acknowledged order is lost",
         "1 acknowledged order is lost silently",

@@ -7,7 +7,7 @@ Debian's redis-tools is enough, and it installs no service.  Its `redis-check-rd
 and acts as the server if it is called through a link of that name.
 
     redis_server   the original                       fakeredis_server   fakeredis' TcpFakeServer, a thread per client
-    mini_redis     ours, `mini redis start`           floor_server       bench/redis/floor.py
+    mini_redis     ours, `mini redis start`           baseline_server    bench/redis/baseline.py
 """
 
 import atexit
@@ -25,10 +25,10 @@ from tooling.processes.child import our_program
 from tooling.processes.peer import Peer, PeerMissing, how_to_get, running
 
 
-def redis_answers(port: int, host: str = "127.0.0.1", shutdown_s: float = 0.5) -> bool:
+def redis_answers(port: int, host: str = "127.0.0.1", timeout_s: float = 0.5) -> bool:
     """Return whether a Redis on that port is ready for commands.  One that is still loading is not."""
     try:
-        with own_connections.connect(host, port, shutdown_s) as connection:
+        with own_connections.connect(host, port, timeout_s) as connection:
             connection.sendall(b"*1\r\n$4\r\nPING\r\n")
             return connection.recv(64).startswith((b"+PONG", b"-NOAUTH"))
     except OSError:
@@ -108,9 +108,9 @@ def fakeredis_server() -> Iterator[Peer]:
 
 
 @contextmanager
-def floor_server() -> Iterator[Peer]:
+def baseline_server() -> Iterator[Peer]:
     """Run the baseline of the Redis benchmark."""
-    with running("floor", lambda port, _: our_program("bench.redis.floor", str(port)), redis_answers) as peer:
+    with running("floor", lambda port, _: our_program("bench.redis.baseline", str(port)), redis_answers) as peer:
         yield peer
 
 
