@@ -26,11 +26,11 @@ from typing import Any
 
 from bench.kafka import driver, keyed, synced
 from bench.kafka.driver import Measured
-from bench.kafka.moves import move_all
+from bench.kafka.reassignment import reassign_topic
 from bench.kafka.servers import (
+    BASELINE,
     CONTESTANTS,
     EACH_FSYNC,
-    FLOOR,
     NO_FSYNC,
     REAL,
     Contestant,
@@ -211,7 +211,7 @@ def measure_loads(
             if size.warms_jvm and (jvm := dict(fleet).get(REAL.name)):
                 titles = {title: row for title, row in titles.items() if warm_up_jvm(results, jvm, title, row, note)}
             for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
-                if row.kind == "client" and name == FLOOR.name:
+                if row.kind == "client" and name == BASELINE.name:
                     continue  # it understands only the driver
                 figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
                 try:
@@ -328,12 +328,12 @@ def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -
     """Fill a topic on broker 1, and move it to broker 2."""
     throttle = THROTTLE if row.kind == "throttle" else 0
     with a_topic(kafka, topic, replace(row, brokers=1)):
-        move_all(kafka.bootstrap, topic, 1)
+        reassign_topic(kafka.bootstrap, topic, 1)
         time.sleep(REST_S)  # the driver does not try again if a broker still names the former leader
         filled = fill(kafka, topic, row, throttle * THROTTLED_S or FILL_BYTES)
         touch_memory(filled.bytes)
         brokers = [node.child for node in kafka.nodes]
-        took_s, cpu_s = with_cpu(brokers, lambda: move_all(kafka.bootstrap, topic, 2, throttle))
+        took_s, cpu_s = with_cpu(brokers, lambda: reassign_topic(kafka.bootstrap, topic, 2, throttle))
     if throttle:
         figures.add(rate_percent=100 * filled.bytes / took_s / throttle)
     else:
@@ -446,7 +446,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
     faster = Aim("rates", 1.5 if one else 1.3, True, REAL.name)
     cheaper = Aim("cpu_ms", 0.5, False, REAL.name)
     return {
-        "produce": (faster, cheaper, Aim("rates", 0.5, True, FLOOR.name)) if one else (faster,),
+        "produce": (faster, cheaper, Aim("rates", 0.5, True, BASELINE.name)) if one else (faster,),
         "client": (Aim("cpu_us", 1.3, False, REAL.name),) if row.compacted else (),
         "consume": (Aim("rates", 0.9, True, REAL.name),),
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
@@ -477,7 +477,7 @@ def lines(results: Results) -> list[str]:
             if row.compacted:
                 compacted[row.text] = compared(measured, "cpu_us", REAL.name) | judged(measured, *aims(row))
             elif row.kind in ("client", "produce", "consume", "move"):
-                rates[row.text] = compared(measured, "rates", REAL.name, FLOOR.name)
+                rates[row.text] = compared(measured, "rates", REAL.name, BASELINE.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
             elif row.kind == "throttle":
                 throttled[row.text] = medians(measured, "rate_percent") | judged(measured, *aims(row))

@@ -19,18 +19,18 @@ from typing import Any
 
 from lab.traffic import verdict
 from lab.traffic.client import Client, Limited, Row
-from lab.traffic.harm import harm_of, state_of
-from lab.traffic.knobs import Knob
+from lab.traffic.faults import active_fault, state_of
 from lab.traffic.ledger import Ledger
+from lab.traffic.settings import Setting
 
 RATE_SECONDS = 300
 TICK_S = 0.5
-KNOBS_LANE = -1  # its outage is the time in which a setting cannot be changed
+SETTINGS_LANE = -1  # its outage is the time in which a setting cannot be changed
 TIMER_ERROR_S = 0.001  # a timer may end this much too early
 
 
 @dataclass(frozen=True)
-class Pace:
+class Workload:
     """How much traffic each server gets, and how long its clients wait."""
 
     rate: float = 10.0  # orders a second
@@ -41,14 +41,14 @@ class Pace:
     retry_s: float = 0.2
     check_s: float = 6.0  # for reading everything back, or for removing it
     lanes: int = 0  # how many clients send at the same time; with 0, the server's client decides
-    follow_ups_s: tuple[float, ...] = (1, 4, 8, 12, 20)  # the checks after a fault, which may do its harm late
+    follow_ups_s: tuple[float, ...] = (1, 4, 8, 12, 20)  # the checks after a fault, whose losses may show late
 
 
 class Flow:
     """The traffic that clients of one `kind` send to the server with these `nodes`.  Its first order is `first`.
 
     watched    returns the rows of all nodes whose faults matter, if these are more than `nodes`
-    knobs      the values that are not the defaults; they may be replaced while the flow does not run
+    settings   the values that are not the defaults; they may be replaced while the flow does not run
     counts     the further figures that the clients count
     """
 
@@ -58,17 +58,17 @@ class Flow:
         name: str,
         nodes: Callable[[], list[Row]],
         first: int,
-        pace: Pace,
+        workload: Workload,
         watched: Callable[[], list[Row]] | None = None,
     ) -> None:
         self._kind = kind
         self.name = name
         self._nodes = nodes
-        self._pace = pace
-        self.knobs: Mapping[str, str] = {}
+        self._workload = workload
+        self.settings: Mapping[str, str] = {}
         self.counts: Counter[str] = Counter()
         self._shared: dict[str, Any] = {}
-        self._turned: set[Knob] = set()  # those that must be put back
+        self._applied: set[Setting] = set()  # those that must be put back
         self._watched = watched or nodes
         self._state = state_of(self._watched())
         self._changes = 0
@@ -94,7 +94,7 @@ class Flow:
             "acknowledged": self._acknowledged,
             "failed": self._failed,
             "limited": self._limited,
-            "doubled": self.ledger.doubled_count if self._kind.STORES else None,
+            "doubled": self.ledger.duplicated_count if self._kind.STORES else None,
             "lost": self.ledger.lost_count if self._kind.STORES else None,
             **({} if self.ledger.redelivered is None else {"redelivered": self.ledger.redelivered}),
             "outage_s": round(outage_s, 2),
@@ -113,23 +113,23 @@ class Flow:
             self._state, self._changes = state, self._changes + 1
             self._is_withdrawn |= self._checked is not None
             self._checked = None
-            self._follow_ups = [self._now() + delay_s for delay_s in self._pace.follow_ups_s]
+            self._follow_ups = [self._now() + delay_s for delay_s in self._workload.follow_ups_s]
 
     # Sending
 
     async def run(self) -> None:
         """Send, consume and check until this task is cancelled."""
-        lanes = self._pace.lanes or self._kind(self.name, self._nodes, self.ledger, knobs=self.knobs).lanes()
+        lanes = self._workload.lanes or self._kind(self.name, self._nodes, self.ledger, settings=self.settings).lanes()
         try:
-            while why := await self._turn():
-                self._begin_outage(KNOBS_LANE, self._now(), f"a setting cannot be changed: {why}")
-                await asyncio.sleep(self._pace.retry_s)
-            self._end_outage(KNOBS_LANE)
+            while why := await self._apply_settings():
+                self._begin_outage(SETTINGS_LANE, self._now(), f"a setting cannot be changed: {why}")
+                await asyncio.sleep(self._workload.retry_s)
+            self._end_outage(SETTINGS_LANE)
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._consume())
                 tasks.create_task(self._check_when_due())
                 for lane in range(lanes):
-                    tasks.create_task(self._run_lane(lane, lanes / self._pace.rate))
+                    tasks.create_task(self._run_lane(lane, lanes / self._workload.rate))
                 while True:
                     self._counts_of_this_second()  # a second without any attempt is shown too
                     self.notice_faults()
@@ -145,7 +145,7 @@ class Flow:
     async def _run_lane(self, lane: int, interval_s: float) -> None:
         """Send an order every `interval_s`.  After a failure, send the same order again with a new client."""
         number = None
-        timeout_s = self._pace.first_timeout_s
+        timeout_s = self._workload.first_timeout_s
         while True:
             began = self._now()
             try:
@@ -160,28 +160,28 @@ class Flow:
                         async with asyncio.timeout(timeout_s):
                             await self._send(client, number)
                         self._end_outage(lane)
-                        number, timeout_s = None, max(self._pace.timeout_s, 2 * (self._now() - began))
+                        number, timeout_s = None, max(self._workload.timeout_s, 2 * (self._now() - began))
             except Exception as error:
                 self._failed += 1
                 if number is not None:
                     self.ledger.note("failed", number)
                 self._counts_of_this_second()[1] += 1
                 self._begin_outage(lane, began, reason(error))
-                timeout_s += self._pace.timeout_s / 4 if isinstance(error, TimeoutError) else 0
-                await asyncio.sleep(self._pace.retry_s)
+                timeout_s += self._workload.timeout_s / 4 if isinstance(error, TimeoutError) else 0
+                await asyncio.sleep(self._workload.retry_s)
 
     async def _wait_for_turn(self, lane: int, interval_s: float) -> None:
         """Sleep until a lane's next turn.  The turns are fixed, so the lanes never drift together."""
-        since_last_s = (self._now() - lane / self._pace.rate) % interval_s
+        since_last_s = (self._now() - lane / self._workload.rate) % interval_s
         await asyncio.sleep(interval_s - since_last_s + TIMER_ERROR_S)
 
     async def _next_order(self, lane: int) -> int:
         """Return the number of a new order, as soon as the ledger has room for it."""
-        while self.ledger.next - self.ledger.floor >= self._pace.kept_max:
+        while self.ledger.next - self.ledger.floor >= self._workload.kept_max:
             self._begin_outage(lane, self._now(), "waits until its old orders can be read back")
             self._check_is_due.set()
-            await asyncio.sleep(self._pace.check_s)
-        if self.ledger.next % self._pace.kept == 0:
+            await asyncio.sleep(self._workload.check_s)
+        if self.ledger.next % self._workload.kept == 0:
             self._check_is_due.set()
         return self.ledger.begin()
 
@@ -205,13 +205,13 @@ class Flow:
                 async with self.client() as client:
                     await client.open()
                     await client.consume()
-            await asyncio.sleep(self._pace.timeout_s)
+            await asyncio.sleep(self._workload.timeout_s)
 
     @asynccontextmanager
     async def client(self, lane: int = 0) -> AsyncIterator[Client]:
         """Yield a new client that is not open yet, and close its connections afterwards."""
         client = self._kind(
-            self.name, self._nodes, self.ledger, lane, knobs=self.knobs, counts=self.counts, shared=self._shared
+            self.name, self._nodes, self.ledger, lane, settings=self.settings, counts=self.counts, shared=self._shared
         )
         async with client.opened:
             yield client
@@ -245,18 +245,18 @@ class Flow:
         return result
 
     async def _check_when_due(self) -> None:
-        """Check after each fault or outage, to count its harm, and after every `kept` orders, to retire the old ones.
+        """Check after each fault or outage, to count its losses, and after every `kept` orders, to retire the old ones.
 
         Such a check reports every loss, and renews a verdict that is shown.  It brings back a withdrawn "ok" only
         after the fault, because a master that is isolated still has all the orders that it is going to lose.
         """
         while await self._check_is_due.wait():
-            await asyncio.sleep(self._pace.retry_s)
+            await asyncio.sleep(self._workload.retry_s)
             self._check_is_due.clear()
             changes = self._changes
             result = await self._read_back()
             is_current = changes == self._changes
-            is_safe = self._is_withdrawn and result["verdict"] == "ok" and not harm_of(self._watched())
+            is_safe = self._is_withdrawn and result["verdict"] == "ok" and not active_fault(self._watched())
             if result["lost"] or (is_current and (self._checked or is_safe)):
                 self._checked = result
                 self._is_withdrawn = False
@@ -268,15 +268,15 @@ class Flow:
             why = "they are on nodes that have not handed them over yet"
             reading = ledger.reading()
             retired = self._acknowledged - len(reading.expected)
-            backlog = max(1, len(reading.expected) / (2 * self._pace.kept))  # more orders than usual get more time
+            backlog = max(1, len(reading.expected) / (2 * self._workload.kept))  # more orders than usual get more time
             try:
-                async with asyncio.timeout(self._pace.check_s * backlog), self.client() as client:
+                async with asyncio.timeout(self._workload.check_s * backlog), self.client() as client:
                     if reading.expected:
                         await client.open()
                         await client.read_back(reading)
             except Exception as error:
                 why = reason(error)
-            ledger.enter(reading, self._pace.kept)
+            ledger.enter(reading, self._workload.kept)
         self.notice_faults()
         if not self._kind.STORES:
             return {"time": time.time(), **verdict.of_stateless(self._acknowledged, self._failed)}
@@ -288,30 +288,30 @@ class Flow:
         """Delete the traffic's data in the server."""
         return await self._retry(lambda client: client.remove())
 
-    async def turn_back(self) -> str:
+    async def restore_settings(self) -> str:
         """Restore the options that the settings have changed in the server."""
 
-        async def turn_back(client: Client) -> None:
-            for knob in list(self._turned):
-                await client.turn(knob, knob.default)
-                self._turned.discard(knob)
+        async def restore(client: Client) -> None:
+            for setting in list(self._applied):
+                await client.apply(setting, setting.default)
+                self._applied.discard(setting)
 
-        return await self._retry(turn_back)
+        return await self._retry(restore)
 
-    async def _turn(self) -> str:
-        async def turn(client: Client) -> None:
-            for knob in client.KNOBS:
-                if knob.name in self.knobs:
-                    self._turned.add(knob)  # even a call that fails may have changed some nodes
-                    await client.turn(knob, self.knobs[knob.name])
+    async def _apply_settings(self) -> str:
+        async def apply(client: Client) -> None:
+            for setting in client.SETTINGS:
+                if setting.name in self.settings:
+                    self._applied.add(setting)  # even a call that fails may have changed some nodes
+                    await client.apply(setting, self.settings[setting.name])
 
-        return await self.turn_back() or await self._retry(turn)
+        return await self.restore_settings() or await self._retry(apply)
 
     async def _retry(self, job: Callable[[Client], Awaitable[None]]) -> str:
         """Do a job with a new client, and try that for a while."""
         why = reason(TimeoutError())
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._pace.check_s):
+            async with asyncio.timeout(self._workload.check_s):
                 while True:
                     try:
                         async with self.client() as client:
@@ -321,7 +321,7 @@ class Flow:
                         return reason(error)
                     except Exception as error:
                         why = reason(error)
-                        await asyncio.sleep(self._pace.retry_s)
+                        await asyncio.sleep(self._workload.retry_s)
         return why
 
 

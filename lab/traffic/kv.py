@@ -15,8 +15,8 @@ from typing import Any
 
 from chaos.frame import LOST
 from lab.traffic.client import Client, Failed, Response, Row
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Reading, order, orders_in
+from lab.traffic.settings import Setting
 
 CARTS = 40
 ORDERS_IN_A_ROW = 20
@@ -26,19 +26,19 @@ NOT_FOUND = 404
 UNAVAILABLE = 503
 NODE_TIMEOUT_S = 1.5
 
-CONFLICTS = Knob(
+CONFLICTS = Setting(
     name="conflicts",
     server="kv",
-    positions=("last-write", "siblings"),
+    values=("last-write", "siblings"),
     default="siblings",
-    setting="of two concurrent writes, the bucket keeps the later one, or both as siblings (allow_mult)",
+    description="of two concurrent writes, the bucket keeps the later one, or both as siblings (allow_mult)",
 )
-QUORUM = Knob(
+QUORUM = Setting(
     name="quorum",
     server="kv",
-    positions=("strict", "sloppy"),
+    values=("strict", "sloppy"),
     default="sloppy",
-    setting="only a key's owners may acknowledge a write, or fallback nodes too (sloppy_quorum)",
+    description="only a key's owners may acknowledge a write, or fallback nodes too (sloppy_quorum)",
 )
 
 
@@ -55,7 +55,7 @@ def beliefs_in(status: dict[str, Any]) -> dict[str, str]:
 class KeyValueStore(Client):
     """A client of Riak's HTTP API.  It counts the writes "refused" for lack of a quorum, and the carts with "siblings"."""
 
-    KNOBS = (CONFLICTS, QUORUM)
+    SETTINGS = (CONFLICTS, QUORUM)
 
     def lanes(self) -> int:
         return len(self.nodes())
@@ -73,7 +73,7 @@ class KeyValueStore(Client):
         kept = {each for each in orders_in(read.body) if each >= self.ledger.floor}
         fields = {"content-type": "text/plain", "x-riak-vclock": read.fields.get("x-riak-vclock", "")}
         body = b" ".join(map(order, sorted({number, *kept}, reverse=True)))  # the dashboard shows only the beginning
-        query = "?sloppy_quorum=false" if self.position(QUORUM) == "strict" else ""
+        query = "?sloppy_quorum=false" if self.value_of(QUORUM) == "strict" else ""
         written = await self.http(node, f"PUT {self.bucket}/keys/cart-{cart}{query}", body, fields, (UNAVAILABLE,))
         if written.status == UNAVAILABLE:
             self.counts["refused"] += 1
@@ -102,7 +102,7 @@ class KeyValueStore(Client):
     async def _get(self, node: Row, cart: int, query: str, *allowed: int) -> Response:
         """Return a cart with all its siblings.  A node is first told whether to keep them, since gossip may be cut."""
         if node["name"] not in self.prepared:
-            properties = {"props": {"allow_mult": self.position(CONFLICTS) == "siblings"}}
+            properties = {"props": {"allow_mult": self.value_of(CONFLICTS) == "siblings"}}
             await self.http(node, f"PUT {self.bucket}/props", json.dumps(properties).encode())
             self.prepared.add(node["name"])
         request = f"GET {self.bucket}/keys/cart-{cart}?{query}"

@@ -10,14 +10,14 @@ from typing import Any
 
 from chaos.frame import Streams
 from lab.traffic.client import Client, Limited, Row
-from lab.traffic.knobs import Knob
+from lab.traffic.settings import Setting
 
-RETRIES = Knob(
+RETRIES = Setting(
     "retries",
     "lb",
     ("off", "on"),
     default="on",
-    setting="the users send POSTs, which lb does not repeat (off), or GETs, which it retries on another backend (on)",
+    description="the users send POSTs, which lb does not repeat (off), or GETs, which it retries on another backend (on)",
 )
 CACHED_EVERY = 3
 CACHED_PAGES = 4
@@ -29,7 +29,7 @@ class LoadBalancer(Client):
     """A client of the balancer's first listener."""
 
     STORES = False
-    KNOBS = (RETRIES,)
+    SETTINGS = (RETRIES,)
     BESIDE = ("demo",)
 
     def lanes(self) -> int:
@@ -44,7 +44,7 @@ class LoadBalancer(Client):
         path = f"/cached/{number // CACHED_EVERY % CACHED_PAGES}" if is_cached else "/"
         allowed: tuple[int, ...] = (429, 404)  # the user's own backends may have no such pages
         request = f"GET {path}?{self.name}"
-        if self.position(RETRIES) == "off":
+        if self.value_of(RETRIES) == "off":
             request = f"POST /{self.name}"
             allowed = (429, 404, 405)
         if (await self.http(self.nodes()[0], request, allowed=allowed)).status == 429:

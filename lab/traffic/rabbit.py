@@ -14,8 +14,8 @@ from typing import ClassVar
 from chaos.frame import Streams
 from chaos.rabbit import wire
 from lab.traffic.client import Client, Failed, Response, Row
-from lab.traffic.knobs import Knob
 from lab.traffic.ledger import Reading, order, orders_in
+from lab.traffic.settings import Setting
 
 EXCHANGES = {"orders": "topic", "failed": "fanout"}
 QUEUES: dict[str, tuple[str, str, dict[str, object]]] = {
@@ -37,19 +37,19 @@ UNAVAILABLE = 503
 PERSISTENT = {"delivery-mode": 2}
 PACKED_REMEMBERED = 1000
 
-CONFIRMS = Knob(
+CONFIRMS = Setting(
     name="confirms",
     server="rabbit",
-    positions=("off", "on"),
+    values=("off", "on"),
     default="on",
-    setting="an order counts as acknowledged once it is sent (off), or once the broker confirms it (confirm.select)",
+    description="an order counts as acknowledged once it is sent (off), or once the broker confirms it (confirm.select)",
 )
-AUTO_ACK = Knob(
+AUTO_ACK = Setting(
     name="auto-ack",
     server="rabbit",
-    positions=("on", "off"),
+    values=("on", "off"),
     default="off",
-    setting="the broker deletes a message when it sends it (on: no-ack), or when the consumer acknowledges it",
+    description="the broker deletes a message when it sends it (on: no-ack), or when the consumer acknowledges it",
 )
 
 
@@ -57,10 +57,10 @@ class Rabbit(Client):
     """A client of AMQP 0-9-1.  It creates and deletes its virtual host through the management API."""
 
     QUORUM_QUEUES: ClassVar[tuple[str, ...]] = ()
-    KNOBS: ClassVar[tuple[Knob, ...]] = (CONFIRMS, AUTO_ACK)
+    SETTINGS: ClassVar[tuple[Setting, ...]] = (CONFIRMS, AUTO_ACK)
 
-    def position(self, knob: Knob) -> str:
-        return super().position(knob) if knob in self.KNOBS else knob.default
+    def value_of(self, setting: Setting) -> str:
+        return super().value_of(setting) if setting in self.SETTINGS else setting.default
 
     @property
     def packed(self) -> deque[int]:
@@ -104,7 +104,7 @@ class Rabbit(Client):
         self.opened.push_async_callback(self.amqp.hang_up)
         if not is_complete:
             await self._declare(self.amqp)
-        if self.position(CONFIRMS) == "on":
+        if self.value_of(CONFIRMS) == "on":
             await self.amqp.call("confirm.select", False)
 
     async def _declare(self, amqp: wire.Client) -> None:
@@ -118,7 +118,7 @@ class Rabbit(Client):
     async def send(self, number: int) -> None:
         key = "order.standard" if number % EXPRESS_EVERY else "order.express"
         self.amqp.publish("orders", key, order(number), True, PERSISTENT)
-        if self.position(CONFIRMS) == "off":
+        if self.value_of(CONFIRMS) == "off":
             await self.amqp.receive(0)  # this waits for nothing, and only notices a connection that was closed
         elif (reply := await self.amqp.receive()) is None or reply.method != "basic.ack":
             raise Failed("the broker has refused the message")
@@ -126,7 +126,7 @@ class Rabbit(Client):
     async def consume(self) -> None:
         """Pack several orders at a time, and count those that the broker has marked as redelivered."""
         self.ledger.redelivered = self.ledger.redelivered or 0
-        no_ack = self.position(AUTO_ACK) == "on"
+        no_ack = self.value_of(AUTO_ACK) == "on"
         in_hand = set[int]()
         dropped = asyncio.Event()
         await self.amqp.call("basic.qos", 0, PREFETCH, False)

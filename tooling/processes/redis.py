@@ -7,7 +7,7 @@ Debian's redis-tools is enough, and it installs no service.  Its `redis-check-rd
 and acts as the server if it is called through a link of that name.
 
     redis_server   the original                       fakeredis_server   fakeredis' TcpFakeServer, a thread per client
-    mini_redis     ours, `mini redis start`           floor_server       bench/redis/floor.py
+    mini_redis     ours, `mini redis start`           baseline_server    bench/redis/baseline.py
 """
 
 import atexit
@@ -109,9 +109,9 @@ def fakeredis_server() -> Iterator[Peer]:
 
 
 @contextmanager
-def floor_server() -> Iterator[Peer]:
+def baseline_server() -> Iterator[Peer]:
     """Run the baseline of the Redis benchmark."""
-    with running("floor", lambda port, _: our_program("bench.redis.floor", str(port)), redis_answers) as peer:
+    with running("floor", lambda port, _: our_program("bench.redis.baseline", str(port)), redis_answers) as peer:
         yield peer
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from lab.members import WITHOUT_FAULTS
 from lab.traffic import Traffic
-from lab.traffic.catalog import CLIENTS, all_knobs, all_loops, client_of
+from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_of
 from lab.traffic.client import Failed
 from lab.traffic.snapshots import Holder, read_nodes
 from serving.logs import ROOT
@@ -30,18 +30,18 @@ def test_both_results_of_an_experiment_are_kept_side_by_side(tmp_path):
         await lab.play("fast")
         assert lab.traffic.status()["loops"][0]["as_promised"] is None
         last = await lab.play("safe")
-        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.asked, lab.setting
+        return last, json.loads(json.dumps(lab.traffic.status()))["loops"][0], lab.actions, lab.care
 
-    last, loop, asked, setting = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
-    fast, safe = loop["results"].values()
-    assert (fast["value"], safe["value"], loop["as_promised"]) == (30, 0, True)
+    last, experiment, actions, care = in_toy_lab(tmp_path, story, also=("refused", "are refused"))
+    fast, safe = experiment["results"].values()
+    assert (fast["value"], safe["value"], experiment["as_promised"]) == (30, 0, True)
     assert (fast["text"], last["text"]) == (
         "30 are lost, and 0 are refused.",
         f"0 are lost, and {safe['failed']} are refused.",
     )
     assert safe["failed"] > 10 and sum(count for _, count in fast["lost_at"]) == 30
     assert all(int(fast["fault_from"]) <= second <= fast["fault_to"] for second, _ in fast["lost_at"])
-    assert (asked, setting) == (["cut toy-1", "heal toy-1"] * 2, "fast")
+    assert (actions, care) == (["cut toy-1", "heal toy-1"] * 2, "fast")
 
 
 def test_the_status_says_whether_a_round_or_the_steady_traffic_has_written_last(tmp_path):
@@ -108,10 +108,10 @@ def test_a_cancelled_round_restores_all_nodes_and_the_setting_and_has_no_result(
     async def story(lab):
         await lab.begin("safe")
         await lab.until("fault")
-        lab.asked.clear()
-        assert lab.setting == "safe"
+        lab.actions.clear()
+        assert lab.care == "safe"
         status = await lab.traffic.act("cancel")
-        return status["round"]["phase"], status["loops"][0]["results"], lab.asked, lab.setting
+        return status["round"]["phase"], status["loops"][0]["results"], lab.actions, lab.care
 
     assert in_toy_lab(tmp_path, story, inject_every_fault) == ("cancelled", {}, RESTORING, "fast")
 
@@ -122,7 +122,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
         raise Failed("it broke")
 
     async def story(lab):
-        return (await lab.play("safe"))["text"].split("  ")[0], lab.asked[3:], lab.setting
+        return (await lab.play("safe"))["text"].split("  ")[0], lab.actions[3:], lab.care
 
     assert in_toy_lab(tmp_path, story, fault) == ("The round has no result: it broke.", RESTORING, "fast")
 
@@ -132,7 +132,7 @@ def test_a_round_whose_fault_raises_an_error_restores_all_nodes_and_the_setting(
     ("method", "why"),
     [
         ("send", "the orders flow (no)"),
-        ("turn", "the orders flow (a setting cannot be changed: no)"),
+        ("apply", "the orders flow (a setting cannot be changed: no)"),
         ("read_back", "all orders"),
     ],
 )
@@ -161,7 +161,7 @@ def test_a_round_ends_at_once_if_somebody_else_causes_a_fault(tmp_path, wait, ph
         await lab.until(phase)
         await lab.act("kill", "toy-2")
         async with asyncio.timeout(0.5):
-            return (await lab.until("failed"))["text"], lab.asked[-1]
+            return (await lab.until("failed"))["text"], lab.actions[-1]
 
     text, last_action = in_toy_lab(tmp_path, story, WAITS[wait])
     assert text.startswith("The round has no result: something else has happened to toy-2 during the round.")
@@ -193,7 +193,7 @@ def test_a_lab_that_ends_in_a_round_puts_the_setting_back_and_waits_for_no_node(
         lab.is_ending, lab.rows[0]["cut"], lab.rows[1]["state"] = True, False, "starting"
         async with asyncio.timeout(1):
             await lab.traffic.close()
-        return lab.setting
+        return lab.care
 
     assert in_toy_lab(tmp_path, story) == "fast"
 
@@ -252,10 +252,10 @@ def test_a_bad_request_gets_a_clear_error_and_starts_nothing(tmp_path, verb, det
 def test_a_setting_lasts_until_the_traffic_stops_or_gets_other_settings(tmp_path):
     async def story(lab):
         async def after(verb, **details):
-            position = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
+            value = (await lab.traffic.act(verb, **details))["knobs"][0]["position"]
             await asyncio.sleep(1)
-            assert lab.setting == position
-            return position
+            assert lab.care == value
+            return value
 
         safe = {"care": "safe"}
         steps = [("start", {}), ("start", {"knobs": safe}), ("start", {}), ("start", {"knobs": {}})]
@@ -269,11 +269,11 @@ def test_a_setting_that_cannot_be_put_back_is_reported_and_the_next_stop_tries_a
     async def story(lab):
         await lab.traffic.act("start", knobs={"care": "safe"})
         await asyncio.sleep(1)
-        lab.errors["turn"] = Failed("no")
+        lab.errors["apply"] = Failed("no")
         text = (await lab.traffic.answer("stop"))["text"]
         lab.errors.clear()
         await lab.traffic.act("stop")
-        return text.partition(";")[0], lab.setting
+        return text.partition(";")[0], lab.care
 
     assert in_toy_lab(tmp_path, story) == ("a setting is not yet restored in toy (no)", "fast")
 
@@ -296,25 +296,29 @@ def test_an_experiment_is_refused_if_its_cluster_is_too_small(tmp_path, name, se
     def obstacle(size):
         servers = ["lb", *[server] * size]
         rows = [{"name": each, "server": each, "state": "running", "pid": 1, **WITHOUT_FAULTS} for each in servers]
-        loops = Traffic(tmp_path, lambda: rows).status()["loops"]
-        return next(loop["obstacle"] for loop in loops if loop["name"] == name)
+        experiments = Traffic(tmp_path, lambda: rows).status()["loops"]
+        return next(experiment["obstacle"] for experiment in experiments if experiment["name"] == name)
 
     assert obstacle(needed - 1) == f"it needs {needed} nodes of {server}, and this lab has {needed - 1}"
     assert obstacle(needed) == ""
 
 
 def test_each_setting_has_its_own_name_one_experiment_and_a_row_in_the_manual():
-    declared = {knob for server in CLIENTS for knob in client_of(server).KNOBS}
-    assert declared == set(all_knobs().values()) == {loop.knob for loop in all_loops().values()}
+    declared = {setting for server in CLIENTS for setting in client_of(server).SETTINGS}
+    assert declared == set(all_settings().values()) == {experiment.setting for experiment in all_experiments().values()}
     manual = (ROOT / "docs/traffic.md").read_text().splitlines()
-    for loop in all_loops().values():
-        knob = loop.knob
-        assert {knob.default, *loop.positions} <= set(knob.positions) and knob in client_of(knob.server).KNOBS
-        assert any(line.startswith(f"| `{loop.name}` |") and f"`{knob.name}`" in line for line in manual), loop.name
+    for experiment in all_experiments().values():
+        setting = experiment.setting
+        assert {setting.default, *experiment.values} <= set(setting.values) and setting in client_of(
+            setting.server
+        ).SETTINGS
+        assert any(line.startswith(f"| `{experiment.name}` |") and f"`{setting.name}`" in line for line in manual), (
+            experiment.name
+        )
 
 
-@pytest.mark.parametrize("name", all_loops())
+@pytest.mark.parametrize("name", all_experiments())
 def test_each_experiment_links_to_a_heading_of_a_chapter(name):
-    file, anchor = all_loops()[name].chapter.split("#")
+    file, anchor = all_experiments()[name].chapter.split("#")
     headings = re.findall(r"(?m)^#+ (.*)", (ROOT / file).read_text())
     assert anchor in [re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings]

@@ -14,11 +14,11 @@ from lab.members import WITHOUT_FAULTS
 from lab.traffic import Traffic, flow
 from lab.traffic import round as round_module
 from lab.traffic.client import Client, Failed
-from lab.traffic.knobs import Knob
-from lab.traffic.loops import Loop
+from lab.traffic.experiments import Experiment
+from lab.traffic.settings import Setting
 from simulation.world import World
 
-CARE = Knob("care", "toy", ("fast", "safe"), default="fast", setting="the toy's care", whole_server=True)
+CARE = Setting("care", "toy", ("fast", "safe"), default="fast", description="the toy's care", whole_server=True)
 
 
 async def cut_for_a_while(harness):
@@ -37,21 +37,21 @@ class ToyLab:
     def __init__(self, folder):
         healthy = {"server": "toy", "state": "running", **WITHOUT_FAULTS}
         self.rows = [{"name": f"toy-{number}", "pid": number, **healthy} for number in (1, 2)]
-        self.orders, self.asked, self.errors, self.setting = {}, [], {}, "fast"
+        self.orders, self.actions, self.errors, self.care = {}, [], {}, "fast"
         self.is_ending, self.start_s = False, 0
         self.traffic = Traffic(folder, lambda: self.rows, act=self.act)
 
     async def act(self, action, names):
         if self.is_ending:
             return {"ok": False, "text": "`mini up` is stopping"}
-        self.asked.append(f"{action} {names}")
+        self.actions.append(f"{action} {names}")
         changes = {
             "cut": {"cut": True, "side": 1},
             "heal": {"cut": False, "side": 0},
             "pause": {"state": "paused"},
             "resume": {"state": "running"},
             "kill": {"state": "stopped", "pid": None},
-            "start": {"state": "running", "pid": 100 + len(self.asked)},
+            "start": {"state": "running", "pid": 100 + len(self.actions)},
         }
         for row in self.rows:
             row |= changes[action] if row["name"] in names.split() else {}
@@ -62,22 +62,22 @@ class ToyLab:
 
     def client(lab):
         class Toy(Client):
-            KNOBS = (CARE,)
+            SETTINGS = (CARE,)
 
             def step(self, method):
                 if method in lab.errors:
                     raise lab.errors[method]
                 return lab.orders.setdefault(self.name, Counter())
 
-            async def turn(self, knob, position):
-                self.step("turn")
-                lab.setting = position
+            async def apply(self, setting, value):
+                self.step("apply")
+                lab.care = value
 
             async def send(self, number):
                 orders = self.step("send")
                 if not lab.rows[0]["cut"]:
                     orders[number] += 1
-                elif lab.setting == "safe":
+                elif lab.care == "safe":
                     self.counts["refused"] += 1
                     raise Failed("it is cut off")
 
@@ -94,8 +94,8 @@ class ToyLab:
     def figures(self, *names):
         return tuple(map(self.traffic.status()["servers"]["toy"].get, names))
 
-    async def begin(self, position):
-        return await self.traffic.answer("round", {"loop": "toy-care", "position": position})
+    async def begin(self, value):
+        return await self.traffic.answer("round", {"loop": "toy-care", "position": value})
 
     async def until(self, *phases):
         """Wait until the round is in one of these phases, and return its status."""
@@ -103,33 +103,33 @@ class ToyLab:
             await asyncio.sleep(0.05)
         return now
 
-    async def play(self, position):
+    async def play(self, value):
         """Run a whole round, and return its last status."""
-        assert (await self.begin(position))["ok"]
+        assert (await self.begin(value))["ok"]
         return await self.until("done", "failed", "cancelled")
 
 
 def in_toy_lab(folder, story, fault=cut_for_a_while, **more):
     """Run `story(lab)`, and return its result.  `more` has further fields of the experiment."""
     texts = dict.fromkeys(("title", "question", "fault", "lesson", "chapter"), "Text.")
-    loop = Loop(
+    experiment = Experiment(
         "toy-care",
-        knob=CARE,
-        positions=CARE.positions,
+        setting=CARE,
+        values=CARE.values,
         play=fault,
         seconds=5,
         **texts,
         **{"measure": "lost", "unit": "are lost"} | more,
     )
-    all_loops = cache(lambda: {loop.name: loop})
-    all_loops()
+    all_experiments = cache(lambda: {experiment.name: experiment})
+    all_experiments()
 
     async def scenario(world):
         lab, clock = ToyLab(folder), SimpleNamespace(time=asyncio.get_running_loop().time)
         kind = lab.client()
-        catalog = {"CLIENTS": ["toy"], "client_of": lambda _: kind, "all_knobs": lambda: {"care": CARE}}
+        catalog = {"CLIENTS": ["toy"], "client_of": lambda _: kind, "all_settings": lambda: {"care": CARE}}
         with (
-            patch.multiple(traffic_module, all_loops=all_loops, **catalog),
+            patch.multiple(traffic_module, all_experiments=all_experiments, **catalog),
             patch.object(flow, "time", clock),
             patch.object(round_module, "time", clock),
         ):

@@ -1,9 +1,9 @@
 """The experiments of the load balancer."""
 
-from lab.traffic.flow import Pace
+from lab.traffic.experiments import Experiment
+from lab.traffic.flow import Workload
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.lb import RETRIES, LoadBalancer
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, take_snapshot
 
 VICTIM = "demo-1"
@@ -29,7 +29,7 @@ async def require_demo_backends(harness: Harness) -> None:
 
 
 async def kill_a_busy_backend(harness: Harness) -> None:
-    """Kill a backend that holds requests.  An idle one would harm nobody, since lb repeats every failed connect."""
+    """Kill a backend that holds requests.  With an idle one no request would fail, as lb repeats every failed connect."""
     address = next((node["address"] for node in harness.nodes() if node["name"] == VICTIM), None)
 
     async def requests_held() -> list[int]:
@@ -52,13 +52,13 @@ async def kill_a_busy_backend(harness: Harness) -> None:
     harness.flow.counts["retries"] = await retries() - before
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="lb-retries",
         title="Kill a busy backend",
         question="A backend dies while it holds some requests, and the others are healthy.  How many users see an error?",
-        knob=RETRIES,
-        positions=("off", "on"),
+        setting=RETRIES,
+        values=("off", "on"),
         fault=f"{VICTIM} is frozen until it holds some requests, and then it is killed.",
         play=kill_a_busy_backend,
         measure="failed",
@@ -72,6 +72,6 @@ LOOPS = (
         seconds=6,
         nodes_min={"demo": 2},
         check=require_demo_backends,
-        pace=Pace(rate=60, lanes=USERS, timeout_s=30, first_timeout_s=30),  # no user gives up before the kill
+        workload=Workload(rate=60, lanes=USERS, timeout_s=30, first_timeout_s=30),  # no user gives up before the kill
     ),
 )

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from chaos.kafka.admin import TOPIC_RESOURCE
+from lab.traffic.experiments.kafka import EXPERIMENTS
 from lab.traffic.harness import Spoiled
 from lab.traffic.kafka import MIN_ISR, Kafka
 from lab.traffic.ledger import Ledger, Reading
-from lab.traffic.loops.kafka import LOOPS
 from minikafka.client import admin
 from tests.contracts.servers.kafka import subject as kafka
 from tests.contracts.subject import play
@@ -36,9 +36,9 @@ class Dialling(Kafka):
 
 
 @asynccontextmanager
-async def client(shared, **knobs):
+async def client(shared, **settings):
     """Yield an open client.  Those with the same `shared` belong to one run of the lab."""
-    each = Dialling("traffic", lambda: [NODE], Ledger(0), knobs=knobs, shared=shared)
+    each = Dialling("traffic", lambda: [NODE], Ledger(0), settings=settings, shared=shared)
     async with each.opened:
         await each.open()
         await asyncio.sleep(1)  # the broker learns of the topic's settings
@@ -81,11 +81,11 @@ def test_the_topics_min_insync_replicas_is_put_back_at_a_stop_or_else_by_the_nex
         shared = {}
         async with client(shared) as first:
             before = await setting()
-            await first.turn(MIN_ISR, "3")
+            await first.apply(MIN_ISR, "3")
         async with client(shared) as second:
             assert await setting() == "3" != before
             if not is_killed:
-                await second.turn(MIN_ISR, MIN_ISR.default)
+                await second.apply(MIN_ISR, MIN_ISR.default)
         async with client({} if is_killed else shared):
             assert await setting() == before
 
@@ -98,8 +98,8 @@ def test_a_cluster_that_has_grown_from_one_broker_settles_but_gets_no_fault():
         async with client({}) as grown:
             grown.nodes = lambda: [NODE] * 3
             assert await grown.unsettled() == ""
-        for loop in LOOPS:
+        for experiment in EXPERIMENTS:
             with pytest.raises(Spoiled, match=r"replicas, and default\.replication\.factor is 1"):
-                await loop.play(SimpleNamespace(client=lambda _: client({})))
+                await experiment.play(SimpleNamespace(client=lambda _: client({})))
 
     play(kafka.OneNode, scenario)

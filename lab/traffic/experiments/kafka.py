@@ -4,11 +4,11 @@ import asyncio
 
 from chaos.kafka.wire import LeaderAndIsr
 from lab.traffic.client import Row
-from lab.traffic.flow import Pace
+from lab.traffic.experiments import Experiment
+from lab.traffic.flow import Workload
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.kafka import ACKS, EARLIEST, IDEMPOTENCE, MIN_ISR, PARTITIONS, Kafka
 from lab.traffic.ledger import orders_in
-from lab.traffic.loops import Loop
 from lab.traffic.snapshots import Holder, read_nodes
 
 
@@ -68,13 +68,13 @@ async def freeze_the_followers(harness: Harness) -> None:
     await harness.until(lambda: harness.flow.status()["failed"] >= goal, "the producers have sent their orders again")
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="kafka-acks",
         title="Isolate the leader",
         question="A network partition isolates a leader, but its producer still reaches it.  How many orders are lost?",
-        knob=ACKS,
-        positions=("1", "all"),
+        setting=ACKS,
+        values=("1", "all"),
         fault="The leader of partition 0 is isolated until another broker is elected.",
         play=cut_the_leader_off,
         measure="lost",
@@ -85,15 +85,15 @@ LOOPS = (
         "With acks=all, it cannot acknowledge them, so the producer sends them again to the new leader.",
         chapter="learn/7-kafka.md#acks-and-mininsyncreplicas",
         seconds=8,
-        pace=Pace(rate=30),
+        workload=Workload(rate=30),
         nodes_min={"kafka": 3},
     ),
-    Loop(
+    Experiment(
         name="kafka-min-isr",
         title="Kill one broker of three",
         question="Each partition has three replicas, and one broker dies.  How many attempts are refused?",
-        knob=MIN_ISR,
-        positions=("3", "2"),
+        setting=MIN_ISR,
+        values=("3", "2"),
         fault="A broker is killed.  It stays dead for 3 s after it has left the ISR.",
         play=kill_a_broker,
         measure="refused",
@@ -106,12 +106,12 @@ LOOPS = (
         seconds=12,
         nodes_min={"kafka": 3},
     ),
-    Loop(
+    Experiment(
         name="kafka-idempotence",
         title="Freeze the followers",
         question="Acknowledgements are late, so three producers retry.  How many orders are stored more than once?",
-        knob=IDEMPOTENCE,
-        positions=("off", "on"),
+        setting=IDEMPOTENCE,
+        values=("off", "on"),
         fault="The followers of partition 0 are frozen until the producers have timed out twice.",
         play=freeze_the_followers,
         measure="doubled",

@@ -4,9 +4,9 @@ from typing import cast
 
 from chaos.redis import wire
 from lab.traffic.client import Row
+from lab.traffic.experiments import Experiment
 from lab.traffic.harness import Harness, Spoiled
 from lab.traffic.ledger import orders_in
-from lab.traffic.loops import Loop
 from lab.traffic.redis_ha import MAX_LAG_S, MIN_REPLICAS, RedisWithSentinels, directives_of
 from lab.traffic.snapshots import Holder, read_nodes
 from tooling.processes.redis_ha import SERVERS
@@ -33,7 +33,7 @@ async def cut_the_master_off(harness: Harness) -> None:
     async with harness.client(RedisWithSentinels) as client:
         former = client.master["name"]
         found = (await directives_of(client.redis))[MIN_REPLICAS.name]
-        if found != client.position(MIN_REPLICAS):
+        if found != client.value_of(MIN_REPLICAS):
             raise Spoiled(f"{former} has its own {MIN_REPLICAS.name} {found}")
     await harness.do("cut", former)
     await harness.hold(CUT_S, f"{former} is isolated, but its client still reaches it.")
@@ -45,14 +45,14 @@ async def cut_the_master_off(harness: Harness) -> None:
     await harness.until(is_replaced, "the sentinels have promoted a replica")
 
 
-LOOPS = (
-    Loop(
+EXPERIMENTS = (
+    Experiment(
         name="sentinel-min-replicas",
         title="Isolate the master",
         question="The master is isolated from its replicas and sentinels, but its client still reaches it.  "
         "How many acknowledged orders are lost?",
-        knob=MIN_REPLICAS,
-        positions=("0", "1"),
+        setting=MIN_REPLICAS,
+        values=("0", "1"),
         fault=f"The master is isolated for {CUT_S} s, and the sentinels promote a replica.",
         play=cut_the_master_off,
         measure="lost",
