@@ -26,8 +26,8 @@ from bench.redis import streams as redis_streams
 from bench.runner import Note, Samples, may_be_absent, turns
 from chaos.redis.wire import Command, encode
 from tooling.processes import redis
-from tooling.processes.child import ChildError
-from tooling.processes.peer import Peer
+from tooling.processes.child import ChildError, our_program
+from tooling.processes.peer import Peer, running
 
 CLIENTS = 50
 OFF = ("--appendonly", "no")
@@ -56,9 +56,14 @@ class Contestant:
         return self.start(*directives) if self.takes_directives else self.start()
 
 
+def baseline_server() -> AbstractContextManager[Peer]:
+    """Run baseline.py as a child process."""
+    return running("floor", lambda port, _: our_program("bench.redis.baseline", str(port)), redis.redis_answers)
+
+
 REAL = Contestant("redis-server", redis.redis_server, streams=True)
 OURS = Contestant(MINI, redis.mini_redis, streams=True)
-BASELINE = Contestant("floor", redis.baseline_server, takes_directives=False)
+BASELINE = Contestant("floor", baseline_server, takes_directives=False)
 FAKE = Contestant("fakeredis", redis.fakeredis_server, share=0.05, pipelines=False, takes_directives=False)
 
 

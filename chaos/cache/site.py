@@ -114,10 +114,12 @@ class Site:
 
         await (await asyncio.start_server(handle_connection, None, PORT)).serve_forever()
 
-    async def _answer(self, line: list[str], asked: dict[str, str], writer: asyncio.StreamWriter, wall_ms: int) -> bool:
+    async def _answer(
+        self, line: list[str], request_fields: dict[str, str], writer: asyncio.StreamWriter, wall_ms: int
+    ) -> bool:
         """Answer one request, and return whether the connection stays open."""
         page = self.pages[line[1]]
-        host = asked["host"]
+        host = request_fields["host"]
         now = self.now
         fault = self.fault if self._random.random() < 0.7 else ""
         if fault == "errors":
@@ -128,9 +130,9 @@ class Site:
         # The response is decided at once and sent later, so that a write can overtake it.
         if line[0] == "PUT" or page.kind.is_live:
             self.versions[host, page.path] += 1
-        language = asked["accept-language"] if "vary" in page.kind.fields else ""
-        owner = asked["x-name"] if page.kind.personal_by in asked else ""
-        note = Note(page, host, self.versions[host, page.path], language, owner, int(asked["x-visit"]), now())
+        language = request_fields["accept-language"] if "vary" in page.kind.fields else ""
+        owner = request_fields["x-name"] if page.kind.personal_by in request_fields else ""
+        note = Note(page, host, self.versions[host, page.path], language, owner, int(request_fields["x-visit"]), now())
         fields = {**page.kind.fields, "etag": f'"{note.tag}"', "x-note": len(self.notes)}
         fields["date"] = formatdate(wall_ms // 1000, usegmt=True)
         if page.kind.is_live:
@@ -145,7 +147,7 @@ class Site:
             await asyncio.sleep(
                 self._random.uniform(0.5, 3) if fault == "slow" else self._random.choice((0, 0.02, 0.2))
             )
-        if line[0] == "PUT" or asked.get("if-none-match", "") == fields.get("etag"):
+        if line[0] == "PUT" or request_fields.get("if-none-match", "") == fields.get("etag"):
             if page.kind.vary_of_304:
                 fields["vary"] = page.kind.vary_of_304
             head = message(f"HTTP/1.1 {204 if line[0] == 'PUT' else 304} Fine", fields, b"", chunked=False)[0]

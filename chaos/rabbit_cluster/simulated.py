@@ -1,6 +1,6 @@
 """`mini simulate rabbit-cluster`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
 
-The seed draws the number of nodes, their settings, the queues, the clients' habits, an outage, the storm's faults,
+The seed draws the number of nodes, their settings, the queues, the clients' workload, an outage, the storm's faults,
 a full or a lost disk, graceful shutdowns, wrong clocks, a sleep of all nodes, a rolling upgrade, a change
 right before a power failure, a crash during a start or a stop, a reused name, and a client that dies inside a commit.
 """

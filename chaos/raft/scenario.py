@@ -538,7 +538,7 @@ class Nemesis(BaseNemesis):
         return status == "ok"
 
     def _leader_client(self) -> LeaderClient:
-        """Return a new Asker.  Each fault needs its own, because faults overlap."""
+        """Return a new client of the leader.  Each fault needs its own, because faults overlap."""
         return LeaderClient(self.cluster, self.random, self._plan.response_timeout_s)
 
 

@@ -7,7 +7,7 @@ Debian's redis-tools is enough, and it installs no service.  Its `redis-check-rd
 and acts as the server if it is called through a link of that name.
 
     redis_server   the original                       fakeredis_server   fakeredis' TcpFakeServer, a thread per client
-    mini_redis     ours, `mini redis start`           baseline_server    bench/redis/baseline.py
+    mini_redis     ours, `mini redis start`
 """
 
 import atexit
@@ -105,13 +105,6 @@ def fakeredis_server() -> Iterator[Peer]:
         "TcpFakeServer(('127.0.0.1', int(sys.argv[1])), server_type='redis').serve_forever()"
     )
     with running("fakeredis", lambda port, _: [sys.executable, "-P", "-c", program, str(port)], redis_answers) as peer:
-        yield peer
-
-
-@contextmanager
-def baseline_server() -> Iterator[Peer]:
-    """Run the baseline of the Redis benchmark."""
-    with running("floor", lambda port, _: our_program("bench.redis.baseline", str(port)), redis_answers) as peer:
         yield peer
 
 

@@ -5,6 +5,7 @@ import socket
 
 import pytest
 
+from bench.redis.rows import baseline_server
 from tooling.processes import redis as peers
 from tooling.processes.child import ChildError
 
@@ -35,7 +36,7 @@ def told(port, request):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("start", [peers.fakeredis_server, peers.baseline_server])
+@pytest.mark.parametrize("start", [peers.fakeredis_server, baseline_server])
 def test_the_others_answer_too(start):
     with start() as peer:
         assert told(peer.port, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n") == b"+OK\r\n"
