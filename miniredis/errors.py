@@ -16,6 +16,9 @@ SERVER_CODES = {
 }  # fmt: skip
 """The codes of the server's own errors.  Each has its counter in INFO errorstats, however many codes scripts invent."""
 
+OUTPUT_LIMIT = "output buffer limit"
+"""Why the connection of a client or a replica is closed if too much of its output is unsent."""
+
 
 class RedisError(Exception):
     """Sent as `-text`.  The first word of `text` is the code, counted in INFO errorstats."""

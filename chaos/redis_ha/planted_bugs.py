@@ -13,7 +13,7 @@ from miniredis.replication.history import History, may_continue
 from miniredis.replication.master import Master
 from miniredis.replication.replica import Replica
 from miniredis.replication.shutdown import Shutdown
-from miniredis.sentinel import failover, rules, saved_state, watching
+from miniredis.sentinel import after_failover, reconfiguration, rules, saved_state, watching
 from simulation.world import Scenario, World
 
 
@@ -99,10 +99,10 @@ BUGS = [
         Change(watching.take_hello, "int(config_epoch) > group.config_epoch", "int(config_epoch) != group.config_epoch"),
         verdict="gone back", needs=under("split_with_sentinels"), seed=1),
     Bug("old-master-stays", "Nobody demotes the old master when it returns.",
-        Change(failover.correct_role, "and grace_is_over", "and grace_is_over and replica.role != MASTER"),
+        Change(after_failover.correct_role, "and grace_is_over", "and grace_is_over and replica.role != MASTER"),
         verdict="does not settle on one master", needs=under("split"), seed=1),
     Bug("unconnected-is-down", "The leader ends its failover without a replica that is only restarting.",
-        Change(failover._pending_replicas, "not replica.is_down", "replica.is_reachable"),
+        Change(reconfiguration.pending_replicas, "not replica.is_down", "replica.is_reachable"),
         verdict="to leave the dead master", needs=_in_episode("a replica restarts during a failover", 3), seed=1),
 ]
 # fmt: on

@@ -28,7 +28,7 @@ from miniredis.cluster.link import Dial, Wire
 from miniredis.cluster.routing import keys_of
 from miniredis.command import Command
 from miniredis.errors import RedisError
-from miniredis.persistence.aof import encode
+from miniredis.persistence.aof_encoding import encode
 from miniredis.wire.replies import OK, Status
 from miniredis.wire.requests import Request
 

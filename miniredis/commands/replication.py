@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 from miniredis.command import ADMIN, ALLOW_BUSY, LOADING, NO_ASYNC_LOADING, NO_MULTI, NOSCRIPT, STALE, command
 from miniredis.errors import RedisError, SyntaxFault, printed
 from miniredis.numbers import integer, integer_between, parse_integer
-from miniredis.replication.master import NO_HISTORY, ConnectedReplica
+from miniredis.replication.connected_replica import ConnectedReplica
 from miniredis.replication.replica import CONNECTED
+from miniredis.replication.replica_set import NO_HISTORY
 from miniredis.settings.option_kinds import HOST
 from miniredis.wire.replies import NO_REPLY, OK, Status
 

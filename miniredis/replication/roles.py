@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.command import Flag
 from miniredis.errors import RedisError
-from miniredis.persistence.aof import NO_DATABASE
+from miniredis.persistence.aof_encoding import NO_DATABASE
 from miniredis.persistence.rdb_format import Position
 from miniredis.replication.history import History
 from miniredis.replication.master import Master
@@ -139,6 +139,14 @@ class Replication:
             self.origin = Origin(self.history.id, began_empty=True)  # the first replication id is random, and unused
         else:
             self.origin = Origin(origin_id)
+
+    def forget_empty_start(self) -> None:
+        """Stop warning replicas that this server began without data.
+
+        A master that has restarted empty would wipe its replicas.  So it says so, and they refuse a full resync (origin.py).
+        A partial resync proves that no data was lost, so the warning is no longer needed.
+        """
+        self.origin = Origin(self.origin.id, began_empty=False)
 
     def position(self) -> Position | None:
         """Return the replication id and offset for a snapshot of this moment.

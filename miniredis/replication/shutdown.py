@@ -17,6 +17,8 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from miniredis.replication.connected_replica import ConnectedReplica
+
 if TYPE_CHECKING:
     from miniredis.engine import Engine, Timer
 
@@ -83,6 +85,12 @@ class Shutdown:
         self._stop_waiting()
         for name in self._awaited():
             self.give_up_on(name)
+
+    def give_up_on_replica(self, replica: ConnectedReplica, reason: str) -> None:
+        """Go on without a replica that has not caught up, and is being dropped."""
+        self.give_up_on(f"replica {replica.name}")
+        if not replica.session.connection.closing:
+            replica.session.connection.abort(reason)  # a graceful close would wait for this replica again
 
     def give_up_on(self, name: str) -> None:
         logger.warning("The shutdown gives up on %s, so a failover may lose writes", name)

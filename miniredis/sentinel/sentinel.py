@@ -1,9 +1,10 @@
 """One sentinel: a state machine without sockets.  `tick` and the replies on its links go in; requests and events come out.
 
-    watching.py      PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
-    election.py      a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
-    failover.py      that sentinel promotes a replica (selection.py), and tells the other replicas to follow it (replicaof.py)
-    data_safety.py   an empty server must not replace one with data, and a server of another deployment is left alone
+    watching.py        PING finds silent instances, INFO finds replicas, and hellos find sentinels and newer masters
+    election.py        a quorum agrees that the master is down, and a majority elects one sentinel for an epoch
+    failover.py        that sentinel promotes a replica (selection.py), and tells the others to follow it (replicaof.py)
+    after_failover.py  every sentinel records the new master, and corrects the servers that have a wrong role
+    data_safety.py     an empty server must not replace one with data, and a server of another deployment is left alone
 
 The sentinels agree only on who the master is.  They do not wait for any data to be copied, so a failover can lose writes.
 

@@ -15,7 +15,7 @@ import re
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from miniredis.sentinel import data_safety, election, failover, selection
+from miniredis.sentinel import after_failover, data_safety, election, selection
 from miniredis.sentinel.group import MASTER, REPLICA, SENTINEL, Address, Group, Instance
 from miniredis.sentinel.link import NEVER, Link
 
@@ -231,7 +231,7 @@ def _handle_info(sentinel: Sentinel, group: Group, instance: Instance, reply: An
     if instance.kind == MASTER:
         _add_replicas(sentinel, group, reply)
     elif sentinel.tilt_since is None:  # in TILT, after a pause of its own, a sentinel only watches
-        failover.correct_role(sentinel, group, instance)
+        after_failover.correct_role(sentinel, group, instance)
 
 
 def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
@@ -332,4 +332,4 @@ def take_hello(sentinel: Sentinel, text: str) -> None:
             sentinel.log_event(
                 "switched", f"learns that {master} is the master of {group.name} since epoch {config_epoch}"
             )
-        failover.switch_master(sentinel, group, master, int(config_epoch))
+        after_failover.switch_master(sentinel, group, master, int(config_epoch))

@@ -15,7 +15,7 @@ from durable.replace_file import replace_file
 from miniredis import server as redis
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.replication.replica import Replica
-from miniredis.sentinel import failover, options
+from miniredis.sentinel import options, reconfiguration
 from miniredis.sentinel.group import Group
 from miniredis.sentinel.main import UptimeClock
 from miniredis.sentinel.sentinel import Sentinel
@@ -277,7 +277,7 @@ READY = {
 PLANTED_BUGS = {
     "LOST_DISK": ("an empty master", Change(Replica._full_resync, "self._master_has_lost_data(resync.origin)", "False")),
     "STOPS, sentinels": ("a replica restarts during the failover",
-                         Change(failover._pending_replicas, "not replica.is_down", "replica.is_reachable")),
+                         Change(reconfiguration.pending_replicas, "not replica.is_down", "replica.is_reachable")),
     "CLOCKS, sentinels": ("a sentinel sleeps",
                           Change(UptimeClock.monotonic_us, "int(uptime_s() * 1_000_000)", "SystemClock().monotonic_us()")),
     "NAMES, sentinels": ("sentinels announce a name that moves",

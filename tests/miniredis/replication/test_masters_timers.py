@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from miniredis.session import OUTPUT_LIMIT
+from miniredis.errors import OUTPUT_LIMIT
 from tests.miniredis.replication.harness import Harness
 from tests.miniredis.replication.test_replica import commands
 

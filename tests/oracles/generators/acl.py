@@ -9,7 +9,7 @@ from hashlib import sha256
 from random import Random
 
 from miniredis.introspection.facts import CATEGORIES
-from miniredis.persistence.aof import encode
+from miniredis.persistence.aof_encoding import encode
 from tests.oracles.generators import usage
 
 NEEDS_7_2 = True
