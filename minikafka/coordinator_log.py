@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from minikafka.groups.placement import partition_for
 from minikafka.groups.timers import Moment
-from minikafka.log.partition_log import Appended
+from minikafka.log.appended import Appended
 from minikafka.log.validation import Origin
 from minikafka.records.batch import BadBatch, Buffer, build_batch, checksum_holds, walk
 from minikafka.records.record import Record

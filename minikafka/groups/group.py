@@ -287,6 +287,12 @@ class Group:
 
     # -- protocols ----------------------------------------------------------------------------------------------------
 
+    def check_protocol(self, protocol_type: str | None, protocol_name: str | None) -> None:
+        """Raise INCONSISTENT_GROUP_PROTOCOL if a SyncGroup names another protocol than the one that the group has chosen."""
+        for given, known in ((protocol_type, self.protocol_type), (protocol_name, self.protocol_name)):
+            if given is not None and known is not None and given != known:
+                raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
+
     def candidates(self) -> set[str]:
         """Return the protocols that every member supports."""
         return {name for name, count in self.supporters.items() if count == len(self.members)}

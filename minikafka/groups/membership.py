@@ -28,21 +28,14 @@ Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
-from random import Random
-from uuid import UUID
 
-from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, Member, SyncReply
-from minikafka.groups.group_records import group_record
+from minikafka.groups.initial_delay import wait_for_more_members
+from minikafka.groups.registry import GroupRegistry
 from minikafka.groups.responses import client_error_for, join_response, sync_response
-from minikafka.groups.settings import GroupSettings
-from minikafka.groups.timers import Moment, Timers
-from minikafka.groups.writes import Writes
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import (
     HeartbeatRequest,
-    JoinGroupResponse,
     SyncGroupRequest,
     SyncGroupResponse,
 )
@@ -53,21 +46,16 @@ NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
 """The session timeout that joining.py gives a new member until its first response: see `_expire_member`."""
 
 
-class Membership:
-    """The members of all groups of one coordinator.
+class Membership(GroupRegistry):
+    """Rebalances the groups of one coordinator.
 
-    now      the time of the request, or of the tick, that is being worked on
-    timers   callbacks by key; a timer replaces an earlier one with the same key
-    writes   the changes that wait until the coordinator's log has committed them
+    The base class (registry.py) has the groups, `remove_member`, `write_group` for the coordinator's log, and `timers`.
+    A timer replaces an earlier one with the same key.  There are three kinds:
+
+        ("join", group)             ends step 1 without the members that have not joined
+        ("sync", group)             removes the members that have sent no SyncGroup
+        ("member", group, member)   removes a member whose session has expired
     """
-
-    def __init__(self, settings: GroupSettings, random: Random) -> None:
-        self.settings = settings
-        self.random = random
-        self.now = Moment(0, 0)
-        self.groups: dict[str, Group | ConsumerGroup] = {}
-        self.timers = Timers()
-        self.writes = Writes(settings.commit_timeout_ms)
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
 
@@ -80,15 +68,13 @@ class Membership:
 
     def prepare(self, group: Group) -> None:
         """Wait for the members' JoinGroups."""
-        if group.state is COMPLETING:
+        if group.state is COMPLETING:  # the assignments that the members wait for are outdated
             self._fail_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
         self.timers.cancel(("sync", group.group_id))
         was_empty = group.state is EMPTY
         group.become(PREPARING, self.now.wall_ms)
         if was_empty:  # consumers of an application start one by one; a delay lets one rebalance serve them all
-            delay = self.settings.initial_rebalance_delay_ms
-            group.new_member_added = False
-            self._wait_initial_delay(group, delay, max(group.rebalance_timeout_ms - delay, 0))
+            wait_for_more_members(self, group, then=lambda: self.complete(group))
         elif group.all_joined:
             self.complete(group)
         else:
@@ -100,19 +86,6 @@ class Membership:
             ("join", group.group_id), self.now.now_ms + group.rebalance_timeout_ms, lambda: self.complete(group)
         )
 
-    def _wait_initial_delay(self, group: Group, delay_ms: int, remaining_ms: int) -> None:
-        """Wait for the initial delay.  Repeat it while new members arrive, up to the rebalance timeout."""
-
-        def delay_ended() -> None:
-            if group.new_member_added and remaining_ms:  # joining.py has added a member meanwhile, so more may follow
-                group.new_member_added = False
-                delay = min(self.settings.initial_rebalance_delay_ms, remaining_ms)
-                self._wait_initial_delay(group, delay, max(remaining_ms - delay_ms, 0))
-            else:
-                self.complete(group)
-
-        self.timers.set(("join", group.group_id), self.now.now_ms + delay_ms, delay_ended)
-
     def complete_if_all_joined(self, group: Group) -> None:
         """Complete the rebalance if nobody is missing.  A group that was empty waits for its initial delay anyway."""
         if group.state is PREPARING and group.previous_state is not EMPTY and group.all_joined:
@@ -122,7 +95,7 @@ class Membership:
 
     def complete(self, group: Group) -> None:
         """Begin the next generation, because all members have joined or their time is up."""
-        if group.state is DEAD:
+        if group.state is DEAD:  # it was deleted
             return
         self.timers.cancel(("join", group.group_id))
 
@@ -132,18 +105,20 @@ class Membership:
             is_static = member.group_instance_id is not None
             if not has_joined and not is_static:  # a static member may be restarting
                 self.remove_member(group, member.member_id)
-        if group.members and not group.elect_joined_leader():  # only static members are left, and none has joined
+
+        # The leader must be a member that has joined.  If only absent static members are left, there is none yet.
+        if group.members and not group.elect_joined_leader():
             self._wait_for_joins(group)
             return
 
-        group.begin_generation(self.now.wall_ms)
+        group.begin_generation(self.now.wall_ms)  # the group becomes COMPLETING, or EMPTY if no member is left
         count = len(group.members)
         plural = "" if count == 1 else "s"
         text = "Group %.100r has rebalanced: generation %d has %d member%s"
         logger.info(text, group.group_id, group.generation, count, plural, extra={"event": "rebalanced"})
         if group.state is EMPTY:
-            # If this write fails, the next coordinator loads the old generation, whose members then time out.
-            self.write_group(group, {}, lambda error: None)
+            # Store that the group is empty.  If that fails, the next coordinator loads the old members, which time out.
+            self.write_group(group, assignments={}, on_result=lambda error: None)
             return
 
         # Answer each JoinGroup, and wait for each member's SyncGroup.
@@ -167,20 +142,22 @@ class Membership:
         member = group.validate_member(request.member_id, request.group_instance_id)
         if request.generation_id != group.generation:
             raise KafkaError(ErrorCode.ILLEGAL_GENERATION)
-        _check_protocol(group, request)
+        group.check_protocol(request.protocol_type, request.protocol_name)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
 
         group.pending_sync.pop(member.member_id, None)
         if not group.pending_sync:
             self.timers.cancel(("sync", group.group_id))
-        if group.state is STABLE:
+        if group.state is STABLE:  # the assignments were committed before this request came
             reply(sync_response(group, member))
             return
 
-        # Let the request wait, in place of an earlier one.  The leader's request brings the assignments.
+        # Let the request wait.  If an earlier one of this member is still waiting, that gets an error.
         member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
         member.sync_reply = reply
+
+        # The leader's request brings the assignments.
         if group.leader == member.member_id and not group.is_storing_assignments:
             self._store_assignments(group, {each.member_id: bytes(each.assignment) for each in request.assignments})
 
@@ -203,7 +180,7 @@ class Membership:
                     member.answer_sync(sync_response(group, member))
                     self.keep_alive(group, member)
 
-        group.is_storing_assignments = True
+        group.is_storing_assignments = True  # until the group's next change of state
         self.write_group(group, assignments, stored)
 
     def _fail_syncs(self, group: Group, error: ErrorCode) -> None:
@@ -213,10 +190,6 @@ class Membership:
             if member.sync_reply is not None:
                 member.answer_sync(SyncGroupResponse(error_code=error, assignment=b""))
                 self.keep_alive(group, member)
-
-    def fence_sync(self, member: Member) -> None:
-        """Answer a waiting SyncGroup with FENCED_INSTANCE_ID, because another client has taken the instance id."""
-        member.answer_sync(SyncGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, assignment=b""))
 
     def _expire_pending_syncs(self, group: Group, generation: int) -> None:
         """Remove the members that joined but sent no SyncGroup in time, and rebalance."""
@@ -271,59 +244,7 @@ class Membership:
             self.remove_member(group, member_id)
             self.rebalance_after_removal(group)
 
-    def remove_member(self, group: Group, member_id: str) -> None:
-        """Remove a member and answer its waiting requests, so that a live client starts over."""
-        self.timers.cancel(("member", group.group_id, member_id))
-        member = group.members.get(member_id)
-        if member is not None:
-            group.answer_join(member, JoinGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
-            member.answer_sync(SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID, assignment=b""))
-        group.remove(member_id)
-
     def rebalance_after_removal(self, group: Group) -> None:
+        """Rebalance the members that are left, unless the group is EMPTY or deleted."""
         if group.state in (STABLE, COMPLETING, PREPARING):
             self.rebalance(group)
-
-    # -- the groups of this coordinator --------------------------------------------------------------------------------
-
-    def group(self, group_id: str, if_missing: ErrorCode) -> Group:
-        """Return a classic group.  Raises KafkaError(if_missing) if there is none with this id."""
-        group = self.classic(group_id)
-        if group is None:
-            raise KafkaError(if_missing)
-        return group
-
-    def classic(self, group_id: str) -> Group | None:
-        """Return the group with this id if it uses the classic protocol, and otherwise None."""
-        group = self.groups.get(group_id)
-        return group if isinstance(group, Group) else None
-
-    def of_any_protocol(self, group_id: str) -> Group | ConsumerGroup:
-        """Return a group.  Raises GROUP_ID_NOT_FOUND."""
-        if group_id not in self.groups:
-            raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND)
-        return self.groups[group_id]
-
-    def fresh_member_id(self, prefix: str) -> str:
-        return f"{prefix}-{UUID(int=self.random.getrandbits(128), version=4)}"
-
-    def remove_group(self, group: Group) -> None:
-        """Mark a group as Dead, remove it, and cancel its timers."""
-        group.become(DEAD, self.now.wall_ms)
-        self.groups.pop(group.group_id, None)
-        for timer in ("join", "sync"):
-            self.timers.cancel((timer, group.group_id))
-
-    def write_group(
-        self, group: Group, assignments: Mapping[str, bytes], on_result: Callable[[ErrorCode], None]
-    ) -> None:
-        """Write the group's generation and assignments to the log, and call `on_result` with the outcome."""
-        self.writes.add([group_record(group, assignments)], self.now.now_ms, on_result)
-
-
-def _check_protocol(group: Group, request: SyncGroupRequest) -> None:
-    """Raise INCONSISTENT_GROUP_PROTOCOL if a SyncGroup names another protocol than the one that the group has chosen."""
-    requested = request.protocol_type, request.protocol_name
-    for given, known in zip(requested, (group.protocol_type, group.protocol_name), strict=True):
-        if given is not None and known is not None and given != known:
-            raise KafkaError(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)

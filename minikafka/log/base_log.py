@@ -2,7 +2,8 @@
 
     SegmentedLog   segmented_log.py   the files, and where the bytes of an offset are
     BaseLog        this file          the state that follows from the batches, and the upkeep of the log
-    PartitionLog   partition_log.py   appending, reading and truncating; begin there
+    ReplicaLog     replica_log.py     copying the leader's batches, truncating and opening
+    PartitionLog   partition_log.py   appending and reading; begin there
 
 A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
 and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.  A full disk is the exception: full_disk.py.
@@ -29,7 +30,7 @@ from minikafka.log.producer_snapshot import encode as encode_snapshot
 from minikafka.log.producer_state import EndedTransaction, ProducerState
 from minikafka.log.retention import deletable
 from minikafka.log.segment import NoRoom, Segment
-from minikafka.log.segmented_log import SegmentedLog
+from minikafka.log.segmented_log import BATCH_POSITIONS_MAX, SegmentedLog
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.log.timestamp_check import check_step
 from minikafka.log.transaction_index import AbortedTransaction
@@ -106,6 +107,23 @@ class BaseLog(SegmentedLog):
             f"Received request for offset {offset} for partition {self.name}, but we only have log segments starting "
             f"from offset: {self.log_start_offset}.",
         )
+
+    # -- after a write ----------------------------------------------------------------------------------------------
+
+    def _note_batch(self, segment: Segment, position: int, base_offset: int, batch: Batch, records: Buffer) -> None:
+        """Update the cache of positions and the producers for a batch written at `position`.  `records` begins with it."""
+        # Most fetches ask for the newest batches.  With their file positions in a cache, these need no index.
+        cached_positions = self.batch_positions
+        if len(cached_positions) >= BATCH_POSITIONS_MAX:
+            cached_positions.clear()
+        cached_positions[base_offset] = position
+
+        if batch.producer_id >= 0:
+            self.update_producer(segment, batch, base_offset, records)
+        elif segment.timestamps_unchecked_from is None:
+            # Some clients without a producer id put a wrong time into the header.  Retention deletes by time, so it must
+            # check the records' own timestamps from here on.
+            segment.timestamps_unchecked_from = position
 
     # -- idempotent producers and transactions ----------------------------------------------------------------------
 

@@ -4,7 +4,7 @@
     |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
                                                     cached: where its newest batches begin
 
-This class knows files and offsets.  Its subclasses in base_log.py and partition_log.py know what a batch means: producers,
+This class knows files and offsets.  Its subclasses, which base_log.py lists, know what a batch means: producers,
 epochs, and who may write it.  Methods raise OSError, and the subclasses decide what a failing disk means.
 
 When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced

@@ -9,6 +9,8 @@ from chaos.kafka.transactions.simulated import judge_transactions
 from chaos.planted import Bug, Change
 from minikafka.compaction import plan
 from minikafka.compaction.cleaning import Cleaning
+from minikafka.compaction.horizons import DeleteHorizons
+from minikafka.compaction.markers import Markers
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.pending_offsets import PendingOffsets
 from minikafka.log import leftovers, recovery
@@ -78,10 +80,10 @@ BUGS = [
 
     # The log cleaner
     Bug("tombstone-removed-early", "The cleaner removes a tombstone before delete.retention.ms has passed.",
-        Change(Cleaning._assign_horizon, "self.job.settings.delete_retention_ms", "0"),
+        Change(DeleteHorizons.assign, "self.job.settings.delete_retention_ms", "0"),
         verdict="table:", needs=under("kill"), seed=1),
     Bug("marker-removed-early", "The cleaner removes a marker while records of its transaction remain.",
-        Change(Cleaning._filter_marker, "batch.producer_id in self._open_transactions", "False"),
+        Change(Markers.filter, "batch.producer_id in self._open_transactions", "False"),
         verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=10),
     Bug("aborted-record-supersedes", "The cleaner lets an aborted record replace a committed one with the same key.",
         Change(Cleaning._map_keys, " and not self._aborted.contains(batch)", ""),

@@ -11,9 +11,10 @@ import pytest
 
 from durable.real_disk import RealDisk
 from minikafka.compaction.batches import rebuilt
-from minikafka.log import partition_log
+from minikafka.log import base_log
+from minikafka.log.appended import Appended
 from minikafka.log.open_files import OpenFiles
-from minikafka.log.partition_log import Appended, PartitionLog
+from minikafka.log.partition_log import PartitionLog
 from minikafka.log.settings import LogSettings
 from minikafka.log.validation import Origin
 from minikafka.records.batch import build_batch, read_header, read_records, walk
@@ -132,7 +133,7 @@ def test_a_marker_for_an_older_epoch_of_its_producer_is_refused():
 
 
 def test_the_cache_of_positions_is_bounded(monkeypatch):
-    monkeypatch.setattr(partition_log, "BATCH_POSITIONS_MAX", 2)
+    monkeypatch.setattr(base_log, "BATCH_POSITIONS_MAX", 2)
     log = open_log(disk(), LARGE)
     for _ in range(5):
         append(log, "x")
@@ -769,7 +770,7 @@ def test_a_search_in_a_batch_that_unpacks_too_far_names_the_limit(codec, monkeyp
 
 
 def test_a_follower_refuses_a_batch_that_ends_before_it_begins(monkeypatch):
-    monkeypatch.setattr("minikafka.log.partition_log.checksum_holds", lambda *_: True)
+    monkeypatch.setattr("minikafka.log.replica_log.checksum_holds", lambda *_: True)
     data = bytearray(batch("a"))
     data[23:27] = (-1).to_bytes(4, signed=True)  # the last offset delta
     assert code_of(open_log(disk()).append_as_follower, data, NOW) == ErrorCode.UNKNOWN_SERVER_ERROR
