@@ -196,7 +196,7 @@ class QuorumHost(VirtualHost):
         key = source.number, source.held_letters.offered, target.number
         is_ours_to_send = target.home == self._member.id and key not in self._under_way
         if is_ours_to_send and target.local is not None and not self._member.is_stopping:
-            if not target.local.has_room_for(letter):
+            if not target.local.accepts(letter):
                 return full_target(target)
             self._under_way.add(key)
             target.outbox.publish((target.number,), letter, lambda answer: self._on_letter_stored(key, answer))

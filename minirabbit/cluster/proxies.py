@@ -17,7 +17,7 @@ from minirabbit.connections.subscription import Subscription
 from minirabbit.message import Message
 from minirabbit.queues.arguments import CLASSIC, QUORUM
 from minirabbit.queues.entry import Entry
-from minirabbit.queues.paged_deliveries import placeholder_for
+from minirabbit.queues.paged_out import placeholder_for
 from minirabbit.queues.queue import Queue
 
 if TYPE_CHECKING:

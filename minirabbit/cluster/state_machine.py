@@ -1,6 +1,6 @@
 """How quorum queues are replicated: each node has a copy of them, and changes it only as the Raft log says.
 
-    a client publishes ──▶ its node proposes an entry ──▶ a majority stores it ──▶ `apply`, on every node
+    a client publishes ──▶ its node proposes an entry ──▶ a majority stores it ──▶ every node applies it
                                                                                     └─▶ the client's node confirms
 
 Subscriptions and acknowledgements take the same way.  Each is a *command* (commands.py), and an entry has a batch of them:
@@ -19,15 +19,14 @@ early.  One rule keeps the order and removes the duplicates: only the next entry
     2     1         consume      gives "a" to the new consumer           node 2 writes "a" to that consumer's socket
     2     2         settle       removes "a", which is acknowledged
 
-So every node knows which consumer holds which message, and a new leader has nothing to recover.  For that, `apply` must be
-deterministic: it uses the time in the entry, and no clock, random number or setting of its own node.
+So every node knows which consumer holds which message, and a new leader has nothing to recover.  For that, `apply_entry`
+must be deterministic: it uses the time in the entry, and no clock, random number or setting of its own node.
 
 Source: RabbitMQ's `rabbit_fifo`, the state machine of one quorum queue, numbers the messages of each publisher like this.
 Next: queue_server.py carries out the commands.  The queue is that of a single node (queues/quorum_queue.py), and knows
-nothing of Raft.  replica.py adds the members, the time and the definitions.
+nothing of Raft.  applier.py handles the errors of an entry.  replica.py adds the members, the time and the definitions.
 """
 
-import logging
 import struct
 from abc import ABC, abstractmethod
 from collections import deque
@@ -37,17 +36,14 @@ from typing import Any
 from minirabbit.cluster.commands import Event, unpack
 from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.queue_server import Origin, QueueServer
-from minirabbit.queues.entry import ENTRY_BYTES
-from raft.frames import NEWER, UnknownEntry
-
-logger = logging.getLogger("minirabbit")
 
 TIME = struct.Struct(">Q")
 """The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the sequence number."""
 LEADER = 0
-"""The node of an entry that the leader makes itself.  Such an entry has no sequence number, but a kind (replica.py)."""
+"""The node of an entry that the leader makes itself.  Its field `sequence` says which kind of decision it is."""
 JOIN = 0
-"""The sequence number of an incarnation's first entry.  It has no commands, but joins the cluster."""
+"""The sequence number of an incarnation's first entry.  It joins the cluster.  In place of commands, it has the node's
+settings and its *definitions*, such as the default user."""
 
 
 class Sender(Origin):
@@ -65,73 +61,34 @@ class StateMachine(QueueServer, ABC):
 
     # The subclass in replica.py initializes these.
     incarnations: Mapping[int, Sender]  # for each node, the incarnation with which it has last joined
-    proposer: int  # the node whose entry is being applied
-    applied: int  # the index of the last entry that was applied
-    bytes_since_snapshot: int  # decides when the next snapshot is due
+    proposer: int  # the node whose entry is being applied; only the subclass reads it
 
-    # -- the rule ---------------------------------------------------------------------------------------------------
-
-    def _apply_batch(self, incarnation: int, sequence: int, batch: Any) -> None:
-        """Run an entry's commands if it is the next one of its proposer.  Ignore it if it is repeated, early or stale."""
-        sender = self.incarnations.get(self.proposer)
-        if sender is not None and sender.id == incarnation:
-            if sender.is_up and sequence == sender.last_sequence + 1:
-                self.check_commands_are_known(batch)
-                sender.last_sequence = sequence
-                self.run(sender, batch)
-        elif sequence == JOIN:
-            settings, first_changes = batch
-            self._join(incarnation, settings, first_changes)
-
-    # -- from the log to the rule -----------------------------------------------------------------------------------
-
-    def apply(self, index: int, data: bytes) -> None:
-        """Apply one committed entry.  Each node calls this for each entry, in the order of the log."""
-        self.applied = index
-        self.bytes_since_snapshot += len(data) + ENTRY_BYTES  # its bytes, and a fixed overhead
-        try:
-            self._apply_entry(data)
-        except Exception as error:
-            self._log_or_raise(index, error)
-
-        # No dead letter may be on its way between two entries, because a snapshot would miss it.
-        while self.services.dead_letters or self.services.to_forward:
-            self._publish_dead_letters(index)
-
-    def _apply_entry(self, data: bytes) -> None:
-        """Let the time pass up to that of an entry.  Then decode the entry, and carry it out."""
+    def apply_entry(self, data: bytes) -> None:
+        """Decode a committed entry, and carry it out.  Each node does this for each entry, in the order of the log."""
         (entry_ms,) = TIME.unpack_from(data)
         self._advance_time(entry_ms)
 
-        self.proposer, incarnation, sequence_or_kind = SENDER.unpack_from(data, TIME.size)
+        node, incarnation, sequence = SENDER.unpack_from(data, TIME.size)
+        self.proposer = node
         content = unpack(memoryview(data)[TIME.size + SENDER.size :])
-        if self.proposer == LEADER:
-            self._apply_leaders_entry(kind=sequence_or_kind, content=content)
+        if node == LEADER:
+            self._apply_leaders_entry(kind=sequence, content=content)
         else:
-            self._apply_batch(incarnation, sequence=sequence_or_kind, batch=content)
+            self._apply_batch(node, incarnation, sequence, content)
 
-    # -- errors -----------------------------------------------------------------------------------------------------
-
-    def _log_or_raise(self, index: int, error: Exception) -> None:
-        """Log an error that all nodes get alike.  Raising it would stop them all, at every start.
-
-        Raise an error that this node may get alone: if the node went on, its state would differ from that of the others.
-        """
-        if isinstance(error, UnknownEntry):  # a later release has written the entry
-            self.applied = index - 1  # or the next start would assume that this entry's dead letters were sent
-            raise UnknownEntry(f"entry {index} of the log has {error}, which is unknown.  {NEWER}") from None
-        if isinstance(error, MemoryError):
-            raise error
-        logger.exception("Entry %d of the log failed", index)
-
-    def _publish_dead_letters(self, index: int) -> None:
-        """Publish the dead letters that an entry has caused.  An error is logged, unless it is a MemoryError."""
-        try:
-            self.services.publish_dead_letters()
-        except MemoryError:
-            raise
-        except Exception:
-            logger.exception("A dead letter of entry %d failed", index)
+    def _apply_batch(self, node: int, incarnation: int, sequence: int, content: Any) -> None:
+        """Run an entry's commands if it is the next one of its node.  Ignore it if it is repeated, early or stale."""
+        sender = self.incarnations.get(node)
+        if sender is not None and sender.id == incarnation:
+            if sender.is_up and sequence == sender.last_sequence + 1:
+                self.check_commands_are_known(content)  # raises if a later release has written them
+                sender.last_sequence = sequence
+                self.run(sender, content)
+        elif sequence == JOIN:
+            # Incarnations have no order, so even the late join of an earlier one replaces the present one.
+            # The node then closes its clients, and joins again (member.py).
+            settings, definitions = content
+            self._join(incarnation, settings, definitions)
 
     # -- what replica.py adds ---------------------------------------------------------------------------------------
 
@@ -141,7 +98,7 @@ class StateMachine(QueueServer, ABC):
 
     @abstractmethod
     def _join(self, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
-        """Enter a new incarnation of the proposer in `incarnations`."""
+        """End the proposer's earlier incarnation, enter this one in `incarnations`, and apply its definitions."""
 
     @abstractmethod
     def _apply_leaders_entry(self, kind: int, content: Any) -> None:

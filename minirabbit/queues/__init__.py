@@ -6,13 +6,14 @@ In reading order:
     consumers.py      prefetch limits and round-robin dispatch
     entry.py          one message in one queue;  declared.py: a queue's declaration and statistics
     ready_messages.py the ready messages, in order: ten million of them take 80 MB
-    paged_deliveries.py  unacknowledged messages that only the log holds, when memory is short
+    paged_out.py      the messages that only the log holds, when memory is short
     rules.py          limits, from the declaration and from policies;  limits.py: what exceeds them is dropped
     sparing.py        the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles
     quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
-    timers.py         what has to be done at a certain moment;  purging.py: how the log learns of a purge
+    timers.py         what has to be done at a certain moment
+    lifecycle.py      the queue as a whole: a policy, a purge, its deletion
     host.py           what a queue asks of the server around it;  queue_types.py: which class a declaration makes
 """

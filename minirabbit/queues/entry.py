@@ -30,7 +30,7 @@ class Entry:
     redelivered     whether it may have been delivered before
     delivery_count  how many deliveries failed
     large_header    the header that counts for the memory alarm (large_headers.py); None if it is small
-    is_paged_out    it was delivered, and `message` is only a placeholder now (paged_deliveries.py)
+    is_paged_out    it was delivered, and `message` is only a placeholder now (paged_out.py)
     """
 
     __slots__ = (

@@ -56,7 +56,7 @@ class LimitedQueue(DeclaredQueue):
     held_letters: HeldLetters | None
     spared: Room | None
 
-    def has_room_for(self, message: Message) -> bool:
+    def accepts(self, message: Message) -> bool:
         """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
         if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
             return True

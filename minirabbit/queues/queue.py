@@ -6,14 +6,15 @@
                 │ expired, or too many                    ▼
                 └─────────────────────────────────────▶ dropped, perhaps as a dead letter
 
-A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows.  One that has no room at
-its turn is *stalled*: it gets no further turn until `wake` finds that it has room again.
+A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows.  The consumers take turns.
+`subscribers.next()` uses up one turn and returns its consumer, or None if nobody has room.  It marks those that it finds
+without room as *stalled*: they get no further turn until `wake` finds that they have room again.
 
 After each call, no message is ready or no consumer has room.  So if a consumer has room for a new message, no older one is
 ready, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
 
 A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
-log holds it.  A first reading may skip paging, `large_headers`, `spared` and the counters for statistics.
+log holds it.  Counters such as `published` and `acked` only serve statistics.
 
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
@@ -32,25 +33,19 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
-from minirabbit.queues import limits
+from minirabbit.queues import lifecycle, limits, paged_out
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
-from minirabbit.queues.entry import ENTRY_BYTES, Entry
+from minirabbit.queues.entry import Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
-from minirabbit.queues.paged_deliveries import PagedDeliveries, read_paged_out
-from minirabbit.queues.purging import log_purge
+from minirabbit.queues.paged_out import PagedDeliveries, read_paged_out
 from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
 from minirabbit.queues.rules import REJECT_AND_DEAD_LETTER
-from serving.garbage import count_ended
 
 if TYPE_CHECKING:
-    from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
-
-NUMBER_BYTES = 8
-"""The memory of a ready message that only the log holds.  The queue keeps just its number."""
 
 
 class Queue(limits.LimitedQueue):
@@ -58,12 +53,11 @@ class Queue(limits.LimitedQueue):
 
     ready        the messages that wait for a consumer, in the order in which they leave
     unacked      the number of messages that are delivered, but not settled yet
-    subscribers  the consumers.  Its `next` returns the one whose turn it is, or None if none has room
-    store        the message log on the disk.  It knows this queue by `self.number`, and a message by `entry.number`,
-                 which is 0 if the message is not logged
+    subscribers  the consumers
+    store        the message log on the disk.  It knows this queue by `self.number`, and a message by `entry.number`
     rules        the limits and the dead-letter exchange, from the queue's arguments and its policy
 
-    The base classes have the declaration, and the counters for statistics, such as `published`, `got` and `acked`.
+    The base classes have the declaration, the counters, and the test `accepts` for the maximum length.
     """
 
     __slots__ = (
@@ -104,10 +98,8 @@ class Queue(limits.LimitedQueue):
         self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
 
-        # The limits.  A consumer may have room, but a full socket.  The messages that wait only for that are `spared`: they
-        # do not count against the maximum length, or our own backpressure would drop them (sparing.py).  The count begins
-        # when the queue is first full.  From then on, `recount_spared` follows each change of a consumer's room.
-        self.spared = None
+        # The limits.
+        self.spared = None  # once the queue is full: the messages that only wait for a consumer's socket (sparing.py)
         self.may_expire = False  # whether a ready message may have a time to live
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
         self.held_letters = None  # dead letters that a quorum queue keeps until they have arrived
@@ -121,7 +113,7 @@ class Queue(limits.LimitedQueue):
     def publish(self, message: Message, properties: Properties) -> bool:
         """Hand the message to a consumer with room, or let it wait.  Return False if the queue refuses it."""
         self.published += 1
-        if self.rules.has_message_limits and not self.has_room_for(message):
+        if self.rules.has_message_limits and not self.accepts(message):
             if self.rules.overflow == REJECT_AND_DEAD_LETTER:
                 self._dead_letter(message, MAXLEN)
             return False
@@ -230,7 +222,7 @@ class Queue(limits.LimitedQueue):
             consumer.unacked += 1
             if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
                 consumer.channel_prefetch.unacked += 1
-            if self.spared is not None:
+            if self.spared is not None:  # the maximum length depends on the room of each consumer
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 
@@ -400,25 +392,16 @@ class Queue(limits.LimitedQueue):
         """The consumer that gets all messages, if `x-single-active-consumer` is set."""
         return self.subscribers.active
 
-    # -- the whole queue: a policy, a purge, and its end --------------------------------------------------------------
+    # -- beside the way of a message: the queue as a whole, and paging ------------------------------------------------
 
-    def use_policy(self, definition: Mapping[str, Any]) -> None:
-        """Apply a policy's definition ({} for none) together with the queue's own arguments."""
-        old_rules = self.rules
-        self.rules = self.rules_with(definition)
-        if self.rules.expires != old_rules.expires:
-            self.touch()
-        limits.catch_up(self)  # drops the messages that the new limits do not allow
-        self.delete_if_unused()
-
-    def purge(self) -> int:
-        """Forget the ready messages, and return how many there were.  They do not become dead letters."""
-        ready_count = self.ready_count
-        log_purge(self, self.ready.clear())
-        self.ready_count = 0
-        self.ready_bytes = 0
-        self.may_expire = False
-        return ready_count
+    # These methods are functions of other files, which take the queue as their first argument.
+    use_policy = lifecycle.use_policy
+    purge = lifecycle.purge
+    delete = lifecycle.delete
+    delete_if_unused = lifecycle.delete_if_unused
+    recover = paged_out.recover
+    read_back = paged_out.read_back
+    memory_bytes = property(paged_out.memory_bytes)
 
     def touch(self) -> None:
         """Record that the queue was used: `x-expires` counts from now."""
@@ -427,70 +410,6 @@ class Queue(limits.LimitedQueue):
     def redeclare(self) -> None:
         """Record that a client has declared the queue again, which counts as a use."""
         self.touch()
-
-    def delete_if_unused(self) -> None:
-        """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""
-        if self.rules.expires is None or self.consumers or self.deleted:
-            return
-        due_at = self.used_at + self.rules.expires
-        if due_at <= self.host.now_ms:
-            self.host.remove_queue(self, "expired")
-        else:
-            self.timers.at(due_at, self, Queue.delete_if_unused)
-
-    def delete(self) -> int:
-        """Forget the messages and cancel the consumers of a queue that is gone.  Return how many messages were ready."""
-        ready_count = self.ready_count
-        self.deleted = True
-        self.ready.clear()
-        self.ready_count = 0
-        self.ready_bytes = 0
-        self.store.drop_queue(self.number)
-
-        for callback in (limits.on_expiry, limits.catch_up, Queue.delete_if_unused):
-            self.timers.cancel(self, callback)
-        if self.held_letters is not None:
-            self.held_letters.delete()
-
-        consumers = self.consumers
-        self.subscribers = Subscribers()
-        self.spared = None
-        for consumer in consumers:
-            consumer.queue = None
-            consumer.cancelled()
-        count_ended()  # tells the garbage collector that there is work
-        return ready_count
-
-    # -- paged-out messages, which only the log holds: after a restart, or if memory is short -------------------------
-
-    def recover(self, recovered: Recovered) -> None:
-        """Take over what the log held for this queue when the server stopped."""
-        for priority, numbers in recovered.numbers.items():
-            self.ready.recover(numbers, min(priority, self.max_priority))
-            self.ready_count += len(numbers)
-        self.ready_bytes = recovered.bytes
-        self.paged_out_bytes = recovered.bytes
-        self.persistent_count = self.ready_count
-        self.may_expire = self.ready_count > 0  # a message's time to live is unknown until it is read back
-        limits.catch_up(self)  # drops the messages that have expired meanwhile
-
-    def read_back(self, message: Message, expires_at_ms: int, delivery_count: int, priority: int) -> Entry:
-        """Return the entry for a ready message that was read back from the log."""
-        entry = Entry(message, self, expires_at_ms, priority)
-        entry.number = message.number
-        entry.delivery_count = delivery_count
-        if len(message.header) > SMALL_HEADER_BYTES:
-            self.large_headers.add(entry)
-
-        # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
-        # Those are the messages with a number below `doubtful_below`.
-        may_have_been_delivered = message.number < self.store.doubtful_below
-        entry.redelivered = delivery_count > 0 or may_have_been_delivered
-        return entry
-
-    def page_out(self) -> Message | None:
-        """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
-        return self.ready.page_out()
 
     def _drop_paged_out(self, entry: Entry, reason: str) -> None:
         """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
@@ -501,6 +420,10 @@ class Queue(limits.LimitedQueue):
             self._dead_letter(message, reason)
             self._forget(entry)
 
+    def page_out(self) -> Message | None:
+        """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
+        return self.ready.page_out()
+
     def in_memory(self) -> Iterator[Entry]:
         """Return the entries of the ready messages that are in memory."""
         return self.ready.in_memory()
@@ -510,11 +433,3 @@ class Queue(limits.LimitedQueue):
         """The ready message that leaves next, if it is in memory."""
         entry = self.ready.peek()
         return None if entry is None else entry.message
-
-    @property
-    def memory_bytes(self) -> int:
-        """An estimate of the bytes that this queue's ready and unacknowledged messages take, without large headers."""
-        only_in_log = self.ready.count_paged_out()
-        in_memory = self.ready_count - only_in_log + self.unacked
-        body_bytes = self.ready_bytes - self.paged_out_bytes + self.unacked_bytes - self.paged_unacked.size_bytes
-        return body_bytes + in_memory * ENTRY_BYTES + only_in_log * NUMBER_BYTES

@@ -3,7 +3,7 @@
 A queue decides for each new message whether it stays in memory (queues/ready_messages.py).  That is not enough, because
 messages already in memory can fill it: many short queues, or all the deliveries that a consumer gave back.  If they stayed,
 the memory alarm would last until somebody consumed them.  So the broker pages them out: a queue keeps only the number of
-the message, and the log holds the rest.  Unacknowledged messages leave memory too (queues/paged_deliveries.py).
+the message, and the log holds the rest.  Unacknowledged messages leave memory too (queues/paged_out.py).
 
 Source: https://www.rabbitmq.com/docs/memory, and `reduce_memory_use` of RabbitMQ 3.11's `rabbit_variable_queue`.
 """
@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from itertools import chain, islice
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.paged_deliveries import page_out_delivery
+from minirabbit.queues.paged_out import page_out_delivery
 
 if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry

@@ -29,7 +29,7 @@ def opened(folder, **whose):
 def found_log(folder):
     with closing(Store(RealDisk(), f"{folder}/raft")) as store:
         if store.group(0).is_new:
-            store.group(0).found(Membership.of(1, 2, 3))
+            store.group(0).bootstrap(Membership.of(1, 2, 3))
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from minirabbit.errors import AccessRefused
-from minirabbit.queues.queue import NUMBER_BYTES
+from minirabbit.queues.paged_out import NUMBER_BYTES
 from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_message, drain, publish
 
 
@@ -176,7 +176,7 @@ def test_a_full_quorum_queue_takes_one_more_message_only_in_a_version_that_overs
     queue = host.queue(durable=True, queue_type="quorum", max_length=1, overflow="reject-publish")
     publish(queue, "a")
     host.version = Mock(overshoots_max_length=overshoots)
-    assert queue.has_room_for(a_message("b")) is overshoots
+    assert queue.accepts(a_message("b")) is overshoots
 
 
 @pytest.mark.parametrize(("number", "deliveries", "redelivered"), [(5, 0, False), (5, 1, True), (4, 0, True)])
