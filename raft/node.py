@@ -10,24 +10,18 @@ The caller does the work, in this loop.  Its order makes Raft safe: no vote or a
     apply ready.committed to the state machine
     node.advance(ready)
 
-The log has two rows of indexes.  `ready` moves the middle ones, and `advance` the left ones:
+An election, and then one command.  Each line is a call of `step`, unless it begins with another method:
 
-    saved    ≤  taken     ≤  last_index     durable; handed out to be saved; appended
-    applied  ≤  applying  ≤  committed      applied; handed out to be applied; on a majority of the disks
+    A  `tick`: no leader is heard    asks who would vote for it (a *pre-vote*).  If a majority would, it raises its term,
+                                     votes for itself, and sends RequestVote
+    B  gets RequestVote              votes for A, if it has not voted in this term and A's log is not behind its own
+    A  gets VoteReply                becomes the leader, if a majority has voted for it
+    A  `propose`                     appends the command to its log, and sends AppendEntries
+    B  gets AppendEntries            appends too, if its log has the entry before; else it refuses, and A goes further back
+    A  gets AppendReply              commits the entry, if a majority has it on disk and it is of A's own term
 
-This file has the state and that loop.  The paper's Figure 2 is here:
-
-    State                       `Node.__init__`, log.py (the entries), progress.py (what a leader knows of each follower)
-    RequestVote RPC             election.answer_vote, rules.grants_vote
-    AppendEntries RPC           replication.receive_append
-    Rules: all servers          `Node.step`, the first lines; the caller applies entries (ready.py)
-    Rules: followers            `RULES` below, `Node.tick`
-    Rules: candidates           election.py
-    Rules: leaders              replication.py, rules.commit_index
-
-Beyond the figure: pre-vote (election.py), CheckQuorum (`Node.tick`), snapshots.py, reading.py,
-transfer.py, reconfiguration.py.  Each is a module of functions that take a `Node`.  `RULES` says which role handles
-which message.
+Any two majorities share a server.  So a term has at most one leader, and each later leader has all committed entries.
+`RULES`, at the end of this file, names the function for each message.
 
 The same messages, ticks and random numbers always give the same outputs.  So a simulation can find a bug and repeat it,
 and a trace can show a run step by step.
@@ -36,20 +30,17 @@ Source: [R] Ongaro & Ousterhout, "In Search of an Understandable Consensus Algor
 [T] Ongaro's thesis, 2014.  The shape is etcd's raft.
 """
 
-from collections import deque
 from collections.abc import Callable
 from random import Random
 from typing import Any
 
 from raft import election, reading, reconfiguration, replication, snapshots, transfer
-from raft.log import Log
 from raft.membership import Membership
 from raft.messages import (
     AppendEntries,
     AppendReply,
     Entry,
     EntryKind,
-    HardState,
     Heartbeat,
     HeartbeatReply,
     InstallSnapshot,
@@ -60,7 +51,6 @@ from raft.messages import (
     RequestPreVote,
     RequestVote,
     SavedState,
-    Snapshot,
     SnapshotReply,
     TimeoutNow,
     VoteReply,
@@ -78,6 +68,7 @@ from raft.ready import (
     TooMuchUncommitted,
     TransferUnderWay,
 )
+from raft.state import NodeState
 
 # What a user of a Node needs is offered here.
 __all__ = [
@@ -86,8 +77,16 @@ __all__ = [
 ]  # fmt: skip
 
 
-class Node:
-    """The state of one server.  The caller feeds it by `step`, `tick` and `propose`, and does the work of `ready`."""
+class Node(NodeState):
+    """One server.  The caller feeds it by `step`, `tick` and `propose`, and does the work of `ready`.
+
+    The base class (state.py) has the fields.  These matter most:
+
+    term, vote    the current term, and the server that has our vote in it
+    log           the entries; `log.committed` is the commit index
+    progress      on a leader: how much of its log each other member has
+    successor     on a leader: the server to which it is handing the leadership over, or None
+    """
 
     def __init__(
         self, id: int, saved: SavedState, settings: Settings, random: Random, applied: int = 0, may_vote: bool = True
@@ -97,97 +96,9 @@ class Node:
         applied   the last entry that its state machine has applied; 0 means `saved.snapshot.index`, the minimum
         may_vote  False if it may have lost its disk.  It neither votes nor runs until the caller sets this (refill.py)
         """
-        self.id = id
-        self.may_vote = may_vote
-        self.settings = settings
-        self.random = random
-
-        # Persistent state on all servers ([R] Figure 2); the caller saves it.
-        self.log = Log(saved)
-        self.term = saved.hard_state.term
-        self.vote = saved.hard_state.vote
-        if self.log.last_term > self.term:  # a power failure kept the entries but lost their hard state
-            self.term = self.log.last_term
-            self.vote = id  # we may have voted in that term, so the vote counts as used
-
-        # Volatile state on all servers.
-        known_commit = max(saved.hard_state.commit, applied)  # what was applied was committed
-        self.log.commit_to(min(known_commit, self.log.last_index))
-        self.log.applied = max(applied, self.log.snapshot.index)
-        self.log.applying = self.log.applied
-        self.role = Role.FOLLOWER
-        self.leader: int | None = None
-        self.election_elapsed = 0
-        self.election_timeout = 0  # all times are in ticks
-        self.reset_election_timer()
-        self.incoming: snapshots.Incoming | None = None  # a snapshot that has partly arrived
-
-        # Volatile state on candidates and leaders.
-        self.granted: set[int] = set()  # the servers that have given us their vote or pre-vote
-        self._reset_leader_state()
-
-        # What the next Ready is made of.
-        self.appends_due = False  # whether a follower may need an AppendEntries
-        self.round_due = False  # whether a round of heartbeats must be sent
-        self.read_states: list[ReadState] = []
-        self.snapshot_to_save: Snapshot | None = None
-        self._at_once: list[Message] = []
-        self._after_save: list[Message] = []
-        self._ready_number = 0
-        self._durable_term = self.term
-        self._last_hard_state = saved.hard_state
-        self._last_leadership = self._leadership()
-
+        super().__init__(id, saved, settings, random, applied, may_vote)
         if self.membership.is_only_voter(id):  # no other server can lead, so it need not wait for a timeout
             self.campaign()
-
-    def _reset_leader_state(self) -> None:
-        """Reset the volatile state on leaders ([R] Figure 2)."""
-        self.progress: dict[int, Progress] = {}
-        """nextIndex and matchIndex of each other member."""
-        self.term_start = 0
-        """The index of the first entry of this leader's term."""
-        self.round = 0
-        """The number of the latest round of heartbeats."""
-        self.heartbeat_elapsed = 0
-        self.waiting_reads: deque[reading.WaitingRead] = deque()
-        self.successor: int | None = None
-        """The server to which leadership is being transferred."""
-        self.transfer_elapsed = 0
-        self.uncommitted_bytes = 0
-
-    # -- what can be seen ---------------------------------------------------------------------------------------------
-
-    @property
-    def membership(self) -> Membership:
-        return self.log.membership
-
-    @property
-    def first_index(self) -> int:
-        """The first entry still in the log: what is before it may be cut from disk once the snapshot is durable."""
-        return self.log.first_index
-
-    @property
-    def last_index(self) -> int:
-        return self.log.last_index
-
-    @property
-    def commit_index(self) -> int:
-        return self.log.committed
-
-    @property
-    def applied_index(self) -> int:
-        return self.log.applied
-
-    @property
-    def term_is_durable(self) -> bool:
-        return self._durable_term == self.term
-
-    def __repr__(self) -> str:
-        return (
-            f"<Node {self.id} {self.role.value} term {self.term} log {self.first_index}..{self.last_index} "
-            f"committed {self.commit_index}>"
-        )
 
     # -- inputs -------------------------------------------------------------------------------------------------------
 
@@ -236,7 +147,7 @@ class Node:
             self.round_due = True
         if self.successor is not None:
             transfer.tick(self)
-        # A leader starts no elections, so it uses this timer for CheckQuorum.
+        # A leader starts no elections, so it uses this timer to check that a majority still answers.
         if self.election_elapsed >= self.settings.election_ticks:
             self.election_elapsed = 0
             self._check_quorum()
@@ -279,17 +190,6 @@ class Node:
         self._check_accepts_proposals()
         transfer.begin(self, to)
 
-    def forget_progress(self, member: int) -> None:
-        """Find out again which entries `member` has, because it may have lost some.  Only a leader has to do anything.
-
-        The paper assumes that a durable entry is never lost, so a match index never goes back.  That is wrong after
-        somebody has emptied a member's folder.  Call this whenever a member connects, and let no earlier reply of it
-        arrive afterwards.
-        """
-        if member in self.progress:
-            self.progress[member] = Progress(self.log.last_index + 1)
-            self.appends_due = True
-
     def read_index(self, context: bytes) -> None:
         """Ask for an index to read at; the reply is a ReadState with this context in some Ready.
 
@@ -297,26 +197,6 @@ class Node:
         leader is known.
         """
         reading.ask(self, context)
-
-    def compact(self, index: int, snapshot_data: bytes) -> Snapshot | None:
-        """Take `snapshot_data` as the state at `index`, and forget the log before it, except for a tail.
-
-        index   at most `applied_index`: the last entry that the data includes
-
-        Returns the snapshot for the caller to save.  Once it is durable, the stored log may be cut to `first_index`.
-        Returns None if the current snapshot already covers `index`, or if this server does not know the members yet.
-        """
-        if index > self.applied_index:
-            raise ValueError(f"entry {index} is not applied yet; the last applied entry is {self.applied_index}")
-        if index <= self.log.snapshot.index:
-            return None
-        membership = self.log.membership_at(index)
-        term = self.log.term_at(index)
-        if not membership.voters or term is None:
-            return None
-        snapshot = Snapshot(index, term, membership, snapshot_data)
-        self.log.compact(snapshot, self.settings.kept_entries, self.settings.kept_bytes)
-        return snapshot
 
     def _check_accepts_proposals(self) -> None:
         """Raise NotLeader or TransferUnderWay unless this node may append a new command."""
@@ -326,24 +206,6 @@ class Node:
             raise TransferUnderWay(f"leadership is going to server {self.successor}")
 
     # -- outputs ------------------------------------------------------------------------------------------------------
-
-    def has_ready(self) -> bool:
-        """Return whether `ready` has any work for the caller."""
-        log = self.log
-        before = self._last_hard_state
-        reported = self._last_leadership
-        return bool(
-            self._at_once
-            or self._after_save
-            or log.taken < log.last_index  # entries to save
-            or log.applying < log.committed  # entries to apply
-            or self.read_states
-            or self.appends_due
-            or self.round_due
-            or self.snapshot_to_save
-            or (before.term, before.vote, before.commit) != (self.term, self.vote, log.committed)
-            or (reported.term, reported.leader, reported.role) != (self.term, self.leader, self.role)
-        )
 
     def ready(self) -> Ready:
         """Return the work that is new since the last call.  The caller does it in the order that `Ready` states."""
@@ -379,7 +241,10 @@ class Node:
         return ready
 
     def take_messages_at_once(self) -> list[Message]:
-        """Return the heartbeats that are due and the other messages that need no save, without a whole Ready."""
+        """Return the heartbeats that are due and the other messages that need no save, without a whole Ready.
+
+        A caller that is still saving the last Ready uses this, so that a slow disk does not hold up the heartbeats.
+        """
         if self.role is Role.LEADER and self.round_due:
             replication.send_heartbeats(self)
             self.round_due = False
@@ -391,7 +256,7 @@ class Node:
         """Take note that the caller has saved, sent and applied all of `ready`."""
         if ready.hard_state is not None:
             self._durable_term = ready.hard_state.term
-            election.count_own_vote(self)
+            election.count_own_vote(self)  # a candidate's own vote counts only on disk, or a crash could undo it
         self.log.was_saved(ready.number)
         if ready.snapshot is not None:
             self.log.applied = max(self.log.applied, ready.snapshot.index)
@@ -409,12 +274,6 @@ class Node:
                 replication.send_appends(self)
         self.appends_due = False
         self.round_due = False
-
-    def _hard_state(self) -> HardState:
-        return HardState(self.term, self.vote, self.log.committed)
-
-    def _leadership(self) -> Leadership:
-        return Leadership(self.term, self.leader, self.role)
 
     def send(self, message: Message) -> None:
         """Queue a message.
@@ -464,25 +323,12 @@ class Node:
         self.uncommitted_bytes = sum(entry.size for entry in uncommitted)
         self.append(EntryKind.NO_OP, b"")
 
-    def reset_election_timer(self) -> None:
-        """Draw a new random timeout, so that two candidates that collided are unlikely to collide again ([R] §5.2)."""
-        self.election_elapsed = 0
-        shortest = self.settings.election_ticks
-        self.election_timeout = self.random.randrange(shortest, 2 * shortest)
-
     def heard_from_leader(self, leader: int) -> None:
         """Follow `leader`, which has sent a message that only the leader of this term sends."""
         if self.role is not Role.FOLLOWER:
             self.become_follower(leader)
         self.leader = leader
         self.reset_election_timer()
-
-    def heard_from(self, member: int) -> Progress | None:
-        """Mark `member` as active and return its progress, or return None if it is no longer a member."""
-        progress = self.progress.get(member)
-        if progress is not None:
-            progress.recently_active = True
-        return progress
 
     # -- shared by the other modules ----------------------------------------------------------------------------------
 
@@ -493,25 +339,6 @@ class Node:
         self.uncommitted_bytes += entry.size
         self.appends_due = True
         return self.term, entry.index
-
-    def other_voters(self) -> list[int]:
-        return sorted(self.membership.all_voters - {self.id})
-
-    def match_index(self, server: int) -> int:
-        """Return the index up to which this leader's log is durable on `server`, which may be the leader itself."""
-        return self.log.saved if server == self.id else self.progress[server].match_index
-
-    def acknowledged_round(self, server: int) -> int:
-        """Return the last heartbeat round that `server` answered.
-
-        A deposed leader must not serve a read.  So a read waits until a majority has answered the next round of heartbeats.
-        The leader itself counts as having answered that round, so a single voter can read at once.
-        """
-        return self.round + 1 if server == self.id else self.progress[server].acknowledged_round
-
-    def has_committed_in_its_term(self) -> bool:
-        """Return whether an entry of this term is committed.  Only then is a leader's commit index current ([T] §6.4)."""
-        return self.log.term_at(self.log.committed) == self.term
 
 
 FROM_A_LEADER = (AppendEntries, Heartbeat, InstallSnapshot, TimeoutNow)

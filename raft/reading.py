@@ -15,24 +15,14 @@ notice that its lease has run out.  So there are no read leases here.
 Source: [T] §6.4, §6.4.1.
 """
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from raft.messages import ReadIndex, ReadIndexReply
 from raft.ready import NotLeader, ReadState, Role
+from raft.state import WaitingRead
 
 if TYPE_CHECKING:
     from raft.node import Node
-
-
-@dataclass(slots=True)
-class WaitingRead:
-    asker: int
-    context: bytes
-    index: int | None
-    """The commit index when the read came, or None if the leader had not yet committed an entry of its term."""
-    round: int
-    """The first heartbeat round that begins after the read came."""
 
 
 def ask(node: "Node", context: bytes) -> None:

@@ -15,28 +15,19 @@ one whose last entry is in its log, because the later entries would be lost.
 Source: [R] §7 and Figure 13; [T] chapter 5.  Figure 13 marks the last chunk with `done`; here `size` shows the end.
 """
 
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 from zlib import crc32
 
 from raft import replication
 from raft.messages import InstallSnapshot, Snapshot, SnapshotReply
 from raft.progress import Flow, Progress
+from raft.state import Incoming
 
 if TYPE_CHECKING:
     from raft.node import Node
 
 SLICE_BYTES = 32 << 20
 """The most bytes of a snapshot that one step reads or copies.  A longer step would delay heartbeats."""
-
-
-@dataclass(slots=True)
-class Incoming:
-    """The part of a snapshot that has arrived."""
-
-    key: tuple[int, ...]
-    data: bytearray = field(default_factory=bytearray)
-    checksum: int = 0
 
 
 # -- the leader sends -----------------------------------------------------------------------------------------------------
