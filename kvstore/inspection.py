@@ -9,10 +9,11 @@ from typing import Any
 
 from .cluster.buckets import UNTYPED, keeps_siblings, quorum_of
 from .cluster.ring import Names, without
+from .encoding import decode
 from .keys import PARTITIONS, bucket_prefix_of, partition_of, position_of
 from .node import Node
 from .stats import COUNTERS, ring_of
-from .versions import Sibling, decode
+from .versions import Sibling
 
 SIBLINGS_SHOWN = 20
 VALUE_BYTES_SHOWN = 60

@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from serving.shrinking import shrink
 
-from . import versions
+from . import encoding, versions
 from .errors import Conflict, TooLarge, Unavailable, Unreadable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
 from .repair.merkle import Range, Tree
@@ -78,8 +78,8 @@ class Hiding(NamedTuple):
 
 def _hiding_in(merged: bytes, received: bytes) -> Hiding | None:
     """Return what hides the last write of the copy `received` in the copy `merged`, or None if nothing does."""
-    both = versions.decode(merged)
-    [write] = versions.decode(received).last_write().siblings
+    both = encoding.decode(merged)
+    [write] = encoding.decode(received).last_write().siblings
     [shown] = both.last_write().siblings
     is_replaced = write not in both.siblings  # by a write that has seen it, and so is truly later
     if shown == write or is_replaced:
@@ -226,17 +226,17 @@ class Replica:
 
         # HTTP's Last-Modified must not go back.  A Redis client's SET has no headers, and skips the cost of that check.
         if held and (headers or value is None):
-            headers += dated_after(versions.decode(held).siblings, stamp_us)
+            headers += dated_after(encoding.decode(held).siblings, stamp_us)
         actor = self._actors.get(key) or next(self._new_actors)
 
         # If the key has no value, a write without a context creates it again, and replaces its tombstones.
-        if overwrites or (not context and held[:1] != versions.LIVE):
-            copy = versions.overwrite(held, context, actor, stamp_us, headers, value)
+        if overwrites or (not context and held[:1] != encoding.LIVE):
+            copy = encoding.overwrite(held, context, actor, stamp_us, headers, value)
         else:
-            new = versions.write(versions.decode(held), context, actor, stamp_us, headers, value)
+            new = versions.write(encoding.decode(held), context, actor, stamp_us, headers, value)
             if len(new.siblings) > self._siblings_max:
                 raise Conflict(f"too many siblings ({len(new.siblings)}): read the key, and write with its context")
-            copy = versions.encode(new)
+            copy = encoding.encode(new)
             if len(new.siblings) > 1:
                 sentence = "{node} made siblings of {count} write{s} that had not seen all values"
                 self.summaries.note("siblings", sentence, key)
@@ -258,7 +258,7 @@ class Replica:
         if self.digest(key) != made_from:
             held = self.read(key)
             received = copy
-            copy = versions.merge_encoded(held, received)
+            copy = encoding.merge_encoded(held, received)
             if copy != received:
                 hiding = _hiding_in(copy, received)
             if copy not in (held, received):  # neither copy had seen all writes of the other
@@ -267,9 +267,9 @@ class Replica:
                 self.summaries.note("siblings", sentence, key)
 
             # If the last write wins, a delete hides a concurrent value.  Unless it is removed here, it stays forever.
-            may_have_tombstone = versions.NIL in copy
+            may_have_tombstone = encoding.NIL in copy
             if may_have_tombstone and self._last_write_wins(key):
-                copy = versions.without_deleted_values(copy)
+                copy = encoding.without_deleted_values(copy)
             if copy == held:
                 return hiding
         self._put(key, copy)
@@ -350,9 +350,9 @@ class Replica:
         """Store `copy` in place of what is held, or drop the key if `copy` is empty.  Return the old digest."""
         position = position_of(key)
         partition = position >> PARTITION_SHIFT
-        if copy[:1] == versions.LIVE:
+        if copy[:1] == encoding.LIVE:
             kind = VALUE
-        elif copy[:1] == versions.DELETED:
+        elif copy[:1] == encoding.DELETED:
             kind = TOMBSTONE
         elif not copy:
             kind = DROPPED

@@ -8,49 +8,37 @@ the dots that it has seen.  A dot that the vector covers and that is not among t
 rule decides `write` and `surviving`; the time of day takes no part.  A vector clock with dots is called a dotted version
 vector.
 
-A read gives the vector to the client, which sends it back as the *context* of its next write:
+A read gives the vector to the client, which sends it back as the *context* of its next write.  In this example, each
+write has reached both nodes before the next one is made:
 
     write               its context     the siblings afterwards          the vector
     "milk" through a    {}              (a, 1) "milk"                    {a: 1}
-    "eggs" through b    {}              (a, 1) "milk", (b, 2) "eggs"     {a: 1, b: 2}     its client had not seen "milk"
+    "eggs" through b    {}              (a, 1) "milk", (b, 2) "eggs"     {a: 1, b: 2}     its client had not read "milk"
     "both" through a    {a: 1, b: 2}    (a, 3) "both"                    {a: 3, b: 2}     its client had read both
 
-A new counter is one more than the highest in the vector, as in a Lamport clock.  So entries can be compared by age, and
-the least recently used ones are pruned when a vector grows too long.
+A new counter is one more than the highest in the vector, as in a Lamport clock.
 
-The idea is in the part "The rules".  The parts after it keep a vector short, and turn a copy into bytes.
-
-Sources: Dynamo §4.4; Preguiça et al., "Dotted Version Vectors" (2010).  Next: replica.py chooses the actors.
+Sources: Dynamo §4.4; Preguiça et al., "Dotted Version Vectors" (2010).  Next: replica.py chooses the actors,
+pruning.py keeps a vector short, and encoding.py turns a copy into bytes.
 """
 
 from functools import partial
 from typing import NamedTuple
 
-import msgpack
+from .pruning import ACTORS_MAX, highest_counter, mark_as_used, pruned
 
 Vector = dict[int, tuple[int, int]]
-"""A vector clock.  It has the entry `(counter, last_used)` for each actor.
+"""A vector clock: `(counter, last_used)` for each actor.  Only the counter decides which dots are covered.
 
-counter      the actor's highest counter; it alone decides which dots are covered
-last_used    the key's highest counter at the time when a sibling of this actor was last read or written; it decides
-             which entries are pruned, and is never below `counter`
-
-To follow the rules, read only `counter`.  The part "Pruning" says why `last_used` is needed.
+A vector that grows too long is *pruned*: it loses the entries with the lowest `last_used`.
 """
 Dot = tuple[int, int]
 """The name of one write: its actor and its counter."""
 Headers = tuple[tuple[str, str], ...]
 """The HTTP headers that are stored with a value, such as its content type."""
 
-ACTORS_MAX = 50
-"""The entries that a vector keeps besides those of its siblings.  Riak has the same number."""
 UNSEEN = (0, 0)
 """The entry for an actor that a vector does not have."""
-LIVE = b"v"
-DELETED = b"t"
-"""An encoded copy begins with LIVE or DELETED, so a deleted key is recognised without decoding."""
-NIL = b"\xc0"
-"""How msgpack encodes None.  replica.py looks for it, since an encoded copy without this byte has no tombstone."""
 
 
 class Sibling(NamedTuple):
@@ -80,7 +68,7 @@ class Versions(NamedTuple):
     def context(self) -> Vector:
         """Return the context of a write that replaces all these siblings."""
         context = self.vector.copy()
-        _mark_as_used(context, self.siblings)  # only for pruning: no counter changes
+        mark_as_used(context, self.siblings)  # keeps these siblings' entries from being pruned; no counter changes
         return context
 
     def last_write(self) -> "Versions":
@@ -88,14 +76,14 @@ class Versions(NamedTuple):
         if len(self.siblings) < 2:
             return self
         newest = max(self.siblings, key=lambda each: (each.stamp_us, each.counter))
-        # The client's next write replaces the hidden siblings too, so `context` protects their entries from pruning.
+        # The context still covers the hidden siblings, so the client's next write replaces them too.
         return Versions(self.context(), (newest,))
 
 
 NOTHING = Versions({}, ())
-
-
-# The rules
+"""The copy of a key that was never written."""
+as_versions = partial(tuple.__new__, Versions)
+"""A faster `Versions(*fields)`."""
 
 
 def covers(vector: Vector, sibling: Sibling) -> bool:
@@ -121,11 +109,11 @@ def write(
 ) -> Versions:
     """Return the copy `held` with a new sibling, which replaces exactly the siblings that `context` covers."""
     vector = join(held.vector, context)
-    counter = _highest_counter(vector) + 1
-    vector[actor] = (counter, counter)  # this write is also the entry's last use
+    counter = highest_counter(vector) + 1
+    vector[actor] = (counter, counter)  # the second one is `last_used`
     new_sibling = Sibling(actor, counter, stamp_us, headers, value)
     concurrent = [sibling for sibling in held.siblings if not covers(context, sibling)]
-    return _normalised(vector, [*concurrent, new_sibling])
+    return normalised(vector, [*concurrent, new_sibling])
 
 
 def surviving(dots: set[Dot], seen: dict[int, int], other_dots: set[Dot], other_seen: dict[int, int]) -> set[Dot]:
@@ -146,7 +134,7 @@ def merge(one: Versions, other: Versions) -> Versions:
     theirs = _by_dot(other.siblings)
     dots = surviving(set(ours), _counters(one.vector), set(theirs), _counters(other.vector))
     siblings = [ours.get(dot) or theirs[dot] for dot in dots]
-    return _normalised(join(one.vector, other.vector), siblings)
+    return normalised(join(one.vector, other.vector), siblings)
 
 
 def _by_dot(siblings: tuple[Sibling, ...]) -> dict[Dot, Sibling]:
@@ -159,154 +147,12 @@ def _counters(vector: Vector) -> dict[int, int]:
     return {actor: counter for actor, (counter, _) in vector.items()}
 
 
-def _highest_counter(vector: Vector) -> int:
-    """Return the highest counter that `vector` knows of, or 0 if it is empty.
-
-    Each `last_used` is a counter that this key has reached, and is at least the entry's own.  So the highest of them
-    is the answer, even if the entry that once had it as its `counter` was pruned.
-    """
-    highest = 0
-    for _, last_used in vector.values():
-        if last_used > highest:
-            highest = last_used
-    return highest
-
-
-# Pruning
-#
-# Here is why pruning goes by `last_used`, in a vector with room for three entries:
-#
-#     {a: (1, 1), b: (2, 2), c: (3, 3)}    the siblings are (a, 1) and (c, 3)
-#     {a: (1, 3), b: (2, 2), c: (3, 3)}    a client reads them, which counts as a use of a and c
-#     {a: (1, 3), c: (3, 3), d: (4, 4)}    it replaces them through d, and b is pruned
-#
-# By its counter, a would have been pruned.  But only a's entry proves that (a, 1) was replaced, so a replica that still
-# holds that sibling would bring it back.
-
-
-def _mark_as_used(vector: Vector, siblings: tuple[Sibling, ...]) -> int:
-    """Set `last_used` of each sibling's actor to the highest counter of `vector`, and return that counter.
-
-    After a write has replaced a sibling, only the entry of that sibling's actor proves it.  If that entry were old, the
-    same write could prune it, and another replica could bring the sibling back.
-    """
-    highest = _highest_counter(vector)
-    for actor, _counter, _stamp_us, _headers, _value in siblings:  # `overwrite` passes plain tuples
-        counter, _ = vector[actor]
-        vector[actor] = (counter, highest)
-    return highest
-
-
-def _pruned(vector: Vector, siblings: list[Sibling]) -> Vector:
-    """Return the ACTORS_MAX most recently used entries, and those of the siblings' actors."""
-    oldest_first = sorted((last_used, actor) for actor, (_, last_used) in vector.items())
-    kept = [actor for _, actor in oldest_first[-ACTORS_MAX:]]
-    kept += [sibling.actor for sibling in siblings]  # a vector must cover the dots of its own copy
-    return {actor: vector[actor] for actor in kept}
-
-
-def _normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
+def normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
     """Prune the vector and sort both parts, so that equal copies have equal bytes on all nodes."""
     if len(vector) > ACTORS_MAX:
-        vector = _pruned(vector, siblings)
+        vector = pruned(vector, siblings)
     if len(siblings) > 1:
         siblings.sort(key=lambda sibling: (sibling.counter, sibling.actor))
     if len(vector) > 1:
         vector = dict(sorted(vector.items()))
-    return _as_versions((vector, tuple(siblings)))
-
-
-# Encoded copies:  | LIVE or DELETED, one byte | msgpack of [vector, siblings] |
-
-# `_as_sibling(fields)` is a faster `Sibling(*fields)`, and `_as_versions(fields)` a faster `Versions(*fields)`.
-_as_sibling = partial(tuple.__new__, Sibling)
-_as_versions = partial(tuple.__new__, Versions)
-_pack = msgpack.Packer().pack
-
-
-def encode(versions: Versions) -> bytes:
-    """Return a copy as it is stored and sent.  NOTHING is no bytes."""
-    if not versions.siblings:
-        return b""
-    packed: bytes = _pack(versions)
-    kind = LIVE if versions.exists else DELETED
-    return kind + packed
-
-
-def decode(copy: bytes) -> Versions:
-    """Return the versions in the bytes that `encode` has made."""
-    if not copy:
-        return NOTHING
-    vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False)
-    return _as_versions((vector, tuple(map(_as_sibling, siblings))))
-
-
-def merge_encoded(one: bytes, other: bytes) -> bytes:
-    """Return the merge of two encoded copies.  They are decoded only if they differ."""
-    if one == other or not other:
-        return one
-    if not one:
-        return other
-    return encode(merge(decode(one), decode(other)))
-
-
-def may_have_siblings(start: bytes) -> bool:
-    """Return False if the first bytes of an encoded copy show that it has only one sibling."""
-    unpacker = msgpack.Unpacker(max_buffer_size=len(start) + 1)  # never 0, which would mean no limit
-    unpacker.feed(start[1:])
-    try:
-        unpacker.read_array_header()  # of [vector, siblings]
-        unpacker.skip()  # the vector
-        sibling_count: int = unpacker.read_array_header()
-    except (msgpack.OutOfData, ValueError):
-        return True
-    return sibling_count != 1
-
-
-def without_deleted_values(copy: bytes) -> bytes:
-    """Return an encoded copy without its values if its last write is a delete, and otherwise unchanged.
-
-    The vector still covers those values, so every node that merges the result drops them too.
-    """
-    held = decode(copy)
-    if not held.exists or held.last_write().exists:
-        return copy
-    tombstones = tuple(sibling for sibling in held.siblings if sibling.value is None)
-    return encode(Versions(held.vector, tombstones))
-
-
-# The fast path for a write that keeps no siblings
-
-
-def overwrite(copy: bytes, context: Vector, actor: int, stamp_us: int, headers: Headers, value: bytes | None) -> bytes:
-    """Return an encoded copy whose only sibling is new.  It replaces all of `copy`, and all that `context` covers.
-
-    Every SET comes here, so no Versions are built.  The result is the same as that of:
-
-        held = decode(copy)
-        encode(write(held, join(held.context(), context), actor, stamp_us, headers, value))
-    """
-    vector: Vector
-    if copy:
-        vector, siblings = msgpack.unpackb(copy[1:], use_list=False, strict_map_key=False)
-    else:
-        vector = {}
-        siblings = ()
-
-    # The new vector covers the old siblings, the client's context, and the new dot.
-    highest = _mark_as_used(vector, siblings)
-    if context:
-        vector = join(vector, context)
-        highest = max(highest, _highest_counter(context))
-    has_same_actors = not context and actor in vector
-    counter = highest + 1
-    vector[actor] = (counter, counter)
-    sibling = (actor, counter, stamp_us, headers, value)
-
-    # The stored vector was sorted.  With the same actors it still is, and a short one needs no pruning.
-    if has_same_actors and len(vector) <= ACTORS_MAX:
-        packed: bytes = _pack((vector, (sibling,)))
-    else:
-        packed = _pack(_normalised(vector, [_as_sibling(sibling)]))
-    kind = DELETED if value is None else LIVE
-    return kind + packed
+    return as_versions((vector, tuple(siblings)))

@@ -8,12 +8,13 @@ from collections import defaultdict
 
 from kvstore.cluster.buckets import Quorum, n_finder
 from kvstore.cluster.ring import Ring
+from kvstore.encoding import decode
 from kvstore.keys import partition_of
 from kvstore.network.peers import Reply
 from kvstore.node import Node
 from kvstore.replica import Change
 from kvstore.storage.record import DROPPED
-from kvstore.versions import NOTHING, Sibling, Vector, Versions, covers, decode, join
+from kvstore.versions import NOTHING, Sibling, Vector, Versions, covers, join
 
 
 class Watcher:

@@ -10,11 +10,12 @@ from functools import partial
 from aiohttp import web
 
 from ..cluster.buckets import keeps_siblings
+from ..encoding import decode
 from ..errors import BadRequest, NoQuorum, NotFound, Unreadable
 from ..keys import partition_of
 from ..network.peers import result_of
 from ..replica import VALUE_BYTES_MAX, Change
-from ..versions import Headers, Vector, Versions, decode
+from ..versions import Headers, Vector, Versions
 from ..wire.conditions import UNCONDITIONAL, Condition
 from ..wire.context import decode_context, encode_context
 from ..wire.riak_http import answer_for, headers_to_keep, is_modified_since, matches, vtag_of

@@ -16,6 +16,7 @@ from typing import Any
 from serving.garbage import without_traceback
 
 from ..cluster.buckets import Quorum, quorum_of
+from ..encoding import decode
 from ..errors import BadRequest, KvError, NoAnswer, NoQuorum, TooLarge, Unreadable
 from ..keys import DEFAULT_TYPE, PARTITIONS, key_of, prefix_of
 from ..network.peers import Reply, result_of
@@ -24,7 +25,7 @@ from ..repair.transfer import batches
 from ..replica import VALUE_BYTES_MAX, Change, as_change
 from ..requests.listing import PAGE_PARTITIONS
 from ..stats import figures_of
-from ..versions import Versions, decode
+from ..versions import Versions
 from ..wire.context import decode_context, encode_context
 from ..wire.resp import ARGUMENTS_MAX, OK, Value, array_of, encode
 

@@ -26,18 +26,18 @@ class Deliveries:
         self._replica = replica
         self._completed: dict[Range, Delivery] = {}
 
-    def plan(self, ranges: list[Range], receivers: Names) -> dict[Range, Delivery]:
+    def describe(self, ranges: list[Range], receivers: Names) -> dict[Range, Delivery]:
         """Return the delivery of each range, as it is now, to `receivers`."""
         return {key_range: Delivery(receivers, self._replica.trees[key_range].root) for key_range in ranges}
 
-    def changed_ranges(self, plan: Mapping[Range, Delivery]) -> list[Range]:
-        """Return the ranges of `plan` that have other hints or other receivers than at their last complete delivery."""
+    def changed_ranges(self, deliveries: Mapping[Range, Delivery]) -> list[Range]:
+        """Return the ranges of `deliveries` that have other hints or other receivers than at their last complete delivery."""
         return [
             key_range
-            for key_range, delivery in plan.items()
+            for key_range, delivery in deliveries.items()
             if delivery.receivers and delivery != self._completed.get(key_range)
         ]
 
-    def mark_complete(self, plan: Mapping[Range, Delivery]) -> None:
-        """Note that the receivers have all hints of `plan`."""
-        self._completed.update(plan)
+    def mark_complete(self, deliveries: Mapping[Range, Delivery]) -> None:
+        """Note that the receivers have all hints of `deliveries`."""
+        self._completed.update(deliveries)

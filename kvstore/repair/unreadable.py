@@ -17,13 +17,13 @@ from contextlib import suppress
 from functools import reduce
 
 from ..cluster.buckets import n_finder
+from ..encoding import merge_encoded
 from ..errors import KvError, Unreadable
 from ..keys import partition_of
 from ..network.peers import Peers
 from ..replica import NO_DIGEST, Replica
 from ..storage.record import digest_of
 from ..summaries import key_text
-from ..versions import merge_encoded
 from ..wire.peer import GET
 
 logger = logging.getLogger("kvstore")

@@ -22,13 +22,13 @@ from serving.clock import Clock
 
 from ..cluster.buckets import Quorum
 from ..cluster.ring import Names, Preference, without
+from ..encoding import decode
 from ..errors import KvError, NoAnswer, StaleRing, Unavailable, Unreadable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
 from ..network.peers import Peers, Reply, result_of
 from ..network.route import ignore
 from ..replica import Change, Replica, as_change
-from ..versions import decode
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
 from .operation import Operation
 from .read import Read

@@ -13,6 +13,7 @@ from itertools import product
 from typing import Any
 
 from ..cluster.buckets import keeps_siblings, quorum_of
+from ..encoding import decode, may_have_siblings
 from ..errors import NoQuorum, Unavailable, Unreadable
 from ..keys import PARTITIONS, bucket_prefix_of, type_prefix_of
 from ..network.peers import Reply, result_of
@@ -20,7 +21,6 @@ from ..repair.transfer import batches
 from ..replica import Replica
 from ..storage.bitcask import KIND_AT
 from ..storage.record import VALUE
-from ..versions import decode, may_have_siblings
 from ..wire.peer import LIST, REFILLING
 from .coordinator import Coordinator
 

@@ -11,11 +11,11 @@ from operator import attrgetter
 from typing import Any
 
 from ..cluster.ring import Preference
+from ..encoding import merge_encoded
 from ..errors import Unreadable
 from ..network.route import ignore
 from ..replica import NO_DIGEST
 from ..storage.record import digest_of
-from ..versions import merge_encoded
 from ..wire.peer import GET, PUT
 from .operation import Operation
 

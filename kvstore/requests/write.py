@@ -40,15 +40,6 @@ class Write(Operation):
         else:
             self.peers.call(name, PUT, self.ring_version, self._arguments, self.on_reply)
 
-    def record_reply(self, name: str, result: Any) -> None:
-        """Count the vote of the node `name`, which has stored the copy."""
-        self.acked.add(name)
-
-    def check_quorum(self) -> None:
-        """Answer the client if W replicas have stored the copy."""
-        if self.is_met(self.tally.votes(self.acked)):
-            self.on_quorum()
-
     def on_quorum(self) -> None:
         """Give the client the new copy."""
         _, copy, _ = self._arguments

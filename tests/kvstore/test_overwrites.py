@@ -6,10 +6,10 @@ from functools import partial
 import pytest
 
 from kvstore.cluster.buckets import Quorum
+from kvstore.encoding import decode
 from kvstore.errors import NoQuorum
 from kvstore.network.peers import result_of
 from kvstore.replica import Change
-from kvstore.versions import decode
 from kvstore.wire.peer import PUT
 from kvstore.wire.riak_http import modified_s
 from tests.kvstore.guards.stepped import KEY, TIMEOUT_S, A, B, C, stepped

@@ -4,20 +4,10 @@ from random import Random
 
 import pytest
 
+from kvstore.encoding import decode, encode, may_have_siblings, merge_encoded, overwrite, without_deleted_values
 from kvstore.errors import BadRequest
-from kvstore.versions import (
-    ACTORS_MAX,
-    NOTHING,
-    decode,
-    encode,
-    join,
-    may_have_siblings,
-    merge,
-    merge_encoded,
-    overwrite,
-    without_deleted_values,
-    write,
-)
+from kvstore.pruning import ACTORS_MAX
+from kvstore.versions import NOTHING, join, merge, write
 from kvstore.wire.context import decode_context, encode_context
 
 

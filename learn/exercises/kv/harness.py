@@ -7,8 +7,9 @@ from chaos.frame import Violated
 from chaos.kv.scenario import NODES
 from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from chaos.redis.wire import ReplyError
+from kvstore.encoding import decode
 from kvstore.node import Node
-from kvstore.versions import Versions, decode
+from kvstore.versions import Versions
 from simulation.network import NetworkOptions
 from simulation.world import World
 

@@ -5,9 +5,9 @@ from typing import Any
 from unittest.mock import patch
 
 from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
+from kvstore.encoding import decode
 from kvstore.repair.merkle import BITS, hashes_at
 from kvstore.replica import Change
-from kvstore.versions import decode
 from kvstore.wire.peer import DIGESTS, HASHES, Message
 
 from ..picture import Part, Strips, Tone

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 
 from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
-from kvstore.versions import decode
+from kvstore.encoding import decode
 
 from ..picture import Cell, Part, Table
 from .harness import perform

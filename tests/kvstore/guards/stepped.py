@@ -12,12 +12,12 @@ from random import Random
 
 from kvstore.cluster.membership import ALIVE, DEAD
 from kvstore.cluster.ring import Ring
+from kvstore.encoding import decode
 from kvstore.errors import NoAnswer
 from kvstore.keys import partition_of, prefix_of
 from kvstore.node import Node
 from kvstore.options import OPTIONS
 from kvstore.replica import Change
-from kvstore.versions import decode
 from serving.readers import read_arguments
 from simulation.disk import DiskOptions, SimulatedDisk
 from simulation.world import World

@@ -7,7 +7,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from kvstore.keys import partition_of
-from kvstore.repair import hints, transfer
+from kvstore.repair import held_hints, transfer
 from kvstore.wire.peer import OFFER, PUSH
 from tests.kvstore.guards.stepped import KEY, OWNERS, RING, A, B, C, D, E, keys_of, stepped
 
@@ -32,7 +32,7 @@ async def test_an_owner_is_sent_a_hint_only_if_it_lacks_that_very_copy(cluster):
 
 @stepped
 async def test_each_copy_that_a_node_does_not_own_is_a_hint_until_it_is_handed_over(cluster, monkeypatch):
-    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    monkeypatch.setattr(held_hints, "batches", partial(transfer.batches, size=1))
     keys = list(keys_of(*OWNERS))  # some of them share a range, which changes while it is handed over
     for key in keys:
         cluster.write(b"v", D, A, key=key)
@@ -92,7 +92,7 @@ async def test_a_large_hint_is_kept_while_its_delivery_is_postponed(cluster):
 
 @stepped
 async def test_a_round_ends_with_the_batch_in_which_the_ring_has_changed(cluster, monkeypatch):
-    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    monkeypatch.setattr(held_hints, "batches", partial(transfer.batches, size=1))
     for key in (*islice(keys_of(*OWNERS), 2), *islice(keys_of(A, B, E), 2)):
         cluster.write(b"v", D, key=key)
     cluster.before(PUSH, A, lambda _: cluster.learn_newer_ring(D))
@@ -142,7 +142,7 @@ async def test_while_an_owner_is_dead_the_others_are_offered_only_what_they_have
 
 @stepped
 async def test_a_silent_owner_is_asked_only_once_in_a_round(cluster, monkeypatch):
-    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    monkeypatch.setattr(held_hints, "batches", partial(transfer.batches, size=1))
     for key in islice(keys_of(*OWNERS), 2):
         cluster.write(b"v", D, key=key)
     cluster.silent = {B}
@@ -162,7 +162,7 @@ async def test_an_owner_that_was_silent_for_one_range_counts_as_dead_for_the_nex
 
 @stepped
 async def test_no_further_batch_is_collected_when_all_owners_are_silent(cluster, monkeypatch):
-    monkeypatch.setattr(hints, "batches", partial(transfer.batches, size=1))
+    monkeypatch.setattr(held_hints, "batches", partial(transfer.batches, size=1))
     for key in islice(keys_of(*OWNERS), 3):
         cluster.write(b"v", D, key=key)
     cluster.silent, replica = {*OWNERS}, cluster.nodes[D].replica

@@ -4,8 +4,10 @@ from unittest.mock import patch
 
 import pytest
 
+from kvstore.encoding import decode, encode, overwrite
+from kvstore.pruning import ACTORS_MAX
 from kvstore.replica import Change
-from kvstore.versions import ACTORS_MAX, NOTHING, decode, encode, overwrite, write
+from kvstore.versions import NOTHING, write
 from tests.kvstore.guards.stepped import KEY, A, B, stepped
 
 

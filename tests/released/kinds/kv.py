@@ -1,6 +1,6 @@
 """The messages between the nodes of kvstore, and what they carry.  Fields go by position, so they are one detail."""
 
-from kvstore import versions
+from kvstore import encoding, versions
 from kvstore.cluster.buckets import KNOWN, Quorum
 from kvstore.cluster.membership import Rumour
 from kvstore.cluster.ring import Ring
@@ -21,7 +21,7 @@ def kinds():
         **{f"message {each.name}": [] for each in vars(peer).values() if isinstance(each, peer.Message)},
         **{f"error {name}": [] for name in sorted(BY_NAME)},
         **{f"value {each.__name__}": [",".join(each._fields)] for each in VALUES},
-        "copy": [f"live={versions.LIVE.decode()}", f"deleted={versions.DELETED.decode()}"],
+        "copy": [f"live={encoding.LIVE.decode()}", f"deleted={encoding.DELETED.decode()}"],
         **{f"record {name}": [f"number={number}"] for name, number in records.items()},
         "bucket properties": sorted(KNOWN),
     }
