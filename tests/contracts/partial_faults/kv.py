@@ -7,7 +7,7 @@ from itertools import count
 from chaos import simulated_servers as servers
 from chaos.planted import Change
 from chaos.redis import wire
-from kvstore.cluster.gossip import Gossip
+from kvstore.cluster.slow_members import SlowMembers
 from kvstore.network.peers import Peers
 from tests.contracts.partial_faults.frame import Row, System, inject, until
 from tests.contracts.partial_faults.sentinel import redis_call
@@ -87,7 +87,11 @@ ROWS = [
     Row(Kv, "A*20", HEALTHY),
 ]
 PLANTED_BUGS = [
-    (SLOW_NODE.name, Change(Gossip.ping, "max(seconds, extended_seconds)", "seconds"), "The decisions go on"),
-    (TOO_SLOW.name, Change(Gossip.ping, "self._hang_up_on(name)", "pass"), "The decisions go on"),
+    (
+        SLOW_NODE.name,
+        Change(SlowMembers.timeout_for, "max(seconds, extended_seconds)", "seconds"),
+        "The decisions go on",
+    ),
+    (TOO_SLOW.name, Change(SlowMembers.record, "self._hang_up_on(name)", "pass"), "The decisions go on"),
     (LATE_GREETINGS.name, Change(Peers.greeted_by, "other.name in self._too_slow", "False"), "The decisions go on"),
 ]

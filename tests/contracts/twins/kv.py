@@ -5,7 +5,7 @@ from itertools import count
 from random import Random
 
 from chaos.planted import Change
-from kvstore import versions
+from kvstore import encoding, versions
 from kvstore.errors import KvError
 from kvstore.keys import DEFAULT_TYPE, prefix_of
 from kvstore.node import Node
@@ -67,11 +67,11 @@ class OneNode(Twin):
         except KvError as error:
             answer = repr(error)
         self.seen[key].append(copy := self.node.replica.read(key))
-        self.meet("siblings", len(versions.decode(copy).siblings) > 1)
+        self.meet("siblings", len(encoding.decode(copy).siblings) > 1)
         return f"{action.__name__} {key}", (answer, copy)
 
     def older_copy(self, key):
-        return versions.decode(self.random.choice(self.seen[key][-1:] * 5 + self.seen[key][-3:]))
+        return encoding.decode(self.random.choice(self.seen[key][-1:] * 5 + self.seen[key][-3:]))
 
     async def write(self, key):
         value = self.random.choice([None, b"%060d" % self.stamp_us])
@@ -80,7 +80,7 @@ class OneNode(Twin):
     async def receive(self, key):
         older = self.older_copy(key)
         copy = versions.write(older, older.vector, 10**9 + self.stamp_us, self.stamp_us, (), b"from another node")
-        self.node.replica.merge(key, versions.encode(copy))
+        self.node.replica.merge(key, encoding.encode(copy))
 
     async def reap(self, key):
         replica = self.node.replica

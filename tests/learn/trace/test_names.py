@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from chaos.rabbit.wire import frame, method
-from kvstore import versions
+from kvstore import encoding, versions
 from kvstore.wire import peer
 from lb.backend import Address, Backend
 from lb.balancing.round_robin import RoundRobin
@@ -60,9 +60,9 @@ def test_a_method_names_its_object():
 
 def test_a_copy_and_its_vector_clock_have_letters_for_their_actors():
     milk = versions.write(versions.NOTHING, {}, 2**60, 0, (), b"milk")
-    copy = versions.encode(versions.write(milk, {}, 2**61, 0, (), b"tea"))
+    copy = encoding.encode(versions.write(milk, {}, 2**61, 0, (), b"tea"))
     script = Script()
-    script.ask(kv_request("put", b"v\x92 is only a key", copy, 0), calls=recorded(versions.decode, copy))
+    script.ask(kv_request("put", b"v\x92 is only a key", copy, 0), calls=recorded(encoding.decode, copy))
     page = script.page()
     call = outermost_call(page)
     assert labels(page) == ["put a:1 milk, b:2 tea, seen {a: 1, b: 2}"]

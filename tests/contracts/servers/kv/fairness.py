@@ -10,13 +10,13 @@ from itertools import count, islice
 
 from chaos.kv.simulated_cluster import BUCKET
 from chaos.redis.wire import ReplyError
-from kvstore import versions
+from kvstore import encoding
 from kvstore.keys import PARTITION_SHIFT, partition_of, position_of
 from tests.contracts.cases import Job
 from tests.contracts.servers.kv.power import nothing
 from tests.contracts.servers.kv.subjects import HTTP, OneNode, TwoNodes
 
-VALUE, TOMBSTONE = (versions.overwrite(b"", {}, 1, 1, (), value) for value in (b"v", None))
+VALUE, TOMBSTONE = (encoding.overwrite(b"", {}, 1, 1, (), value) for value in (b"v", None))
 QUIET_S = 0.1  # before an even load, so that the contract sees what the probe alone costs
 ON_COMMAND = "--anti-entropy-interval 0 --hint-interval 0"
 
