@@ -5,7 +5,7 @@ from typing import Any
 from chaos.cache.scenario import Plan
 from chaos.cache.simulated import cache_run
 from chaos.planted import Bug, Change
-from lb.cache import freshness, validation
+from lb.cache import freshness, storing, validation
 from lb.cache.bypass import Bypass
 from lb.cache.caches import key_of
 from lb.cache.collapsing import Waiter, is_worth_waiting
@@ -72,13 +72,13 @@ BUGS = [
 
     # The response of another user
     Bug("private-stored", "A private response is stored.",
-        Change(freshness.may_store, " or is_private", ""),
+        Change(storing.may_store, " or is_private", ""),
         verdict="the private page of", needs=under("private", "reload"), seed=1),
     Bug("set-cookie-stored", "A response that sets a cookie is stored.",
-        Change(freshness.may_store, ' or b"set-cookie" in values', ""),
+        Change(storing.may_store, ' or b"set-cookie" in values', ""),
         verdict="the private page of", needs=under("greeting", "reload"), seed=1),
     Bug("credentials-ignored", "A response with only max-age is stored, although its request had a cookie.",
-        Change(CachedRequest.may_share, "freshness.is_for_all", "True"),
+        Change(CachedRequest.may_share, "freshness.is_for_shared_caches", "True"),
         verdict="the private page of", needs=under("forgetful", "purge"), seed=2),
     Bug("heuristic-for-cookies", "A request with a cookie gets a guessed lifetime.",
         Change(credentials_in, "not is_credential(name)", "True"),

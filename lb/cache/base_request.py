@@ -1,6 +1,7 @@
 """The means of a request in the cache: its key, the entries that it may get, and the sending of a response.
 
 step.py has the subclass, which decides where the response comes from.
+Each response says in Cache-Status what the cache has done (RFC 9211): `hit`, or `fwd=` with the reason for a miss.
 """
 
 from __future__ import annotations
@@ -11,13 +12,14 @@ from typing import TYPE_CHECKING
 from serving.clock import uptime_s
 
 from ..fast.repeated_hits import note_hit
-from ..l7.interfaces import Upstream
-from ..wire.heads import Fields, ResponseHead
+from ..l7.interfaces import Failure, Upstream
+from ..wire.heads import Body, Fields, ResponseHead
 from ..wire.http1 import encode_fields
 from . import ranges, validation
 from .caches import Cache, key_of
 from .delivery import PIECE_BYTES, Delivery
-from .freshness import NO_DIRECTIVES, Freshness, request_directives_of
+from .directives import NO_DIRECTIVES, request_directives_of
+from .freshness import Freshness
 from .personal import credentials_in
 from .store import Content, Entry
 from .validation import with_fields
@@ -80,7 +82,7 @@ class BaseRequest:
 
     def may_share(self, freshness: Freshness, varies_by: Names) -> bool:
         """Return False if the response may belong to the user of this request, and others would find it (personal.py)."""
-        return freshness.is_for_all or self._credentials().issubset(pick_fields(self.lines, varies_by))
+        return freshness.is_for_shared_caches or self._credentials().issubset(pick_fields(self.lines, varies_by))
 
     # What the store has for it
 
@@ -92,6 +94,20 @@ class BaseRequest:
     def may_reuse(self, entry: Entry) -> bool:
         """Return False if the lifetime of `entry` is only a guess and this request names its user."""
         return entry.freshness.has_explicit_lifetime or not self.is_personal()
+
+    def note_miss(self, entry: Entry | None, age: float = 0) -> None:
+        """Note for Cache-Status why the store has not answered.  `entry` is what it has for this request, if anything."""
+        if entry is None:
+            has_other_variants = bool(self.store.entries.get(self.url))
+            self.miss_reason = b"vary-miss" if has_other_variants else b"uri-miss"
+        else:
+            is_fresh = age < entry.freshness.lifetime  # then only the request's own directives rule it out
+            self.miss_reason = b"request" if is_fresh else b"stale"
+
+    def newest_vary(self, default: Names) -> Names:
+        """Return the names in the Vary of the newest entry for this URL, or `default` if there is no entry."""
+        variants = self.store.entries.get(self.url)
+        return variants[-1].varies_by if variants else default
 
     def is_url_shareable(self) -> bool:
         """Return False if an earlier response for this URL could not be shared, so that waiting would be useless."""
@@ -135,6 +151,35 @@ class BaseRequest:
 
         self.cache.counts["hits" if age < lifetime else "stale"] += 1
         self.send(head, content)
+
+    def send_fetched(
+        self, head: ResponseHead, content: Content, status: int, stays_stored: bool, is_validated: bool
+    ) -> None:
+        """Send the response of this request's own fetch.  Its body, `content`, is in the cache or is arriving there.
+
+        status         the backend's own status, such as 304
+        stays_stored   False if the backend has confirmed the stored body, but it may not be kept any longer
+        is_validated   whether the backend has only confirmed the stored body
+        """
+        assert self.fetch is not None
+        self.fetch.leader = None  # the leader has its response, and at most reads the rest of the body
+        self.cache.counts["revalidated" if is_validated else "misses"] += 1
+        outcome = b"fwd=%b; fwd-status=%d" % (self.miss_reason, status)
+        if stays_stored:
+            outcome += b"; stored"
+        self.send(with_fields(head, self.cache.status(outcome)), content)
+
+    def send_uncacheable(self, upstream: Upstream, head: ResponseHead, body: Body | None, detail: bytes) -> None:
+        """Send a response that the cache does not keep, straight from `upstream`.  `detail` ends its Cache-Status."""
+        self.stream_from(upstream)
+        self.cache.counts["misses"] += 1
+        cache_status = self.cache.status(b"fwd=" + self.miss_reason + detail)
+        self.exchange.response_head(with_fields(head, cache_status), body)
+
+    def send_error(self, failure: Failure) -> None:
+        """Send an error response, and count the request as a miss."""
+        self.cache.counts["misses"] += 1
+        self.exchange.response_abort(failure)
 
     def send(self, head: ResponseHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""

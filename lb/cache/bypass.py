@@ -1,4 +1,6 @@
-"""Requests that no cache may answer.  If one may have changed a resource, the responses stored for it are invalidated.
+"""Which requests go past the cache.  If one may have changed a resource, the responses stored for it are invalidated.
+
+All other requests go to step.py.
 
 Source: RFC 9111 §4.4 (invalidating stored responses).
 """
@@ -10,11 +12,13 @@ from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
 from ..config.pools import Timeouts
+from ..fast.repeated_hits import repeat_hit
 from ..l7.interfaces import Downstream, Failure
 from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, ResponseHead
 from ..wire.http1 import ABSOLUTE_TARGET
 from .caches import Cache
+from .step import CachedRequest
 from .validation import with_fields
 from .variants import url_of
 
@@ -22,6 +26,24 @@ if TYPE_CHECKING:
     from ..l7.exchange import Exchange
 
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
+
+
+def use_or_bypass_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
+    """Hand a request to its route's cache, or else to a backend.  `exchange` has the request, and takes the response."""
+    cache = caches.get(id(exchange.handling))  # `handling` is the route's settings
+    if cache is not None and not (cache.bypass_cookies and has_cookie(exchange, cache.bypass_cookies)):
+        if exchange.frontend.shared.fast_paths and repeat_hit(exchange, cache):  # only a quicker way to a hit
+            return
+        request = CachedRequest(exchange, cache)
+        if request.is_cacheable():
+            exchange.set_upstream(request)
+            request.start()
+            return
+
+    # The response still passes through `Bypass`, because a write must invalidate stored responses.
+    forward = exchange.new_forward(Bypass(exchange, downstream=exchange, cache=cache))
+    exchange.set_upstream(forward)
+    forward.choose_backend(exchange.frontend.now())
 
 
 def has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:

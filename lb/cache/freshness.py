@@ -1,100 +1,48 @@
-"""Whether a response may be stored, how long it stays fresh, and which requests it may answer.
+"""For how long a stored response stays fresh, and which requests it may answer.
+
+A response is *fresh* while its age is below its lifetime, and is then served without asking the backend.  After that it is
+*stale*, and must be *validated*: the cache asks the backend whether it is still right.  The backend may allow two exceptions:
 
     age 0                    lifetime
      ├────────── fresh ─────────┼── stale-while-revalidate ──┤               served while it is fetched again
                                 ├── stale-if-error ───────────────────┤      served if the fetch fails
 
-A *directive* is one member of the field Cache-Control, such as `max-age=60` or `private`.  Requests and responses
-both have them.  To *validate* a stored response is to ask the backend whether it is still right.
+The backend sets these times by *directives*: the members of the header Cache-Control, such as `max-age=60`.
+A request may have directives too, by which its client asks for a younger response, or accepts an older one.
 
-Many backends forget to mark a user's own responses as private.  So the more a request shows of its user, the more the
-response must say before it is stored.  A request is *personal* if it has a credential, such as a cookie (personal.py).
-
-    the request          its response must ...                                       checked by
-    any                  not forbid it, and be of use                                `may_store`
-    any                  ask to be cached, unless `guess_lifetimes` is set           `is_offered`
-    personal             name a lifetime or say `public`                             `may_store`
-    personal             also address shared caches, or name the credential in Vary  the caller, with `is_for_all`
-    with Authorization   say `public` or `s-maxage`                                  `may_store`
-
-Sources: RFC 9111 §3 (storing), §4.2 (freshness), §5.2 (directives); RFC 5861 (the two stale windows); RFC 9213 (CDNs).
+Sources: RFC 9111 §4.2 (freshness); RFC 5861 (the two stale windows).  storing.py says whether a response is stored at all.
 """
 
 from dataclasses import dataclass
-from http import HTTPStatus
 from math import inf
 
 from ..wire.heads import ResponseHead
 from . import syntax
+from .directives import EXPIRES_FIELD, NO_ARGUMENT, RequestDirectives, addresses_shared_caches
 from .syntax import Directives, seconds
 
-KNOWN_STATUSES = frozenset(HTTPStatus)
-HEURISTIC_STATUSES = frozenset((200, 203, 204, 300, 301, 308, 404, 405, 410, 414, 501))
-"""Responses with these may be stored although they say nothing about caching (RFC 9110 §15.1)."""
-NEVER_STORED = frozenset((206, 304, 407, 412, 416, 417, 428, 429, 431, 511))
-"""Responses with these speak about one request or one client, and not about the resource (see also RFC 6585)."""
 HEURISTIC_SHARE = 0.1
 """A guessed lifetime is this share of the time since the last change: one hour, if that change was ten hours ago."""
 HEURISTIC_SECONDS_MAX = 86_400
 FORBID_STALE = frozenset((b"must-revalidate", b"proxy-revalidate", b"s-maxage"))
 """A response with one of these directives is never served stale."""
-ALLOW_AUTHORIZATION = frozenset((b"public", b"s-maxage"))
-"""The response to a request with Authorization is stored only if it has one of these directives.
-
-§3.5 names must-revalidate too, but backends write that for browsers.
-"""
-FOR_SHARED_CACHES = ALLOW_AUTHORIZATION | {b"CDN"}
-"""With one of these, a backend shows that it has thought of shared caches.  `max-age` alone may be meant for a browser."""
-NO_ARGUMENT = b""
-"""The value of a directive that stands alone.  With an argument, `private` and `no-cache` concern only the named fields."""
-
-
-@dataclass(frozen=True, slots=True)
-class RequestDirectives:
-    """What the directives of a request ask for (§5.2.1).  Times are in seconds."""
-
-    max_age: float = inf  # the response must be younger than this
-    min_fresh: float = 0  # it must stay fresh for this much longer
-    max_stale: float = 0  # it may have been stale for this long
-    stale_if_error: float = 0  # the same, but only if the backend fails
-    no_store: bool = False
-    only_if_cached: bool = False  # no backend may be asked
-
-
-NO_DIRECTIVES = RequestDirectives()
-
-
-def request_directives_of(request: dict[bytes, bytes]) -> RequestDirectives:
-    """Return the directives of a request.  Pragma is read only if there is no Cache-Control (§5.4)."""
-    if b"cache-control" not in request:
-        pragmas = syntax.directives(request.get(b"pragma", b""))
-        return RequestDirectives(max_age=0) if b"no-cache" in pragmas else NO_DIRECTIVES
-    directives = syntax.directives(request[b"cache-control"])
-
-    max_age = inf
-    if b"no-cache" in directives or b"no-store" in directives:
-        max_age = 0
-    elif b"max-age" in directives:
-        max_age = seconds(directives[b"max-age"])
-
-    accepts_any_staleness = directives.get(b"max-stale") == NO_ARGUMENT
-    return RequestDirectives(
-        max_age=max_age,
-        min_fresh=seconds(directives.get(b"min-fresh", b"")),
-        max_stale=inf if accepts_any_staleness else seconds(directives.get(b"max-stale", b"")),
-        stale_if_error=seconds(directives.get(b"stale-if-error", b"")),
-        no_store=b"no-store" in directives,
-        only_if_cached=b"only-if-cached" in directives,
-    )
 
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """What the fields of a stored response allow.  Times are in seconds."""
+    """What the headers of a stored response allow.  Times are in seconds.
+
+    The methods take the directives of a request, which has these unless its client says otherwise:
+
+        max_age = inf        the response must be younger than this
+        min_fresh = 0        it must stay fresh for this much longer
+        max_stale = 0        it may have been stale for this long
+        stale_if_error = 0   the same, but only if the backend fails
+    """
 
     lifetime: float
-    has_explicit_lifetime: bool  # if the response names none, `lifetime` is a guess, or 0
-    is_for_all: bool  # it addresses shared caches: it has a directive of FOR_SHARED_CACHES
+    has_explicit_lifetime: bool  # the backend has named it; otherwise `lifetime` is a guess, or 0
+    is_for_shared_caches: bool  # as with `public`; it may then be stored although its request had a cookie
     must_revalidate: bool  # it is never served stale
     while_revalidating: int  # the window of stale-while-revalidate, which begins when the lifetime ends
     if_error: int  # the window of stale-if-error, which begins then too
@@ -120,64 +68,55 @@ class Freshness:
         return window > 0 and age < self.lifetime + window
 
     def _allowed_staleness(self, staleness: float) -> float:
-        """Return how much of the staleness that a client accepts is allowed.
-
-        A response that has never been declared fresh may be somebody else's, so no client can ask for it unvalidated.
-        """
-        if self.must_revalidate or not self.has_explicit_lifetime or not self.lifetime:
+        """Return the `staleness` that a client accepts, or 0 if this response must not be served stale at a client's wish."""
+        # A response that the backend has never declared fresh may be one user's own, so no client gets it unvalidated.
+        was_declared_fresh = self.has_explicit_lifetime and self.lifetime > 0
+        if self.must_revalidate or not was_declared_fresh:
             return 0
         return staleness
 
 
-def response_directives_of(response: dict[bytes, bytes], is_cdn: bool) -> Directives:
-    """Return the directives that a response gives to this cache.
-
-    Real directives are in lower case.  "Expires" holds that field, and "CDN" says that they come from CDN-Cache-Control.
-
-    is_cdn   the cache works for the backend, so a valid CDN-Cache-Control replaces both Cache-Control and Expires
-    """
-    if is_cdn:
-        cdn_directives = syntax.targeted_directives(response.get(b"cdn-cache-control", b""))
-        if cdn_directives:
-            return cdn_directives | {b"CDN": NO_ARGUMENT}
-
-    directives = syntax.directives(response.get(b"cache-control", b""))
-    if b"expires" in response:
-        directives[b"Expires"] = response[b"expires"]
-    return directives
+# The lifetime
 
 
 def freshness_of(head: ResponseHead, directives: Directives, date: int, may_guess: bool = True) -> Freshness:
     """Return the lifetime and the stale windows of a response.
 
-    date        the time in its field Date
+    directives  those of the response, by name; `max-age=60` is {b"max-age": b"60"}
+    date        the time in its header Date
     may_guess   whether a response that names no lifetime gets a guessed one
     """
     lifetime = _explicit_lifetime(directives, date)
-    is_explicit = lifetime is not None
+    has_explicit_lifetime = lifetime is not None
     if lifetime is None:
         lifetime = _guessed_lifetime(head, date) if may_guess else 0.0
 
-    is_for_all = not FOR_SHARED_CACHES.isdisjoint(directives)
-    must_revalidate = directives.get(b"no-cache") == NO_ARGUMENT or not FORBID_STALE.isdisjoint(directives)
-    if must_revalidate:
-        return Freshness(lifetime, is_explicit, is_for_all, must_revalidate, while_revalidating=0, if_error=0)
+    must_revalidate = _says_no_cache(directives) or not FORBID_STALE.isdisjoint(directives)
+    return Freshness(
+        lifetime=lifetime,
+        has_explicit_lifetime=has_explicit_lifetime,
+        is_for_shared_caches=addresses_shared_caches(directives),
+        must_revalidate=must_revalidate,
+        while_revalidating=0 if must_revalidate else seconds(directives.get(b"stale-while-revalidate", b"")),
+        if_error=0 if must_revalidate else seconds(directives.get(b"stale-if-error", b"")),
+    )
 
-    while_revalidating = seconds(directives.get(b"stale-while-revalidate", b""))
-    if_error = seconds(directives.get(b"stale-if-error", b""))
-    return Freshness(lifetime, is_explicit, is_for_all, must_revalidate, while_revalidating, if_error)
+
+def _says_no_cache(directives: Directives) -> bool:
+    """Return whether the response must be validated before each use.  `no-cache="name"` concerns only that header."""
+    return directives.get(b"no-cache") == NO_ARGUMENT
 
 
 def _explicit_lifetime(directives: Directives, date: int) -> float | None:
     """Return the lifetime that the backend has named, or None if it has named none (§4.2.1)."""
-    if directives.get(b"no-cache") == NO_ARGUMENT:  # it may be stored, but must be validated before each use
+    if _says_no_cache(directives):
         return 0
     if b"s-maxage" in directives:  # the max-age for shared caches
         return seconds(directives[b"s-maxage"])
     if b"max-age" in directives:
         return seconds(directives[b"max-age"])
-    if b"Expires" in directives:
-        expires = syntax.date(directives[b"Expires"], date) or 0  # an invalid date counts as long past
+    if EXPIRES_FIELD in directives:  # the header Expires is kept among the directives
+        expires = syntax.date(directives[EXPIRES_FIELD], date) or 0  # an invalid date counts as long past
         return max(0, expires - date)
     return None
 
@@ -191,65 +130,22 @@ def _guessed_lifetime(head: ResponseHead, date: int) -> float:
     return min(unchanged_for * HEURISTIC_SHARE, HEURISTIC_SECONDS_MAX)
 
 
-def is_offered(head: ResponseHead, directives: Directives, freshness: Freshness) -> bool:
-    """Return whether the backend asks for a response to be cached.  `freshness` must hold no guess.
-
-    A cache that guesses no lifetimes requires this in addition to `may_store`.
-
-    An explicit lifetime of 0 asks for a validation before each use, but here only with an ETag.  The pages of two users may
-    have the same Last-Modified, so a 304 could confirm the wrong user's page.
-    """
-    asks_for_validation = freshness.has_explicit_lifetime and b"etag" in head.values
-    has_window = freshness.while_revalidating or freshness.if_error
-    return bool(freshness.lifetime or has_window or b"public" in directives or asks_for_validation)
-
-
-def may_store(
-    head: ResponseHead, directives: Directives, freshness: Freshness, authorized: bool, personal: bool
-) -> bool:
-    """Return whether a shared cache may store a response to GET, and could ever use it (§3, §3.5).
-
-    authorized   the request had Authorization
-    personal     the request visibly named its user
-    """
-    values = head.values
-    is_private = directives.get(b"private") == NO_ARGUMENT
-    is_public = b"public" in directives
-
-    # The response itself may forbid it.  A cookie may be somebody's session.
-    if head.status in NEVER_STORED or is_private or b"set-cookie" in values:
-        return False
-    if b"must-understand" in directives:  # this lifts no-store, but only for a status that the cache knows (§5.2.2.3)
-        if head.status not in KNOWN_STATUSES:
-            return False
-    elif b"no-store" in directives:
-        return False
-
-    # The response to one user is shared only if the backend says so.
-    if authorized and ALLOW_AUTHORIZATION.isdisjoint(directives):
-        return False
-    is_declared_shareable = freshness.has_explicit_lifetime and (freshness.lifetime or is_public)
-    if personal and not is_declared_shareable:
-        return False
-
-    # A directive or the status must allow caching.
-    names_lifetime = b"s-maxage" in directives or b"max-age" in directives or b"Expires" in directives
-    if not (names_lifetime or is_public or head.status in HEURISTIC_STATUSES):
-        return False
-
-    # A copy is useless if it can be neither served nor validated.
-    can_be_served = freshness.lifetime or freshness.while_revalidating or freshness.if_error
-    has_validator = b"etag" in values or b"last-modified" in values
-    return bool(can_be_served or has_validator)
+# The age
 
 
 def initial_age(response: dict[bytes, bytes], date: int, wall: float, delay: float) -> float:
-    """Return the age of a response when it arrives, `delay` seconds after it was asked for (§4.2.3).
+    """Return the age that a response already has when it arrives (§4.2.3).  Its time in this cache is added later.
 
-    There are two estimates, and the higher one counts.  The first compares its Date with our time of day `wall`, and so
-    depends on the backend's clock.  The second takes its field Age, and so depends on all caches before this one.
+    response   its headers
+    date       the time in its header Date
+    wall       the time now, by our own wall clock
+    delay      the seconds between our request and this response
+
+    There are two estimates, and the higher one counts, since too low an age would keep a stale response in use.
     """
-    apparent_age = int(wall) - date
-    first_age, _, _ = response.get(b"age", b"").partition(b",")  # a repeated field has been joined by commas
+    apparent_age = int(wall) - date  # this is wrong if the backend's clock is
+
+    # Earlier caches report in the header Age how long they have kept the response.  It has also aged on its way here.
+    first_age, _, _ = response.get(b"age", b"").partition(b",")  # a repeated header has been joined by commas
     reported_age = seconds(first_age.strip())
     return max(apparent_age, reported_age + delay)

@@ -11,10 +11,13 @@ Sources: RFC 7239; RFC 9110 §7.6.3 (Via).
 
 from collections import defaultdict
 from math import inf
+from typing import Protocol
+
+from ratelimit.matching.client_address import Proxies
 
 from ..backend import Backend, IdleConnection
+from ..config.listeners import ListenerSettings
 from ..config.values import Address, is_among
-from ..frontend import Frontend
 from ..wire.heads import CLAIMS, Fields, RequestHead, fields_in, without
 from ..wire.proxy_protocol import Endpoints
 
@@ -24,6 +27,15 @@ LINES = (
     b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
     b'Forwarded: for=%b;proto=%b;host="%b"\r\nVia: %b mini-lb\r\n'
 )
+
+
+class Listener(Protocol):
+    """What a caller needs of the `Frontend` in frontend.py: which proxies it trusts."""
+
+    @property
+    def settings(self) -> ListenerSettings: ...
+    @property
+    def proxies(self) -> Proxies: ...
 
 
 class Caller:
@@ -54,7 +66,7 @@ class Caller:
         self.private_used_at = -inf  # when the response to its latest body or HEAD has ended
 
         # The cached lines, and what they were made for.
-        self._frontend: Frontend | None = None
+        self._frontend: Listener | None = None
         self._authority = b""
         self._block = b""
         self._fields: Fields = ()  # of `_block`, once they have been needed
@@ -71,7 +83,7 @@ class Caller:
             for connection in list(connections):
                 connection.retire()
 
-    def block(self, head: RequestHead, frontend: Frontend) -> bytes:
+    def block(self, head: RequestHead, frontend: Listener) -> bytes:
         """Return X-Forwarded-For and the other header lines that describe this peer.  They are cached for each connection."""
         if frontend is not self._frontend or head.authority != self._authority:
             self._frontend = frontend
@@ -89,7 +101,7 @@ class Caller:
             self._fields = ()
         return self._block
 
-    def forwarding(self, head: RequestHead, frontend: Frontend) -> tuple[bytes, Fields]:
+    def forwarding(self, head: RequestHead, frontend: Listener) -> tuple[bytes, Fields]:
         """Return the address of the client behind all trusted proxies, and the fields of `head` for a backend."""
         block = self.block(head, frontend)
         self._fields = self._fields or fields_in(block)

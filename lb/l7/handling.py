@@ -16,7 +16,7 @@ from .interfaces import Failure
 from .own_responses import date_field
 
 if TYPE_CHECKING:
-    from .exchange import Exchange
+    from .base_exchange import BaseExchange
     from .forward import Forward
 
 NOT_ALLOWED = Failure(403, "this address is not allowed")
@@ -27,7 +27,7 @@ HOP_DIGITS_MAX = 9
 # Routes
 
 
-def follow_route(exchange: Exchange) -> Failure | None:
+def follow_route(exchange: BaseExchange) -> Failure | None:
     """Follow the first route that matches the request, if there is one.  Returns why it is refused, or None."""
     head = exchange.head
     listener = exchange.frontend.settings
@@ -45,7 +45,7 @@ def follow_route(exchange: Exchange) -> Failure | None:
     return None if route is None else _apply_route(exchange, route)
 
 
-def _apply_route(exchange: Exchange, route: Route) -> Failure | None:
+def _apply_route(exchange: BaseExchange, route: Route) -> Failure | None:
     """Apply the addresses, body limit, timeouts and path prefixes of `route`.  Returns why it refuses, or None."""
     if not route.admits(exchange.client.decode()):
         return NOT_ALLOWED
@@ -56,7 +56,7 @@ def _apply_route(exchange: Exchange, route: Route) -> Failure | None:
     return None
 
 
-def _change_prefix(exchange: Exchange, route: Route) -> Failure | None:
+def _change_prefix(exchange: BaseExchange, route: Route) -> Failure | None:
     """Change the path that a backend of `route` gets.  Returns why the request is refused, or None."""
     head = exchange.original_head
     if prefixes.climbs(head.target):
@@ -70,7 +70,7 @@ def _change_prefix(exchange: Exchange, route: Route) -> Failure | None:
     return None
 
 
-def will_use_http2(exchange: Exchange) -> bool:
+def will_use_http2(exchange: BaseExchange) -> bool:
     """Return whether the route of a request that has not started leads to a pool with `http2`."""
     listener = exchange.frontend.settings
     handling = routes.match(routes.candidates(listener, exchange.head), exchange.head, exchange.value_of) or listener
@@ -83,12 +83,12 @@ def will_use_http2(exchange: Exchange) -> bool:
 # The request
 
 
-def body_too_large(exchange: Exchange) -> Failure:
+def body_too_large(exchange: BaseExchange) -> Failure:
     limit = exchange.handling.max_body or exchange.frontend.settings.max_body
     return Failure(413, f"the body is longer than {limit} bytes")
 
 
-def lower_max_forwards(exchange: Exchange) -> bool:
+def lower_max_forwards(exchange: BaseExchange) -> bool:
     """Lower Max-Forwards of a TRACE or OPTIONS request, and return whether it may go on.  RFC 9110 §7.6.2."""
     digits = exchange.head.values.get(b"max-forwards", b"")
     if not digits.isdigit() or len(digits) > HOP_DIGITS_MAX:
@@ -100,7 +100,7 @@ def lower_max_forwards(exchange: Exchange) -> bool:
     return hops > 0
 
 
-def edit_request(exchange: Exchange) -> None:
+def edit_request(exchange: BaseExchange) -> None:
     """Give the request the fields and the host that its backend is to get."""
     listener = exchange.frontend.settings
     handling = exchange.handling
@@ -112,7 +112,7 @@ def edit_request(exchange: Exchange) -> None:
         exchange.head = replace(exchange.head, authority=host or exchange.caller.own_authority)
 
 
-def allowed_request_trailers(exchange: Exchange, trailers: Fields) -> Fields:
+def allowed_request_trailers(exchange: BaseExchange, trailers: Fields) -> Fields:
     """Return the trailers that no edit and no route names.  Some backends take trailers for header fields."""
     listener = exchange.frontend.settings
     trailers = without_edited(trailers, listener.request_headers, exchange.handling.request_headers)
@@ -120,7 +120,7 @@ def allowed_request_trailers(exchange: Exchange, trailers: Fields) -> Fields:
     return without_names(trailers, names_in_routes)
 
 
-def _variables(exchange: Exchange) -> dict[bytes, bytes]:
+def _variables(exchange: BaseExchange) -> dict[bytes, bytes]:
     """Return the values of the variables, such as {client}, that the settings may use in edits of header fields."""
     request = exchange.original_head
     caller = exchange.caller
@@ -139,8 +139,8 @@ def _variables(exchange: Exchange) -> dict[bytes, bytes]:
 # The response
 
 
-def response_fields(exchange: Exchange, head: ResponseHead, forward: Forward | None) -> Fields:
-    """Return the fields that the client gets with a response.  `forward` is None if no backend was needed."""
+def response_fields(exchange: BaseExchange, head: ResponseHead, forward: Forward | None) -> Fields:
+    """Return the fields that the client gets with a response.  With `forward`, they may have a sticky cookie."""
     listener = exchange.frontend.settings
     handling = exchange.handling
     if b"x-request-id" in head.values:  # the backend's id stays in place of ours
@@ -166,6 +166,6 @@ def response_fields(exchange: Exchange, head: ResponseHead, forward: Forward | N
     return fields
 
 
-def unedited_response_fields(exchange: Exchange, fields: Fields) -> Fields:
+def unedited_response_fields(exchange: BaseExchange, fields: Fields) -> Fields:
     """Return `fields` without those that the settings remove from a response, or replace in it."""
     return without_edited(fields, exchange.frontend.settings.response_headers, exchange.handling.response_headers)

@@ -6,7 +6,8 @@ The requests go directly to the balancer's own store and its rules of freshness.
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from lb.cache.freshness import NO_DIRECTIVES, freshness_of, response_directives_of
+from lb.cache.directives import NO_DIRECTIVES, response_directives_of
+from lb.cache.freshness import freshness_of
 from lb.cache.store import Content, Entry, Store
 from lb.cache.validation import head_with
 

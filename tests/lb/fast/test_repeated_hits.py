@@ -29,7 +29,7 @@ async def play(rig, seen, fast_paths):
 @pytest.mark.heavy
 def test_a_repeated_hit_changes_nothing(monkeypatch):
     fast, plain, taken = [], [], []
-    monkeypatch.setattr("lb.cache.step.repeat_hit", lambda *both: taken.append(repeat_hit(*both)) or taken[-1])
+    monkeypatch.setattr("lb.cache.bypass.repeat_hit", lambda *both: taken.append(repeat_hit(*both)) or taken[-1])
     play(seen=plain, fast_paths=False)
     assert not taken
     play(seen=fast, fast_paths=True)
