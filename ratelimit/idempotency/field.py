@@ -120,6 +120,14 @@ def fingerprint_of(request: Request, content: bytes) -> bytes:
     return digest.digest()[:16]
 
 
+def holder_name(number: int, request: Request) -> bytes:
+    """Return the name by which the store knows the holder of a key: a random `number`, "@", and a digest of the host.
+
+    The fingerprint lacks the host, so record.py reads it from this name to refuse the same key for another host.
+    """
+    return b"%016x@%b" % (number, host_digest_of(request))
+
+
 def host_digest_of(request: Request) -> bytes:
     """Return a digest of the host that the client asked for: 16 hexadecimal digits.
 
