@@ -32,12 +32,7 @@ from serving.words import split_words
 HELP_WIDTH = 80
 HELP_INDENT = " " * 6
 
-if TYPE_CHECKING:
-    import typing_extensions  # only type checkers have it; Python 3.11 knows no default of a TypeVar
-
-    SettingsType = typing_extensions.TypeVar("SettingsType", bound="Settings", default=Any)
-else:
-    SettingsType = TypeVar("SettingsType")
+SettingsType = TypeVar("SettingsType", bound="Settings", default=Any)
 
 
 class Given(NamedTuple):

@@ -35,7 +35,7 @@ def dialling_context(
         context.load_verify_locations(authorities, authorities_dir)
     else:
         context = ssl.create_default_context(cafile=authorities, capath=authorities_dir)
-        # Python 3.13 and later set this flag, which refuses a CA from a plain `openssl req -x509`: it has no key usage.
+        # Python sets this flag, which refuses a CA from a plain `openssl req -x509`: it has no key usage.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.check_hostname = checks == "host name"
     context.verify_mode = ssl.CERT_NONE if checks == "nothing" else ssl.CERT_REQUIRED

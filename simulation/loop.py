@@ -248,7 +248,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         *,
         name: str | None = None,
         context: Context | None = None,
-        **options: Any,  # such as eager_start, from Python 3.14 on
+        **options: Any,  # such as eager_start
     ) -> SimulatedTask[T]:
         if self._closed:
             raise RuntimeError(CLOSED)

@@ -1,4 +1,4 @@
-"""Certificates for tests.  They pass the strict checks of X.509 that Python 3.13 and later make by default."""
+"""Certificates for tests.  They pass the strict checks of X.509 that Python makes by default."""
 
 import ssl
 from contextlib import suppress

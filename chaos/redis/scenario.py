@@ -411,7 +411,7 @@ class Run:
             await client.close()
 
     async def _in_time(self, request: Awaitable[T]) -> T:
-        """Await a request, or raise TimeoutError.  Python 3.11's `wait_for` would lose a cancellation."""
+        """Await a request, or raise TimeoutError."""
         async with asyncio.timeout(self.plan.request_deadline_s):
             return await request
 

@@ -127,7 +127,7 @@ def certificates() -> tuple[str, str]:
         issuer, subject = (x509.Name.from_rfc4514_string(f"CN={each}") for each in ("mini test authority", name))
         valid = now - timedelta(hours=1), now + timedelta(days=30)
         builder = x509.CertificateBuilder(issuer, subject, public, x509.random_serial_number(), *valid)
-        # Python 3.13 and later refuse a chain that does not identify its keys.
+        # Python refuses a chain that does not identify its keys.
         own_id = x509.SubjectKeyIdentifier.from_public_key(public)
         for each in (own_id, x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), *extensions):
             builder = builder.add_extension(each, critical=isinstance(each, x509.BasicConstraints))

@@ -6,7 +6,6 @@ The machine's network has only a loopback, on which its servers can take their d
 Only root may mount an image.
 """
 
-import ctypes
 import fcntl
 import os
 import struct
@@ -25,16 +24,14 @@ BLOCK_BYTES = 4096
 UNSHARE = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc"]
 MOUNT = "mount --no-mtab -t ext4 -o loop disk.img disk"
 LOOP_MAJOR = 7
-CLONE_NEWNET = 0x40000000
 EXT4_IOC_SHUTDOWN = 0x8004587D
 EXT4_GOING_FLAGS_LOGFLUSH = 1
 """The journal is committed first, as it is at any fsync.  New names and sizes then survive, but no unsynced bytes."""
 
 
 def enter_network(namespace):
-    """Move this thread into a network namespace, which is an open file.  Python has `os.setns` only since 3.12."""
-    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
-        raise OSError(ctypes.get_errno(), "setns has failed")
+    """Move this thread into a network namespace, which is an open file."""
+    os.setns(namespace, os.CLONE_NEWNET)
 
 
 class Machine:

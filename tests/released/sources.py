@@ -92,10 +92,11 @@ def export(commit, folder):
     command = ["git", "archive", commit, *(f":!{unused}" for unused in ("docs", "examples", "learn", "tests"))]
     archive = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     subprocess.run(["tar", "x", "-C", folder], input=archive, check=True)
-    if sys.version_info >= (3, 14):  # 4cbee93 does not know where this Python keeps the annotations of a class
-        types = folder / "minikafka/wire/types.py"
-        old, new = 'names.get("__annotations__", {})', 'names.get("__annotate_func__", lambda _: {})(1)'
-        types.write_text(types.read_text().replace(old, new))
+
+    # 4cbee93 does not know where Python 3.14 keeps the annotations of a class.
+    types = folder / "minikafka/wire/types.py"
+    old, new = 'names.get("__annotations__", {})', 'names.get("__annotate_func__", lambda _: {})(1)'
+    types.write_text(types.read_text().replace(old, new))
 
 
 def with_bug(changes, folder):

@@ -67,7 +67,7 @@ DIALLERS = {
 
 @pytest.mark.parametrize("dialler", DIALLERS)
 def test_an_authority_without_key_usage_is_accepted_on_every_python(tmp_path, monkeypatch, dialler):
-    """`openssl req -x509` makes such a CA, and the default context of Python 3.13 and later refuses it."""
+    """`openssl req -x509` makes such a CA, and Python's default context refuses it."""
     with monkeypatch.context() as patch:
         add_extension = x509.CertificateBuilder.add_extension
 

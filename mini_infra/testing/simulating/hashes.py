@@ -1,8 +1,7 @@
 """Hashes that are the same in every process, so that a set has the same order in every run of a seed.
 
 By default the hash of an object is its address, which changes from one process to the next.  Libraries iterate over
-sets of such objects: aio-pika restores its channels in that order, and uvicorn closes its connections.  Before Python
-3.12 the hash of None is an address too, and aiokafka picks a broker from a set of tuples that contain None.
+sets of such objects: aio-pika restores its channels in that order, and uvicorn closes its connections.
 
 Here an object gets a number when it is first hashed, and keeps it for life.  Each class counts for itself, so the objects
 of pytest, which depend on its arguments, do not shift the numbers of the application's.
@@ -12,13 +11,11 @@ link.py runs this file before it imports anything, because only classes that are
 
 import ctypes
 import gc
-import sys
 import weakref
 from collections import Counter
 from collections.abc import Callable
-from types import FunctionType, MethodType, NoneType
+from types import FunctionType, MethodType
 
-HASH_OF_NONE = 0xFCA86420  # as from Python 3.12 on
 SLOT_OFFSET = object.__basicsize__ + 13 * ctypes.sizeof(ctypes.c_void_p)  # of tp_hash in CPython's PyTypeObject
 
 _counts: Counter[str] = Counter()
@@ -70,8 +67,6 @@ def install() -> None:
     _set_method(object, numbered)  # each new class inherits it
     _set_hash(FunctionType, numbered)
     _set_hash(MethodType, lambda method: hash((numbered(method.__self__), method.__func__)))
-    if sys.version_info < (3, 12):
-        _set_hash(NoneType, HASH_OF_NONE.__int__)
     _rehash_tables()
 
     import asyncio  # only now, so that its classes inherit the new hash

@@ -122,6 +122,4 @@ class Processes:
 
 
 def _owns(process: Process, task: asyncio.Task[Any]) -> bool:
-    if hasattr(task, "get_context"):  # from Python 3.12 on, libraries also make tasks without `create_task`
-        return task.get_context().get(RUNNING) is process
-    return getattr(task, "process", None) is process
+    return task.get_context().get(RUNNING) is process  # libraries also make tasks without `create_task`

@@ -14,7 +14,7 @@ exec(open(sys.argv[1]).read(), hashes := {})
 hashes["install"]()
 class Plain: pass
 
-# None has the hash of Python 3.12.
+# None has a fixed hash.
 assert hash(None) == 0xFCA86420
 
 # Earlier tables still find their keys.
