@@ -8,11 +8,9 @@ import os
 import platform
 import sysconfig
 from collections.abc import Callable, Collection
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from serving.system import cpu_model, memory_bytes, process_cpu_seconds
-
-Result = TypeVar("Result")
 
 
 class Process(Protocol):
@@ -60,7 +58,7 @@ def _pid_of(child: Process) -> int:
     return child.pid
 
 
-def with_cpu(children: Collection[Process], work: Callable[[], Result]) -> tuple[Result, float]:
+def with_cpu[Result](children: Collection[Process], work: Callable[[], Result]) -> tuple[Result, float]:
     """Call `work`.  Return its result, and the CPU seconds that the processes have spent meanwhile."""
     before = sum(map(cpu_seconds, children))
     return work(), sum(map(cpu_seconds, children)) - before

@@ -64,7 +64,7 @@ def value(measured: Measured, name: str, figure: str) -> float | None:
 
 def median_ratio(dividends: Iterable[float], divisors: Iterable[float]) -> float:
     """Divide the figures of each round, and return the median of these ratios."""
-    return float(median(map(truediv, dividends, divisors)))
+    return float(median(map(truediv, dividends, divisors, strict=False)))
 
 
 def ratio(measured: Measured, figure: str, other: str, by_round: bool = False) -> float | None:
@@ -157,7 +157,9 @@ def aligned(head: list[str], *body: list[str]) -> list[str]:
     """Return the lines of a table in Markdown.  The first column is aligned to the left, and the others to the right."""
     first, *widths = (max(3, *map(len, column)) for column in zip(head, *body, strict=True))
     rule = ["-" * first, *(":".rjust(width, "-") for width in widths)]
-    padded = ([title.ljust(first), *map(str.rjust, cells, widths)] for title, *cells in (head, rule, *body))
+    padded = (
+        [title.ljust(first), *map(str.rjust, cells, widths, strict=False)] for title, *cells in (head, rule, *body)
+    )
     return [f"| {' | '.join(cells)} |" for cells in padded]
 
 

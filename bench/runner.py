@@ -9,13 +9,10 @@ import statistics
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TypeVar
 
 from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 
-Row = TypeVar("Row")
-Server = TypeVar("Server")
 Note = Callable[[str], None]
 """Shows one line about the progress of a run."""
 
@@ -40,7 +37,7 @@ class Samples:
         return statistics.median(self.of(name)) if self.of(name) else None
 
 
-def turns(
+def turns[Row, Server](
     rounds: int, rows: Mapping[str, Row], servers: Iterable[Server], note: Note, warm_up: bool = False
 ) -> Iterator[tuple[int, Row, Server]]:
     """Yield the round, the row and the server of each measurement.  The warm-up is round 0.  `rows` has titles as keys."""
@@ -52,7 +49,7 @@ def turns(
         order.rotate(-1)
 
 
-def collect(
+def collect[Row, Server](
     rounds: int,
     rows: Mapping[str, Row],
     servers: Mapping[str, Server],

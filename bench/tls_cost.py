@@ -10,7 +10,7 @@ from typing import Any
 
 from bench.machine import facts
 from bench.printer import BY_ROUND, Line, heading, listed, median_ratio, table
-from bench.runner import Note, Row, Samples, Server, turns
+from bench.runner import Note, Samples, turns
 
 
 @dataclass
@@ -22,7 +22,7 @@ class Results:
     absent: dict[str, str] = field(default_factory=dict)
 
 
-def measure_in_turns(
+def measure_in_turns[Row, Server](
     rounds: int,
     rows: Mapping[str, Row],
     brokers: Mapping[str, Server],

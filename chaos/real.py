@@ -16,15 +16,13 @@ from contextvars import copy_context
 from importlib import import_module
 from pathlib import Path
 from random import Random
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from chaos import recording, timeline
 from chaos.frame import LOST, ChaosTest, Note, Report, Streams, Violated, quiet
 from chaos.launcher import planting
 from tooling.processes.child import Child, ChildError
 from tooling.processes.relays import Relay
-
-Node = TypeVar("Node")
 
 SERVERS = ("redis", "kafka", "rabbit", "kv", "lb", "ratelimit")
 CLUSTERS = ("redis-ha", "redis-cluster", "rabbit-cluster")
@@ -184,7 +182,7 @@ class RealServer:
         raise NotImplementedError("only the simulator can make the power fail")
 
 
-class RealNodes(Generic[Node]):
+class RealNodes[Node]:
     """The base of the harnesses that have several child processes.
 
     children   the process of each node

@@ -15,7 +15,7 @@ from typing import Any, Self
 AT_ONCE_S = 0.1
 """Faults of one kind that follow each other within this time are one fault with several victims."""
 
-_current: ContextVar["Recording | None"] = ContextVar("recording", default=None)
+_current: ContextVar[Recording | None] = ContextVar("recording", default=None)
 
 
 class Recording:

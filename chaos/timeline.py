@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from itertools import count
 from typing import NamedTuple, Self
 
-_current: ContextVar["Timeline | None"] = ContextVar("timeline", default=None)
+_current: ContextVar[Timeline | None] = ContextVar("timeline", default=None)
 
 
 class LoopFromZero(asyncio.SelectorEventLoop):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -375,10 +375,7 @@ def scaling(server: str | None, only: str) -> None:
         raise click.ClickException("a job has failed; see FAULT at the top of the report")
 
 
-Named = TypeVar("Named")
-
-
-def named(wanted: str, known: dict[str, Named], option: str) -> list[Named]:
+def named[Named](wanted: str, known: dict[str, Named], option: str) -> list[Named]:
     """Return the values of `known` that `wanted` names, or all if it names none.  Raises click.BadParameter."""
     names = [name.strip() for name in wanted.split(",") if name.strip()] or list(known)
     if unknown := [name for name in names if name not in known]:

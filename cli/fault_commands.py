@@ -71,7 +71,7 @@ class FaultCommands(Group):
         return right_command(word, str(self.name)) or super().advice(ctx, word)
 
 
-def check_plantable(bug: "Bug") -> None:
+def check_plantable(bug: Bug) -> None:
     """Raise ClickException if a line that the bug changes was edited, so that the bug cannot be planted."""
     for change in bug.changes:
         try:

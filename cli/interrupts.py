@@ -10,12 +10,8 @@ import signal
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TypeVar
 
 from cli.reporting import OutputFailed
-
-Argument = TypeVar("Argument")
-Result = TypeVar("Result")
 
 _RETRY_S = 0.01
 """How often a cancellation that waits for a write is tried again."""
@@ -71,13 +67,13 @@ class Interrupts:
                     handle(number, on_signal)
             yield
 
-    def blocking(self, function: Callable[[Argument], Result], argument: Argument) -> Result:
+    def blocking[Argument, Result](self, function: Callable[[Argument], Result], argument: Argument) -> Result:
         """Return the result of a read or a write of a standard stream.  Raises CancelledError if a signal prevents it."""
         self._raise_if_interrupted()
         self._is_blocked = True
         try:
             return function(argument)
-        except (TimeoutError, OutputFailed):
+        except TimeoutError, OutputFailed:
             self._raise_if_interrupted()
             raise
         finally:

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -29,7 +29,6 @@ from cli.fault_commands import WHICH_TO_TAKE, FaultCommands, check_plantable, wh
 from cli.words import suggestion
 from tooling.terminal import table
 
-F = TypeVar("F", bound=Callable[..., Any])
 Judge = Callable[..., Coroutine[Any, Any, object]]
 
 
@@ -38,7 +37,7 @@ def simulate() -> None:
     """Run deterministic simulation tests, with virtual time, crashes and power failures."""
 
 
-def seed_options(default: int) -> Callable[[F], F]:
+def seed_options[F: Callable[..., Any]](default: int) -> Callable[[F], F]:
     """Return a decorator that adds the options for seeds.  `default` is the number of seeds."""
     options = [
         click.option(

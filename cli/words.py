@@ -144,7 +144,7 @@ class Words(Group):
         with formatter.section("Commands"):
             formatter.write_dl([(name, word.doc) for name, word in self.words.items()])
 
-    def shell_complete(self, ctx: click.Context, incomplete: str) -> "list[CompletionItem]":
+    def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         from click.shell_completion import CompletionItem
 
         words = [

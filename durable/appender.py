@@ -19,8 +19,6 @@ Sources: Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 20
 Next: miniredis/persistence/aof.py decides when to sync.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

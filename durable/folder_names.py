@@ -6,8 +6,6 @@ calls it in the threads where `RealDisk` runs its other fsyncs.  A simulated dis
 Next: minirabbit/store/log_end.py prepares the next file of a log this way before it needs it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from functools import partial

@@ -40,8 +40,6 @@ Sources: the write-ahead log of etcd (wal/decoder.go: a record that ends in an e
 Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020).  Next: raft/storage.py.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

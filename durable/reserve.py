@@ -10,19 +10,14 @@ that holds the room.  Each server has its own rule for when that file shrinks:
 CockroachDB keeps such a "ballast file" too, but there the operator removes it by hand.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from functools import cache, partial
 from posixpath import join
 from random import Random
-from typing import TypeVar
 
 from durable.disk import Disk, File, FsyncFailed
-
-T = TypeVar("T")
 
 RESERVE = ".reserve"
 FULL = (errno.ENOSPC, errno.EDQUOT)
@@ -126,7 +121,7 @@ class ReservingDisk:
         self._disk.unlink(path)
         self.refill(self._short)
 
-    def with_room(self, path: str, size: int, change: Callable[[], T]) -> T:
+    def with_room[T](self, path: str, size: int, change: Callable[[], T]) -> T:
         """Return the result of `change`, which writes `size` bytes to `path`.  Use the reserve if the disk is full."""
         used: set[str] = set()
         try:

@@ -75,7 +75,7 @@ def lock_both_ways(fd: int) -> None:
     flock(fd)
     try:
         fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         # On macOS and on NFS the two kinds see each other, so our flock blocks our POSIX lock.  That one is enough there.
         fcntl.flock(fd, fcntl.LOCK_UN)
         fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -50,7 +50,7 @@ class Ring:
             pass
 
     @classmethod
-    def in_steps(cls, weights: Mapping[str, int], points: int) -> Generator[None, None, "Ring"]:
+    def in_steps(cls, weights: Mapping[str, int], points: int) -> Generator[None, None, Ring]:
         """Build a ring and return it.  Yields between short steps, so that a server can do other work meanwhile."""
         ring = cls({})
         yield from ring._place(weights, points)

@@ -57,7 +57,7 @@ def may_have_siblings(start: bytes) -> bool:
         unpacker.read_array_header()  # of [vector, siblings]
         unpacker.skip()  # the vector
         sibling_count: int = unpacker.read_array_header()
-    except (msgpack.OutOfData, ValueError):
+    except msgpack.OutOfData, ValueError:
         return True
     return sibling_count != 1
 

@@ -71,7 +71,7 @@ class Versions(NamedTuple):
         mark_as_used(context, self.siblings)  # keeps these siblings' entries from being pruned; no counter changes
         return context
 
-    def last_write(self) -> "Versions":
+    def last_write(self) -> Versions:
         """Return this copy with only the sibling that is newest by the wall clock.  The others are hidden, not merged."""
         if len(self.siblings) < 2:
             return self

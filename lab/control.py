@@ -107,7 +107,7 @@ def still_holds(lock: int, data: Path) -> bool:
     """Return whether the lock that `hold` has returned is still in the folder.  That may have been deleted or moved."""
     try:
         return os.path.samestat(os.fstat(lock), (data / LOCK).stat())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
 
 

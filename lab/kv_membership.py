@@ -76,5 +76,5 @@ def _ring_at(port: int) -> Ring | None:
     try:
         ring = http(("127.0.0.1", port), "GET", "/admin/ring", timeout_s=TIMEOUT_S).json()
         return Ring(ring["version"], frozenset(member["name"] for member in ring["members"]))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None

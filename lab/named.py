@@ -48,7 +48,7 @@ class Named:
         words = [self.text, *(word for words in self.settings.values() for word in words)]
         return {(found[1], found[2] or "port") for word in words for found in REFERENCE.finditer(word)}
 
-    def filled_in(self, ports: Ports) -> "Named":
+    def filled_in(self, ports: Ports) -> Named:
         """Return this server with a number in place of each reference."""
 
         def fill(text: str) -> str:

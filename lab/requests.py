@@ -115,7 +115,7 @@ async def _grow(start: Start, names: Sequence[str], of_example: Sequence[Server]
     if new:
         try:
             await start.servers(new)
-        except (ChildError, OSError):
+        except ChildError, OSError:
             for server in new:
                 await start.remove(server.name)
                 del lab.servers[server.name]

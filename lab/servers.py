@@ -106,7 +106,7 @@ class Server:
             return "replica" if name.startswith("ha-") else "sentinel"
         return self.role or self.kind
 
-    def with_written_ports_only(self) -> "Server":
+    def with_written_ports_only(self) -> Server:
         """Return this server as `mini run` starts it: on the ports of mini.toml, and elsewhere on the kernel's."""
         port = self.port if "port" in self.written_ports else 0
         further = tuple((purpose, each if purpose in self.written_ports else 0) for purpose, each in self.further)
@@ -130,7 +130,7 @@ class Server:
         """Return the name of a node's folder."""
         return self.folders[self.number_of(name) - 1] if self.folders else name
 
-    def resized(self, nodes: int) -> "Server":
+    def resized(self, nodes: int) -> Server:
         """Return this cluster with another number of nodes.  Even a single node keeps its number, and so its folder."""
         return replace(self, nodes=nodes, node_names=tuple(f"{self.kind}-{each}" for each in range(1, nodes + 1)))
 

@@ -135,7 +135,7 @@ def _misspelled(typed: str, known: list[str]) -> str | None:
     """
     parts = _parts(typed)
     candidates = [word for word in known if len(_parts(word)) == len(parts)]
-    alike = [word for word in candidates if all(map(_is_mistake_for, parts, _parts(word)))]
+    alike = [word for word in candidates if all(map(_is_mistake_for, parts, _parts(word), strict=False))]
     return max(alike, key=lambda word: _similarity(typed.lower(), word), default=None)
 
 

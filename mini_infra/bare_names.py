@@ -56,7 +56,7 @@ class BareNames:
         self._ours = FileFinder(PARTS, (SourceFileLoader, SOURCE_SUFFIXES))
 
     def find_spec(
-        self, name: str, path: "Sequence[str] | None" = None, target: ModuleType | None = None
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return the project's package of that name if it holds Python, and otherwise ours."""
         if name not in self._names or PARTS not in sys.path or is_put_first():

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from minikafka.groups.placement import partition_for
 from minikafka.groups.timers import Moment
@@ -55,11 +55,7 @@ class Coordinator(Protocol):
     def resign(self, now: Moment) -> None: ...
 
 
-CoordinatorType = TypeVar("CoordinatorType", bound=Coordinator)
-LogType = TypeVar("LogType", bound="CoordinatorLog[Any]")
-
-
-class CoordinatorLog(Generic[CoordinatorType]):
+class CoordinatorLog[CoordinatorType: Coordinator]:
     """One partition of an internal topic that this broker leads, with its coordinator, for one leader epoch."""
 
     def __init__(self, broker: Broker, partition: Partition, coordinator: CoordinatorType) -> None:
@@ -190,7 +186,7 @@ class CoordinatorLog(Generic[CoordinatorType]):
         self.coordinator.resign(self.moment())
 
 
-class CoordinatorLogs(Generic[LogType]):
+class CoordinatorLogs[LogType: "CoordinatorLog[Any]"]:
     """The partitions of the internal `topic` that `broker` leads.  `begin` creates the coordinator for one of them."""
 
     def __init__(self, broker: Broker, topic: str, begin: Callable[[Partition], LogType]) -> None:

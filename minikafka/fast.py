@@ -62,7 +62,7 @@ def quick_produce(
         end_of_topic = start + (TOPIC_ID_BYTES if by_id else name_length)
         partitions, index = PART.unpack_from(frame, end_of_topic)
         size, begin = read_unsigned_varint(frame, end_of_topic + PART.size)
-    except (StructError, IndexError, WireError):  # a valid request of another shape has other fields at these positions
+    except StructError, IndexError, WireError:  # a valid request of another shape has other fields at these positions
         return None
     end = begin + size - 1  # a compact length is the number of bytes + 1
 

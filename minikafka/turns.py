@@ -11,8 +11,6 @@ one callback.  A heartbeat is still on time after two such callbacks in a row.
 Kafka uses threads for such work.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 TURN_S = 0.004

@@ -8,8 +8,6 @@ connection is closed.  The reply text is the name of the code, a dash and the ex
 A bug in the server fails an assertion instead.  Source: AMQP 0-9-1, "Reply codes" (amqp0-9-1.xml).
 """
 
-from __future__ import annotations
-
 TEXT_MAX = 255
 """The most bytes that a short string, and so a reply text, can have."""
 

@@ -12,8 +12,6 @@ delivery is put together from slices, and the properties are decoded only if a r
 What differs from queue to queue (was it delivered before, when does it expire) is an `Entry` of queues/entry.py.
 """
 
-from __future__ import annotations
-
 
 class Message:
     """A message and its number in the log.

@@ -9,8 +9,6 @@ HTTP request.  So the ports are bound at the start, and a site is built when som
 Importing goes on beside the event loop in a thread, so clients of the broker do not wait for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 Whatever goes wrong here becomes `CannotStart`, whose text is all that the user sees.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 

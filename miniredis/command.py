@@ -15,7 +15,7 @@ import enum
 import inspect
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from miniredis import absent_commands
 from miniredis.wire.requests import Request
@@ -79,7 +79,6 @@ TOUCHES_ARBITRARY_KEYS = Flag.TOUCHES_ARBITRARY_KEYS
 
 KeyFinder = Callable[[Request], Sequence[bytes]]
 Handler = Callable[..., Any]
-Declared = TypeVar("Declared", bound=Handler)
 
 
 class Command:
@@ -168,7 +167,7 @@ COMMANDS: CommandTable = {}
 """Every command by its own name.  `commands_of` makes the table of a server that renames some of them."""
 
 
-def command(
+def command[Declared: Handler](
     usage: str,
     flags: Flag,
     *,

@@ -17,7 +17,7 @@ the first byte of its hash.  A small database is its own only shard.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, MutableMapping, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from miniredis.errors import WrongType
 from miniredis.keyspace.buckets import Buckets
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from miniredis.values.stream_groups import Group
 
 Value = Any
-Kind = TypeVar("Kind")
 
 RESERVED_AT_ONCE = 5_000  # keys for which buckets are made in one step
 DATA = ("values", "expires", "touched", "sizes", "shards", "keys", "expiring", "expiring_hashes", "expiry_cursor")
@@ -166,21 +165,21 @@ class Database:
             return value
         raise WrongType
 
-    def read(self, key: bytes, kind: type[Kind]) -> Kind | None:
+    def read[Kind](self, key: bytes, kind: type[Kind]) -> Kind | None:
         """Return the `kind` (List, Set, Hash, SortedSet, Stream) at `key`, for reading.  Raises WrongType."""
         value = self.find(key)
         if value is None or type(value) is kind:
             return value
         raise WrongType
 
-    def write(self, key: bytes, kind: type[Kind]) -> Kind | None:
+    def write[Kind](self, key: bytes, kind: type[Kind]) -> Kind | None:
         """Return the `kind` at `key`, for changing.  Raises WrongType."""
         value = self.find_to_write(key)
         if value is None or type(value) is kind:
             return value
         raise WrongType
 
-    def get_or_create(self, key: bytes, kind: type[Kind]) -> Kind:
+    def get_or_create[Kind](self, key: bytes, kind: type[Kind]) -> Kind:
         """Return the `kind` at `key`, and create an empty one if there is none.  Raises WrongType.
 
         The caller must fill it at once, because no empty collection may remain.

@@ -4,8 +4,6 @@ An error reply is a line whose first word is its code.  Clients check the code, 
 rest.  A text that only one command uses is in that command.  `Engine.fault` handles any other exception as a bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 SERVER_CODES = {

@@ -20,8 +20,6 @@ Source: etcd's server/etcdserver/raft.go for the loop; Ongaro (2014 thesis) §10
 while it writes them itself.  Next: host.py, many drivers in one process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable

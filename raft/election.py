@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raft.node import Node
 
 
-def campaign(node: "Node", *, transfer: bool = False) -> None:
+def campaign(node: Node, *, transfer: bool = False) -> None:
     """Start an election.  `transfer` means that the leader asked for it, so it needs no pre-vote.
 
     A server whose removal is in its log but not committed may have entries that all others lack.  So it still runs,
@@ -41,7 +41,7 @@ def campaign(node: "Node", *, transfer: bool = False) -> None:
         start_pre_vote(node)
 
 
-def start_pre_vote(node: "Node") -> None:
+def start_pre_vote(node: Node) -> None:
     """Start a pre-vote, which changes no persistent state on any server."""
     node.become(Role.PRE_CANDIDATE)
     node.reset_election_timer()
@@ -54,7 +54,7 @@ def start_pre_vote(node: "Node") -> None:
         node.send(RequestPreVote(node.id, voter, node.term + 1, log.last_index, log.last_term))
 
 
-def run_for_election(node: "Node", *, transfer: bool = False) -> None:
+def run_for_election(node: Node, *, transfer: bool = False) -> None:
     """Begin a new term, vote for this server, and ask the others for their votes ([R] Figure 2, candidates)."""
     node.adopt_term(node.term + 1)
     node.vote = node.id  # `count_own_vote` counts it once it is on disk
@@ -65,21 +65,21 @@ def run_for_election(node: "Node", *, transfer: bool = False) -> None:
         node.send(RequestVote(node.id, voter, node.term, log.last_index, log.last_term, transfer))
 
 
-def protects_leader(node: "Node", request: RequestVote | RequestPreVote) -> bool:
+def protects_leader(node: Node, request: RequestVote | RequestPreVote) -> bool:
     """Return whether a live leader is known.  If so, the request is dropped before its term is looked at ([R] §6)."""
     if isinstance(request, RequestVote) and request.transfer:
         return False
     return node.leader is not None and node.election_elapsed < node.settings.election_ticks
 
 
-def answer_pre_vote(node: "Node", request: RequestPreVote) -> None:
+def answer_pre_vote(node: Node, request: RequestPreVote) -> None:
     """Answer whether this server would vote for the sender.  No timer is reset and no vote used, so many may get a yes."""
     granted = request.term > node.term and deserves_vote(node, request, voted_for=None)
     term = request.term if granted else node.term  # a refusal shows the sender if its term is behind
     node.send(PreVoteReply(node.id, request.sender, term, granted))
 
 
-def answer_vote(node: "Node", request: RequestVote) -> None:
+def answer_vote(node: Node, request: RequestVote) -> None:
     """Grant or refuse a vote ([R] Figure 2, RequestVote RPC).  `Node.step` has dealt with lower and higher terms."""
     granted = deserves_vote(node, request, voted_for=node.vote)
     if granted:
@@ -89,7 +89,7 @@ def answer_vote(node: "Node", request: RequestVote) -> None:
     node.send(VoteReply(node.id, request.sender, node.term, granted))
 
 
-def deserves_vote(node: "Node", request: RequestVote | RequestPreVote, voted_for: int | None) -> bool:
+def deserves_vote(node: Node, request: RequestVote | RequestPreVote, voted_for: int | None) -> bool:
     """Apply the rule for votes to a request.  `voted_for` is this server's vote in the term that the request names."""
     # The candidate must have every entry that may be committed, so the rule compares the ends of the logs and not the
     # commit indexes ([R] §5.4.1).
@@ -99,7 +99,7 @@ def deserves_vote(node: "Node", request: RequestVote | RequestPreVote, voted_for
     )
 
 
-def count_pre_vote(node: "Node", reply: PreVoteReply) -> None:
+def count_pre_vote(node: Node, reply: PreVoteReply) -> None:
     """Count a pre-vote, and start the real election once a majority would vote for this server."""
     if reply.granted and reply.term == node.term + 1:
         node.granted.add(reply.sender)
@@ -107,19 +107,19 @@ def count_pre_vote(node: "Node", reply: PreVoteReply) -> None:
             run_for_election(node)
 
 
-def count_vote(node: "Node", reply: VoteReply) -> None:
+def count_vote(node: Node, reply: VoteReply) -> None:
     """Count a vote of this term.  `Node.step` has dropped late votes of earlier elections."""
     if reply.granted:
         win_if_majority(node, reply.sender)
 
 
-def count_own_vote(node: "Node") -> None:
+def count_own_vote(node: Node) -> None:
     """Count a candidate's own vote once it is durable.  So a server cannot lead a term and forget that in a crash."""
     if node.role is Role.CANDIDATE and node.term_is_durable:
         win_if_majority(node, node.id)
 
 
-def win_if_majority(node: "Node", voter: int) -> None:
+def win_if_majority(node: Node, voter: int) -> None:
     """Record a vote, and become the leader if a majority has now voted for this server."""
     node.granted.add(voter)
     if node.membership.is_majority(node.granted):

@@ -17,8 +17,6 @@ The machine is deterministic: the same entries give the same state on every node
 §6.3 "Implementing linearizable semantics"; Ongaro and Ousterhout (2014) §8.  Next: host.py replicates it.
 """
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import msgpack

@@ -10,8 +10,6 @@ the number of its request.  This is all that a service on Raft needs: try to pro
 exceptions.  minikafka's controller does the same with Kafka's requests and errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, cast
@@ -47,7 +45,7 @@ class Client(Frames):
             waiting, reply = self._begin(kind, *arguments)
         except NotLeader as elsewhere:
             self._reply(number, "elsewhere", elsewhere.leader)
-        except (Refused, ValueError):
+        except Refused, ValueError:
             self._reply(number, "elsewhere", None)
         except OutcomeUnknown:
             self._reply(number, "unknown", None)

@@ -10,8 +10,6 @@ message.
 Next: transport.py carries these bytes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import fields
 from operator import attrgetter

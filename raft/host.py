@@ -14,8 +14,6 @@ A failed disk or an entry of an unknown kind stops all groups.  The owner of the
 the process.  Next: example_server.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Mapping

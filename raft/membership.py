@@ -32,7 +32,7 @@ class Membership:
     old_voters: Ids = NOBODY
 
     @classmethod
-    def of(cls, *voters: int, learners: Collection[int] = ()) -> "Membership":
+    def of(cls, *voters: int, learners: Collection[int] = ()) -> Membership:
         return cls(frozenset(voters), frozenset(learners))
 
     @property
@@ -67,13 +67,13 @@ class Membership:
 
     # -- changes ------------------------------------------------------------------------------------------------------
 
-    def next_step(self, target: "Membership") -> "Membership":
+    def next_step(self, target: Membership) -> Membership:
         """Return the configuration to append next: `target` if at most one voter differs, otherwise the joint one."""
         if len(self.voters ^ target.voters) <= 1:
             return target
         return Membership(target.voters, target.learners, old_voters=self.voters)
 
-    def without_old(self) -> "Membership":
+    def without_old(self) -> Membership:
         """Return C_new, the configuration that follows this joint one."""
         return Membership(self.voters, self.learners)
 
@@ -85,7 +85,7 @@ class Membership:
         return encoded
 
     @classmethod
-    def decode(cls, data: bytes) -> "Membership":
+    def decode(cls, data: bytes) -> Membership:
         return cls(*(frozenset(servers) for servers in msgpack.unpackb(data)))
 
     def __str__(self) -> str:

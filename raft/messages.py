@@ -88,7 +88,7 @@ class SavedState:
     """Consecutive entries that begin at `snapshot.index` + 1, or earlier (the kept tail, or a crash before the cut)."""
 
     @classmethod
-    def bootstrap(cls, membership: Membership) -> "SavedState":
+    def bootstrap(cls, membership: Membership) -> SavedState:
         return cls(snapshot=Snapshot(membership=membership))
 
 

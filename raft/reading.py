@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from raft.node import Node
 
 
-def ask(node: "Node", context: bytes) -> None:
+def ask(node: Node, context: bytes) -> None:
     """Begin a linearizable read.  A follower asks its leader for the index.  Raises NotLeader if it knows none."""
     if node.role is Role.LEADER:
         accept(node, node.id, context)
@@ -35,12 +35,12 @@ def ask(node: "Node", context: bytes) -> None:
         raise NotLeader(None)
 
 
-def receive_ask(node: "Node", message: ReadIndex) -> None:
+def receive_ask(node: Node, message: ReadIndex) -> None:
     """Take a follower's request for a read index."""
     accept(node, message.sender, message.context)
 
 
-def accept(node: "Node", asker: int, context: bytes) -> None:
+def accept(node: Node, asker: int, context: bytes) -> None:
     """Note the commit index for a read, which then waits until a round of heartbeats confirms that we still lead."""
     index = node.log.committed if node.has_committed_in_its_term() else None
     node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
@@ -48,7 +48,7 @@ def accept(node: "Node", asker: int, context: bytes) -> None:
     release(node)  # a leader that is the only voter needs no replies
 
 
-def release(node: "Node") -> None:
+def release(node: Node) -> None:
     """Answer the reads for which a majority has confirmed our leadership, in their order."""
     if not node.waiting_reads or not node.has_committed_in_its_term():
         return
@@ -62,5 +62,5 @@ def release(node: "Node") -> None:
             node.send(ReadIndexReply(node.id, read.asker, node.term, read.context, index))
 
 
-def receive_index(node: "Node", message: ReadIndexReply) -> None:
+def receive_index(node: Node, message: ReadIndexReply) -> None:
     node.read_states.append(ReadState(message.context, message.index))

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from raft.node import Node
 
 
-def propose(node: "Node", target: Membership) -> tuple[int, int]:
+def propose(node: Node, target: Membership) -> tuple[int, int]:
     """Append the first step towards `target`, and return its term and index.  Raises ValueError, ChangeUnderWay."""
     current = node.membership
     if target.is_joint or not target.voters or target.voters & target.learners:
@@ -40,14 +40,14 @@ def propose(node: "Node", target: Membership) -> tuple[int, int]:
     return append(node, current.next_step(target))
 
 
-def append(node: "Node", membership: Membership) -> tuple[int, int]:
+def append(node: Node, membership: Membership) -> tuple[int, int]:
     """Append a configuration, which is in force at once.  Return the term and index of its entry."""
     position = node.append(EntryKind.MEMBERSHIP, membership.encode())
     follow(node)
     return position
 
 
-def follow(node: "Node") -> None:
+def follow(node: Node) -> None:
     """Start to probe new members from the end of the log, and forget removed members."""
     members = node.membership.members - {node.id}
     for gone in node.progress.keys() - members:
@@ -56,7 +56,7 @@ def follow(node: "Node") -> None:
         node.progress[new] = Progress(next_index=node.log.last_index)
 
 
-def committed(node: "Node") -> None:
+def committed(node: Node) -> None:
     """Take the next step of a change, if the commit index has reached the newest configuration."""
     if node.log.membership_index > node.log.committed:
         return

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 # -- the leader sends -----------------------------------------------------------------------------------------------------
 
 
-def send_appends(node: "Node") -> None:
+def send_appends(node: Node) -> None:
     """Send each follower the entries that it lacks."""
     for member, progress in node.progress.items():
         send_append(node, member, progress)
 
 
-def send_append(node: "Node", member: int, progress: Progress) -> None:
+def send_append(node: Node, member: int, progress: Progress) -> None:
     """Send what this member lacks, as far as its window is open: entries, and the new commit index."""
     log = node.log
     window = node.settings.appends_in_flight_max
@@ -46,7 +46,7 @@ def send_append(node: "Node", member: int, progress: Progress) -> None:
         append(node, member, progress, limit=node.settings.append_bytes_max)
 
 
-def has_enough_in_flight(node: "Node", progress: Progress) -> bool:
+def has_enough_in_flight(node: Node, progress: Progress) -> bool:
     """Return whether the unanswered entries have reached their limit in bytes.  One message may be very large."""
     limit = node.settings.in_flight_bytes_max
     if not limit or not progress.in_flight:
@@ -56,7 +56,7 @@ def has_enough_in_flight(node: "Node", progress: Progress) -> bool:
     return sum(entry.size for entry in unanswered) >= limit
 
 
-def append(node: "Node", member: int, progress: Progress, limit: int) -> None:
+def append(node: Node, member: int, progress: Progress, limit: int) -> None:
     """Send one AppendEntries with about `limit` bytes of entries at most.  If `limit` is 0, it has no entries."""
     log = node.log
     previous = progress.next_index - 1
@@ -68,7 +68,7 @@ def append(node: "Node", member: int, progress: Progress, limit: int) -> None:
     progress.told_commit = log.committed
 
 
-def send_heartbeats(node: "Node") -> None:
+def send_heartbeats(node: Node) -> None:
     """Begin a new round.  A member that answers it still accepted this leader after the round began."""
     node.round += 1
     for member, progress in node.progress.items():
@@ -79,7 +79,7 @@ def send_heartbeats(node: "Node") -> None:
 # -- a follower receives --------------------------------------------------------------------------------------------------
 
 
-def receive_append(node: "Node", message: AppendEntries) -> None:
+def receive_append(node: Node, message: AppendEntries) -> None:
     """Accept or refuse the leader's entries ([R] Figure 2, AppendEntries RPC, receiver)."""
     # 1. `Node.step` has refused lower terms.  The sender leads our term, so a candidate becomes its follower.
     node.heard_from_leader(message.sender)
@@ -112,7 +112,7 @@ def receive_append(node: "Node", message: AppendEntries) -> None:
     node.send(AppendReply(node.id, message.sender, node.term, agreed, last_new))
 
 
-def receive_heartbeat(node: "Node", message: Heartbeat) -> None:
+def receive_heartbeat(node: Node, message: Heartbeat) -> None:
     """Restart the election timer, take the leader's commit index, and reply."""
     node.heard_from_leader(message.sender)
     if node.log.has(message.commit, message.term):  # after a lost disk, we hold less than the leader believes
@@ -123,7 +123,7 @@ def receive_heartbeat(node: "Node", message: Heartbeat) -> None:
 # -- the leader hears back ------------------------------------------------------------------------------------------------
 
 
-def count_append(node: "Node", reply: AppendReply) -> None:
+def count_append(node: Node, reply: AppendReply) -> None:
     """Handle a follower's reply to AppendEntries.  If it has refused, go back to where the logs may agree."""
     progress = node.heard_from(reply.sender)
     if progress is None:
@@ -137,7 +137,7 @@ def count_append(node: "Node", reply: AppendReply) -> None:
         node.appends_due = True
 
 
-def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
+def agreed(node: Node, member: int, progress: Progress, index: int) -> None:
     """Record that our log up to `index` is durable on `member`."""
     advanced = progress.agreed(index)  # this raises the match index, unless the reply is outdated
     has_installed_snapshot = progress.snapshot is not None and index >= progress.snapshot.index
@@ -149,7 +149,7 @@ def agreed(node: "Node", member: int, progress: Progress, index: int) -> None:
         transfer.hand_over_if_level(node, member)
 
 
-def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
+def count_heartbeat(node: Node, reply: HeartbeatReply) -> None:
     """Handle a follower's reply to a heartbeat: release the reads that it confirms, and repeat what may be lost."""
     progress = node.heard_from(reply.sender)
     if progress is None:
@@ -175,7 +175,7 @@ def count_heartbeat(node: "Node", reply: HeartbeatReply) -> None:
 # -- commitment -----------------------------------------------------------------------------------------------------------
 
 
-def advance_commit(node: "Node") -> None:
+def advance_commit(node: Node) -> None:
     """Commit the highest entry that a majority has on disk, if it is of this leader's term ([R] Figure 2).
 
     Even if a majority has an entry of an earlier term, a leader whose log ends in a later term may replace it ([R]

@@ -33,12 +33,12 @@ SLICE_BYTES = 32 << 20
 # -- the leader sends -----------------------------------------------------------------------------------------------------
 
 
-def begin(node: "Node", member: int, progress: Progress) -> None:
+def begin(node: Node, member: int, progress: Progress) -> None:
     progress.send_snapshot(node.log.snapshot)
     send_chunk(node, member, progress)
 
 
-def send_chunk(node: "Node", member: int, progress: Progress) -> None:
+def send_chunk(node: Node, member: int, progress: Progress) -> None:
     """Send the chunk at the follower's offset, once the checksum of the whole snapshot is known."""
     snapshot = progress.snapshot
     offset = progress.offset
@@ -61,7 +61,7 @@ def send_chunk(node: "Node", member: int, progress: Progress) -> None:
     )  # fmt: skip
 
 
-def count_chunk(node: "Node", reply: SnapshotReply) -> None:
+def count_chunk(node: Node, reply: SnapshotReply) -> None:
     """Handle a follower's reply to a chunk: send the next one, or go on with entries if the snapshot is installed."""
     progress = node.heard_from(reply.sender)
     if progress is None:
@@ -80,7 +80,7 @@ def count_chunk(node: "Node", reply: SnapshotReply) -> None:
 # -- a follower receives --------------------------------------------------------------------------------------------------
 
 
-def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
+def receive_chunk(node: Node, message: InstallSnapshot) -> None:
     """Take one chunk ([R] Figure 13, InstallSnapshot RPC, receiver).  `Node.step` has refused lower terms (step 1)."""
     node.heard_from_leader(message.sender)
     log = node.log
@@ -119,5 +119,5 @@ def receive_chunk(node: "Node", message: InstallSnapshot) -> None:
     answer(node, message, message.size, installed=True)
 
 
-def answer(node: "Node", message: InstallSnapshot, offset: int, *, installed: bool = False) -> None:
+def answer(node: Node, message: InstallSnapshot, offset: int, *, installed: bool = False) -> None:
     node.send(SnapshotReply(node.id, message.sender, node.term, message.last_index, offset, installed))

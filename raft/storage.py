@@ -21,8 +21,6 @@ Source: Ongaro and Ousterhout (2014), figure 2 "persistent state", §7; etcd's s
 Next: driver.py says when to save what, and what must wait for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import deque

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft.node import Node
 
 
-def begin(node: "Node", to: int) -> None:
+def begin(node: Node, to: int) -> None:
     """Begin to transfer the leadership to the server `to`.  Raises ValueError if that is not a voter."""
     if to == node.id:
         return
@@ -28,26 +28,26 @@ def begin(node: "Node", to: int) -> None:
     hand_over_if_level(node, to)
 
 
-def hand_over_if_level(node: "Node", member: int) -> None:
+def hand_over_if_level(node: Node, member: int) -> None:
     """During a leadership transfer, tell the successor to start its election as soon as it has our whole log."""
     progress = node.progress.get(member)
     if member == node.successor and progress is not None and progress.match_index == node.log.last_index:
         node.send(TimeoutNow(node.id, member, node.term))
 
 
-def tick(node: "Node") -> None:
+def tick(node: Node) -> None:
     """Count one tick of the transfer.  After an election timeout, give up and take proposals again."""
     node.transfer_elapsed += 1
     if node.transfer_elapsed >= node.settings.election_ticks:
         node.successor = None
 
 
-def to_most_advanced(node: "Node") -> None:
+def to_most_advanced(node: Node) -> None:
     """Ask the voter with the most entries to start an election.  A leader does this after it has removed itself."""
     voters = [voter for voter in sorted(node.membership.voters) if voter in node.progress]
     best = max(voters, key=lambda voter: node.progress[voter].match_index)
     node.send(TimeoutNow(node.id, best, node.term))
 
 
-def receive_timeout_now(node: "Node", message: TimeoutNow) -> None:
+def receive_timeout_now(node: Node, message: TimeoutNow) -> None:
     election.campaign(node, transfer=True)

@@ -16,8 +16,6 @@ untouched.  A WebSocket's handshake counts as a request under the rules that nam
 Source: ASGI specification 3.0, HTTP & WebSocket message format, "WebSocket Denial Response".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
 from typing import Any, cast

@@ -6,15 +6,13 @@ On an event loop they may be `async def`.  Elsewhere nothing can await them, and
 import inspect
 import logging
 from collections.abc import Awaitable
-from typing import TypeAlias, TypeVar
 
-T = TypeVar("T")
-MaybeAwaitable: TypeAlias = T | Awaitable[T]
+type MaybeAwaitable[T] = T | Awaitable[T]
 
 logger = logging.getLogger("ratelimit")
 
 
-async def awaited(result: MaybeAwaitable[T]) -> T:
+async def awaited[T](result: MaybeAwaitable[T]) -> T:
     """Return the result of a function that may be synchronous or asynchronous."""
     return await result if inspect.isawaitable(result) else result
 

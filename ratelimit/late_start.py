@@ -10,8 +10,6 @@ middleware that is built in a running loop keeps its mistake, and fails the life
 Without a running loop the mistake is raised at once.  Source: ASGI specification 3.0, "Lifespan protocol".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any, NoReturn

@@ -170,7 +170,7 @@ class Limit:
         return min(cost, not_restored)
 
     @classmethod
-    def parse(cls, text: str, **options: object) -> "Limit":
+    def parse(cls, text: str, **options: object) -> Limit:
         """Parse `3 per minute`, `10/s` or `100 per 15 minutes burst 20`.  The options are this class's fields."""
         match = TEXT.fullmatch(text)
         unit_ms = in_ms(match["unit"].lower()) if match else None
@@ -186,7 +186,7 @@ class Limit:
         return cls(int(match["rate"]), per_ms, **options)  # type: ignore[arg-type]
 
     @classmethod
-    def parse_all(cls, text: str, **options: object) -> "tuple[Limit, ...]":
+    def parse_all(cls, text: str, **options: object) -> tuple[Limit, ...]:
         """Parse several limits that all apply, such as `5/minute; 100/hour`."""
         return tuple(cls.parse(one, **dict(options)) for one in text.rstrip("; ").split(";"))
 

@@ -82,7 +82,7 @@ def warn_of_new_options(rules: RulesFile) -> None:
         except (SettingError, StartError) as error:
             rules.reload_error = str(error)
             logger.error("The new rules apply, but a restart would fail because of [server]:\n%s", error)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass  # the file has changed again, so another reload follows
         else:
             if names := sorted({name for name, *_ in changed}):

@@ -25,7 +25,7 @@ import logging
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import Any, TypeVar, cast, get_args, overload
+from typing import Any, cast, get_args, overload
 from weakref import WeakSet, WeakValueDictionary
 
 from starlette.concurrency import run_in_threadpool
@@ -46,7 +46,6 @@ from .matching.verdicts import strictness
 from .responses.headers import Field, HeaderWriter, PolicyDecision, limit_prefix, policy_item, retry_after
 from .stores.failing import ON_FAILURE, Blind, Guard, OnFailure, guarded, guarded_with_timeout, hit
 
-Result = TypeVar("Result")
 HowMuch = str | Limit | Sequence[Limit] | None
 
 FIELDS_KEY = "mini.ratelimit.fields"
@@ -55,9 +54,9 @@ RESPONSE_KEY = "mini.ratelimit.response"
 """The key in the scope of the response whose header fields FastAPI adds to the endpoint's."""
 
 logger = logging.getLogger("ratelimit")
-_named_without_store: "WeakValueDictionary[str, RouteLimit]" = WeakValueDictionary()
+_named_without_store: WeakValueDictionary[str, RouteLimit] = WeakValueDictionary()
 """The first limit of each name that has a store of its own.  A second one gets a warning."""
-_limited_streams: "WeakSet[object]" = WeakSet()
+_limited_streams: WeakSet[object] = WeakSet()
 """The generators that `around` has decorated.  They no longer look like generators to a second decorator."""
 
 
@@ -208,13 +207,15 @@ class RouteLimit:
         return fields
 
     @overload
-    def around(  # type: ignore[overload-overlap]  # the first overload that fits counts
+    def around[Result](  # type: ignore[overload-overlap]  # the first overload that fits counts
         self, endpoint: Callable[..., AsyncIterable[Result]]
     ) -> Callable[..., AsyncIterable[Result]]: ...
     @overload
-    def around(self, endpoint: Callable[..., Awaitable[Result]]) -> Callable[..., Coroutine[Any, Any, Result]]: ...
+    def around[Result](
+        self, endpoint: Callable[..., Awaitable[Result]]
+    ) -> Callable[..., Coroutine[Any, Any, Result]]: ...
     @overload
-    def around(self, endpoint: Callable[..., Result]) -> Callable[..., Coroutine[Any, Any, Result]]: ...
+    def around[Result](self, endpoint: Callable[..., Result]) -> Callable[..., Coroutine[Any, Any, Result]]: ...
 
     def around(self, endpoint: Callable[..., Any]) -> Callable[..., Any]:
         """Decorate an endpoint that is given the request.  Raises TypeError for one that is not.

@@ -6,8 +6,6 @@ The service has no authentication and no TLS: it listens on loopback, for the pr
 is in memory, or in a Redis that several such services share.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import Callable

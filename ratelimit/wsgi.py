@@ -8,8 +8,6 @@ Several processes (gunicorn's workers) count separately unless they share a Redi
 Source: PEP 3333.  WSGI gives bytes as Latin-1 text, so the path is decoded again as UTF-8 here.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Sequence
 from http import HTTPStatus

@@ -18,9 +18,7 @@ import logging
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from traceback import walk_tb
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 QUIET_S = 3600.0
 """A failure that has not occurred for this long is logged again."""
@@ -43,14 +41,14 @@ class Background:
     def __len__(self) -> int:
         return len(self._tasks) + sum(not tick.stopped for tick in self._ticks)
 
-    def start(self, work: Coroutine[Any, Any, T], name: str, *, vital: bool = False) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T], name: str, *, vital: bool = False) -> asyncio.Task[T]:
         """Run `work` as a task; `name` says what it is in reports."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks[task] = vital
         task.add_done_callback(self._ended)
         return task
 
-    def every(self, seconds: Callable[[], float], work: Callable[[], None], name: str) -> "Tick":
+    def every(self, seconds: Callable[[], float], work: Callable[[], None], name: str) -> Tick:
         """Call `work` repeatedly, `seconds()` after the last call.  The interval is read each time, so it may change."""
         tick = Tick(seconds, work, name)
         self._ticks.append(tick)

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from textwrap import wrap
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, Self, cast
 
 from serving.documents import reason_in
 from serving.kinds import Kind, Members
@@ -31,8 +31,6 @@ from serving.words import split_words
 
 HELP_WIDTH = 80
 HELP_INDENT = " " * 6
-
-SettingsType = TypeVar("SettingsType", bound="Settings", default=Any)
 
 
 class Given(NamedTuple):
@@ -235,7 +233,7 @@ class Family(Option):
         return ".".join(next(words) if part.startswith("$") else part for part in self.name.split("."))
 
 
-class Table(Generic[SettingsType]):
+class Table[SettingsType: Settings = Any]:
     """All options of one server, by name and alias, in the order of --help.
 
     settle    called with the settings at the end of `load`.  It decides what several options mean together: it may change

@@ -13,9 +13,6 @@ drop its buffers itself, or break its cycles.
 
 import gc
 import sys
-from typing import TypeVar
-
-_Error = TypeVar("_Error", bound=BaseException)
 
 YOUNG_OBJECTS = 40_000
 YOUNG_LOOKS = 1
@@ -57,7 +54,7 @@ def count_ended() -> None:
         _least_blocks = sys.getallocatedblocks()
 
 
-def without_traceback(error: _Error) -> _Error:
+def without_traceback[Error: BaseException](error: Error) -> Error:
     """Return an expected error so that it can be kept as a value, such as a reply.  A bug must keep its traceback.
 
     A traceback refers to the running functions, with all their variables.  If one of those holds the error, that is a

@@ -19,10 +19,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, cast
 
-from serving.staggering import AnyProtocol
 
-
-async def connect_to_address(
+async def connect_to_address[AnyProtocol: asyncio.BaseProtocol](
     make: Callable[[], AnyProtocol], address: str, port: int, **options: Any
 ) -> tuple[asyncio.Transport, AnyProtocol]:
     """Connect as the event loop's `create_connection` does, but never a socket to itself.  Raises OSError."""

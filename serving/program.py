@@ -19,8 +19,6 @@ Only this file and main() know uvloop, signals, the environment and the machine'
 arguments, so the simulator can run it with other arguments.
 """
 
-from __future__ import annotations
-
 import asyncio
 import glob
 import json
@@ -36,11 +34,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import Any, Generic, Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from serving import connection_log
 from serving.background import Background, FailureLog
-from serving.config import Given, SettingError, Settings, SettingsType, Table
+from serving.config import Given, SettingError, Settings, Table
 from serving.encodings import decode_bytes
 from serving.listener import AddressInUse, ListenError, shown
 from serving.logs import LEVELS, Syslog, start_logging
@@ -104,7 +102,7 @@ class StopRefused(Exception):
 
 
 @dataclass
-class Process(Generic[SettingsType]):
+class Process[SettingsType: Settings = Any]:
     """What a server knows about the process that it runs in.
 
     config_file    absolute path of the file that was read, or ""
@@ -132,7 +130,7 @@ class Process(Generic[SettingsType]):
 
 
 @dataclass(frozen=True)
-class Program(Generic[SettingsType]):
+class Program[SettingsType: Settings = Any]:
     """One server as a program.
 
     name            "miniredis": names the log's lines and the ready file
@@ -197,7 +195,9 @@ def main(program: Program, arguments: Sequence[str], environment: Mapping[str, s
         return runner.run(serve(program, settings, config_file))
 
 
-def load(program: Program[SettingsType], arguments: Arguments, environment: Mapping[str, str]) -> SettingsType:
+def load[SettingsType: Settings = Any](
+    program: Program[SettingsType], arguments: Arguments, environment: Mapping[str, str]
+) -> SettingsType:
     """Load settings from the file, standard input, environment and arguments, in order.  Raises SettingError, OSError."""
     sources: list[Iterable[Given]] = []
     include = partial(include_files, decode=program.decode)

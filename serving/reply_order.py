@@ -24,7 +24,7 @@ class Slot:
 
     __slots__ = ("_order", "data")
 
-    def __init__(self, order: "ReplyOrder") -> None:
+    def __init__(self, order: ReplyOrder) -> None:
         self._order = order
         self.data: Answer | None = None
 

@@ -12,8 +12,6 @@ Three things must wait for the loop: TLS connections, whose bytes are still encr
 at once; and the closing of connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

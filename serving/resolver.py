@@ -23,12 +23,10 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from serving.outgoing import connect_to_address
-from serving.staggering import AnyProtocol, first_to_accept
-
-T = TypeVar("T")
+from serving.staggering import first_to_accept
 
 FRESH_S = 1.0
 """For so long after a lookup, new connections need no other one, unless they fail."""
@@ -42,7 +40,7 @@ logger = logging.getLogger("resolver")
 logger.addHandler(logging.NullHandler())  # a command-line client has no log, and prints its own error
 
 
-async def create_connection(
+async def create_connection[AnyProtocol: asyncio.BaseProtocol](
     make: Callable[[], AnyProtocol], host: str, port: int, **options: Any
 ) -> tuple[asyncio.Transport, AnyProtocol]:
     """Connect as the event loop's method does, to the first address of `host` that accepts.  Raises OSError."""
@@ -74,7 +72,7 @@ async def resolve(host: str) -> list[str]:
     return [host] if is_ip_address(host) else await _resolver().resolve(host)
 
 
-def _resolver() -> "Resolver":
+def _resolver() -> Resolver:
     loop: Any = asyncio.get_running_loop()
     if not hasattr(loop, "resolver"):  # the simulator's loop has one for each simulated process
         loop.resolver = Resolver(look_up)
@@ -92,7 +90,7 @@ def is_temporary(error: BaseException) -> bool:
 def is_ip_address(host: str) -> bool:
     try:
         socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 
@@ -209,7 +207,7 @@ def _ip_address_in(socket_address: tuple[Any, ...]) -> str:
 class DaemonThreads(Executor):
     """Runs each call in a new thread.  So no call waits for another, and the process exits without waiting for any."""
 
-    def submit(self, function: Callable[..., T], /, *args: Any, **options: Any) -> Future[T]:
+    def submit[T](self, function: Callable[..., T], /, *args: Any, **options: Any) -> Future[T]:
         def run() -> None:
             try:
                 future.set_result(function(*args, **options))

@@ -12,16 +12,15 @@ Source: RFC 8305 ("Happy Eyeballs"), §5.  asyncio can do this too, but only wit
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, cast
 
-AnyProtocol = TypeVar("AnyProtocol", bound=asyncio.BaseProtocol)
 Connect = Callable[[Callable[[], Any], str], Awaitable[tuple[asyncio.Transport, Any]]]
 """Takes a factory of protocols and an address, and connects as the event loop's `create_connection` does."""
 
 STAGGER_S = 0.25
 
 
-async def first_to_accept(
+async def first_to_accept[AnyProtocol: asyncio.BaseProtocol](
     connect: Connect, make: Callable[[], AnyProtocol], addresses: Sequence[str]
 ) -> tuple[asyncio.Transport, AnyProtocol]:
     """Return a connection to the address that accepts first.  Only this one gets a protocol.  Raises OSError."""
@@ -65,7 +64,7 @@ async def first_to_accept(
             each.cancel()
 
 
-class _FirstOnly(asyncio.Protocol, Generic[AnyProtocol]):
+class _FirstOnly[AnyProtocol: asyncio.BaseProtocol](asyncio.Protocol):
     """The protocol of all attempts.  It hands the first connection over to the caller's protocol, and closes the others."""
 
     protocol: AnyProtocol

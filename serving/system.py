@@ -349,7 +349,7 @@ def has_socket(pid: int, inode: int) -> bool:
     return False
 
 
-def connection_checks(source_port: int, target_port: int) -> list[Callable[["psutil.Process"], bool]]:
+def connection_checks(source_port: int, target_port: int) -> list[Callable[[psutil.Process], bool]]:
     """Return the ways to check whether a process has the connection between these ports.  The likeliest comes first.
 
     On Linux, psutil reads every socket of the machine for each process, and thousands may be in TIME_WAIT.  The caller's

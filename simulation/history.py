@@ -116,7 +116,7 @@ class _Entry:
 
     __slots__ = ("after", "before", "call", "end", "number")
 
-    def __init__(self, call: Call, number: int, end: "_Entry | None") -> None:
+    def __init__(self, call: Call, number: int, end: _Entry | None) -> None:
         self.call = call
         self.number = number
         self.end = end  # a beginning points to its end, if it has one

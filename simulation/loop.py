@@ -26,7 +26,7 @@ from contextvars import Context
 from dataclasses import dataclass
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from serving.resolver import Resolver
 from simulation.process import OUTSIDE, RUNNING, Process, running_host
@@ -35,7 +35,6 @@ from simulation.tasks import Callback, SimulatedFuture, SimulatedTask, Timer, wh
 if TYPE_CHECKING:
     from simulation.network import Network
 
-T = TypeVar("T")
 WHEN: Final = 0
 HANDLE: Final = 2
 """Where an entry of the timers' heap has its time and its handle."""
@@ -88,7 +87,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     end_time      seconds of virtual time; it starts at 0
     """
 
-    network: "Network"
+    network: Network
     _closed: bool  # BaseEventLoop sets these two
     _stopping: bool
 
@@ -225,7 +224,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
             raise RuntimeError("a thread called into the simulation, and the seed cannot control its timing")
         return self.call_soon(callback, *args, context=context)
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run `func` on this thread, in one go, a little later."""
         future: asyncio.Future[T] = self.create_future()
         self.call_later(self._random.uniform(*EXECUTOR_SECONDS), _work, future, func, args)
@@ -242,9 +241,9 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     def create_future(self) -> SimulatedFuture[Any]:
         return SimulatedFuture(loop=self, number=next(self._future_numbers))
 
-    def create_task(  # type: ignore[override]
+    def create_task[T](  # type: ignore[override]
         self,
-        coro: Generator[Any, None, T] | Coroutine[Any, Any, T],
+        coro: Coroutine[Any, Any, T],
         *,
         name: str | None = None,
         context: Context | None = None,
@@ -391,12 +390,12 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         super().close()
 
 
-def _work(future: asyncio.Future[T], func: Callable[..., T], args: tuple[Any, ...]) -> None:
+def _work[T](future: asyncio.Future[T], func: Callable[..., T], args: tuple[Any, ...]) -> None:
     if future.cancelled():
         return
     try:
         result = func(*args)
-    except (SystemExit, KeyboardInterrupt):
+    except SystemExit, KeyboardInterrupt:
         raise
     except BaseException as error:
         future.set_exception(error)

@@ -7,11 +7,9 @@ default those are addresses in memory; here they are the order of creation.
 import asyncio
 from collections.abc import Coroutine, Generator
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any
 
 from simulation.process import RUNNING, Process
-
-T = TypeVar("T")
 
 
 class Callback(asyncio.Handle):
@@ -24,7 +22,7 @@ class Timer(asyncio.TimerHandle):
     process: Process | None
 
 
-class SimulatedFuture(asyncio.Future[T]):
+class SimulatedFuture[T](asyncio.Future[T]):
     def __init__(self, *, loop: asyncio.AbstractEventLoop, number: int) -> None:
         self._number = number
         super().__init__(loop=loop)
@@ -34,10 +32,10 @@ class SimulatedFuture(asyncio.Future[T]):
         return self._number
 
 
-class SimulatedTask(asyncio.Task[T]):
+class SimulatedTask[T](asyncio.Task[T]):
     def __init__(
         self,
-        coroutine: Generator[Any, None, T] | Coroutine[Any, Any, T],
+        coroutine: Coroutine[Any, Any, T],
         *,
         loop: asyncio.AbstractEventLoop,
         name: str,

@@ -70,7 +70,7 @@ class SimulatedTransport(asyncio.Transport):
     incoming: Flow
 
     def __init__(
-        self, network: "Network", process: Process | None, context: Context, local: Address, remote: Address
+        self, network: Network, process: Process | None, context: Context, local: Address, remote: Address
     ) -> None:
         here, there = ((network.addresses.get(host, host), port) for host, port in (local, remote))
         its_socket = SimulatedSocket(here, there)
@@ -276,7 +276,7 @@ class SimulatedTransport(asyncio.Transport):
                         self.close()
                 else:
                     self._deliver(self._joined(item))
-            except (SystemExit, KeyboardInterrupt):
+            except SystemExit, KeyboardInterrupt:
                 raise
             except BaseException as error:
                 self._protocol_failed(error)
@@ -400,7 +400,7 @@ class SimulatedTransport(asyncio.Transport):
                 self._lost_by = cast(Exception | None, error)
         finally:
             if self.server is not None:
-                self.server.detach()
+                self.server.detach(self)
 
     def process_died(self, *, power_failed: bool) -> None:
         """Close the socket as the kernel does for a killed process.  After a power failure, nothing is sent."""
@@ -416,7 +416,7 @@ class SimulatedTransport(asyncio.Transport):
     def _call_protocol(self, callback: Callable[[], object]) -> None:
         try:
             callback()
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             raise
         except BaseException as error:
             message = f"protocol.{callback.__name__}() failed"

@@ -25,7 +25,7 @@ import signal as signals
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from simulation.disk import DiskOptions, SimulatedDisk
 from simulation.loop import HostError, SimulatedLoop
@@ -35,9 +35,8 @@ from simulation.process import Oscillator, Process, running_host
 from simulation.tasks import SimulatedTask
 from simulation.trace import Trace
 
-T = TypeVar("T")
 Software = Callable[["Host"], Coroutine[Any, Any, object]]
-Scenario = Callable[["World"], Coroutine[Any, Any, T]]
+type Scenario[T] = Callable[["World"], Coroutine[Any, Any, T]]
 Met = dict[str, dict[str, bool]]
 """For each part of a shape, and each kind of fault: its possible values, and whether one run has met them."""
 CLOSE_ATTEMPTS = 10
@@ -59,7 +58,7 @@ class HostFailure(Exception):
 class Host:
     """One machine: what survives the death of its processes."""
 
-    def __init__(self, world: "World", name: str) -> None:
+    def __init__(self, world: World, name: str) -> None:
         self.world = world
         self.name = name
         self.oscillator = Oscillator()
@@ -120,7 +119,7 @@ class World:
         """Return a random generator for `concern`.  The same name gives the same sequence."""
         return Random(f"{self.seed}/{concern}")
 
-    def draw(self, what: str, choices: Sequence[T]) -> T:
+    def draw[T](self, what: str, choices: Sequence[T]) -> T:
         """Return this seed's choice for one part of the run's configuration (its shape), such as "nodes".
 
         A repeated choice is drawn more often.
@@ -207,7 +206,7 @@ class World:
             host.exit_code = code
             self._end(host)
 
-    def spawn(self, name: str, coroutine: Coroutine[Any, Any, T]) -> SimulatedTask[T]:
+    def spawn[T](self, name: str, coroutine: Coroutine[Any, Any, T]) -> SimulatedTask[T]:
         """Start another task on a host, such as a client.  The task dies with the host's process."""
         host = self.host(name)
         if name in self.network.down:
@@ -335,7 +334,7 @@ class World:
 
     # Running
 
-    def run(self, scenario: Scenario[T] | None = None, *, until: float = 3600.0) -> T | None:
+    def run[T](self, scenario: Scenario[T] | None = None, *, until: float = 3600.0) -> T | None:
         """Run `scenario` to its end.  Without a scenario, run the hosts until virtual second `until`.
 
         Returns what the scenario returns.  Raises what it raises, HostFailure, Deadlock, OutOfEvents, or OutOfTime when
@@ -357,7 +356,7 @@ class World:
             raise HostFailure(self.errors) from self.errors[0].exception
         return result
 
-    async def _run_scenario(self, scenario: Scenario[T] | None, until: float) -> T | None:
+    async def _run_scenario[T](self, scenario: Scenario[T] | None, until: float) -> T | None:
         if scenario is not None:
             return await scenario(self)
         await asyncio.sleep(until - self.loop.time())

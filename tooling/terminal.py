@@ -36,7 +36,7 @@ def mini() -> str:
     return shlex.quote(shortest if "/" in shortest else f"./{shortest}")
 
 
-def console(stderr: bool = False) -> "Console":
+def console(stderr: bool = False) -> Console:
     """Return a console that prints every text as it is, without reading markup in it."""
     from rich.console import Console
 
@@ -75,7 +75,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     return "\n".join(
         GAP.join(part + " " * (width - cell_len(part)) for part, width in zip(line, widths, strict=True)).rstrip()
         for row in cells
-        for line in zip_longest(*map(lines_of, row, widths), fillvalue="")
+        for line in zip_longest(*map(lines_of, row, widths, strict=False), fillvalue="")
     )
 
 

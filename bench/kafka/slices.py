@@ -8,8 +8,6 @@ milliseconds.  The benchmark counts the CPU time of the loop's thread, which a b
 --wall, waiting for the disk counts too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import asyncio.events
 import gc

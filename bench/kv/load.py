@@ -25,7 +25,7 @@ def _requests() -> list[bytes]:
 class Connection(asyncio.Protocol):
     """Has one request under way at a time.  A reply is so small that it arrives in one read."""
 
-    def __init__(self, load: "Load") -> None:
+    def __init__(self, load: Load) -> None:
         self._load = load
         self._due = 0.0
 

@@ -6,8 +6,6 @@ the bytes go on unchanged.  There is no backpressure, timeout, retry or log, so 
     python -m bench.lb.baseline http|tcp CERTIFICATE|- PORT BACKEND_PORT ...
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import sys

@@ -10,8 +10,6 @@ A persistent message that no consumer takes is appended to a file, and confirmed
     python -m bench.rabbit.baseline PORT FOLDER
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -7,8 +7,6 @@
 The baseline is that of `mini bench rabbit`.  It is one process, so it shows what the load costs without any replication.
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 import time

@@ -8,8 +8,6 @@ The driver is written in C because the load must not be the limit: a Python clie
 message, as much as a broker does.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import ssl

@@ -12,8 +12,6 @@ The other loads come from driver.c, which builds a message once and sends it oft
 confirm, and a missing one is a fault in the report.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor

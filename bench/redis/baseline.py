@@ -169,9 +169,9 @@ class Store:
             return b"-ERR unknown command\r\n"
         try:
             return handler(request)
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return b"-ERR wrong number of arguments, or not a number\r\n"
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             return WRONGTYPE
 
     def ping(self, request: Row) -> bytes:

@@ -32,7 +32,7 @@ class Dimension:
     key: str  # for --only
     text: str  # the job, in terms of n
     n: int
-    run: Callable[[int, "Meter"], None]
+    run: Callable[[int, Meter], None]
     bound: float = LINEAR
 
 

@@ -16,8 +16,6 @@ Some violations are raised the moment they happen.  The others are found when th
 Source: Kafka's documentation, "Message Delivery Semantics"; KIP-98; KIP-101; KIP-207.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from itertools import pairwise

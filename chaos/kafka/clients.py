@@ -13,8 +13,6 @@ No client gives up: each retries until the run is over.
 Source: Kafka's `Sender`, `RecordAccumulator`, `TransactionManager`; KIP-98, KIP-207, KIP-320.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ change no state.
 Source: KIP-966 (what it means to be in the ISR), KIP-101.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from chaos.violations import Severity, found_now

@@ -12,8 +12,6 @@ What a broker guarantees to survive depends on when it syncs, and the nemesis st
 Source: Kafka's documentation, "Application vs. OS flush management"; KIP-966; Jepsen's nemeses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

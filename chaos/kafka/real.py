@@ -13,8 +13,6 @@ Faults never overlap.  A write needs two of three replicas, so two faults at onc
 say nothing about the speed of a failover.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -22,8 +22,6 @@ A partition is unavailable for the brokers' election and session timeout, plus o
 Source: librdkafka's CONFIGURATION.md.  Next: checker.py checks what is recorded here.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field

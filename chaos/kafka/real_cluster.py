@@ -9,8 +9,6 @@ So a node can be isolated from the others while clients still reach it.  Clients
 nemesis.py defines the interface of a cluster.  Next: real_observer.py observes the cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, closing, suppress

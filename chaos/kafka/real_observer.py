@@ -7,8 +7,6 @@ After a change, the responses differ for a moment.  The one with the highest lea
 leader's own ISR.  Each change becomes a line of the timeline, beside the fault that caused it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 from chaos.clocks import WrongClocks
@@ -32,8 +32,6 @@ from serving.clock import SystemClock
 from serving.readers import read_arguments
 from simulation.disk import DiskOptions
 from simulation.world import Host, World
-
-T = TypeVar("T")
 
 CLIENTS = 9092
 CONTROLLERS = 9093
@@ -307,7 +305,7 @@ async def watch(cluster: SimulatedCluster, every_s: float = WATCH_S) -> None:
         await asyncio.sleep(every_s * cluster.shape.slowness**2)  # such a cluster has many more partitions, too
 
 
-async def watched(cluster: SimulatedCluster, scenario: Coroutine[Any, Any, T]) -> T:
+async def watched[T](cluster: SimulatedCluster, scenario: Coroutine[Any, Any, T]) -> T:
     """Run `scenario` while the invariants are checked, and return its report.  Raises Violated, InvariantViolated."""
     running = asyncio.create_task(scenario)
     watching = asyncio.create_task(watch(cluster))

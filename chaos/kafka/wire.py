@@ -31,8 +31,6 @@ ours.  The versions are old ones, from before the compact layout: counts have fo
 Source: kafka.apache.org/protocol; KIP-98 for the batch.  Next: clients.py decides what to ask and what a response means.
 """
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from collections.abc import Iterator

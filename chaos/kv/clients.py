@@ -161,7 +161,7 @@ class Workload:
             if error.code == "ERR" and "too many siblings" not in str(error):
                 raise
             result = OPEN if error.code in ("TIMEOUT", "NOQUORUM") else REFUSED, None
-        except (OSError, EOFError):
+        except OSError, EOFError:
             for broken in (client, *self._idle.pop(name, ())):
                 await broken.close()
             return OPEN, None

@@ -178,8 +178,10 @@ class Clients:
             client = (await self._loop.create_connection(Http2Client, *self._http))[1]
         self._shared.append((client, until))
         start = {":method": call.method, ":scheme": "http", ":path": f"/{call.number}"}
-        fields = start | self._fields(call) | ({} if call.chunked else {"content-length": call.sent})
-        id = client.begin([(name, str(value)) for name, value in fields.items()], content_of(call.number, call.sent))
+        request_fields = start | self._fields(call) | ({} if call.chunked else {"content-length": call.sent})
+        id = client.begin(
+            [(name, str(value)) for name, value in request_fields.items()], content_of(call.number, call.sent)
+        )
         fields: dict[str, str] = {}
         body = b""
         try:

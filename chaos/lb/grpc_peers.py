@@ -29,7 +29,7 @@ GRACE_S = 5.0
 class Call:
     """One end of a stream."""
 
-    def __init__(self, channel: "Channel", stream_id: int) -> None:
+    def __init__(self, channel: Channel, stream_id: int) -> None:
         self.channel = channel
         self.id = stream_id
         self.fields: dict[str, str] = {}  # of the peer's head and trailers
@@ -97,7 +97,7 @@ class Channel:
     """One end of a connection.  With a `server` it takes calls, and otherwise it makes them."""
 
     def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, server: "Server | None" = None
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, server: Server | None = None
     ) -> None:
         self.writer = writer
         self.calls: dict[int, Call] = {}

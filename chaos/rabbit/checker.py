@@ -26,8 +26,6 @@ Source: RabbitMQ documentation, "Consumer Acknowledgements and Publisher Confirm
 "Reliability Guide".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf

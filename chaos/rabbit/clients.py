@@ -12,8 +12,6 @@ begins a new session, and the checker keeps the two apart.  Now and then a clien
 Source: RabbitMQ tutorials, "Work Queues" and "Publisher Confirms".  Next: checker.py judges what they saw.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

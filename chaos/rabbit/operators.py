@@ -7,8 +7,6 @@
 Source: RabbitMQ documentation, "Parameters and Policies" and "Schema Definition Export and Import".
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
 from typing import Any

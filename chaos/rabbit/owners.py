@@ -10,8 +10,6 @@ lost has an unknown outcome.  The owner then begins another queue, and the old o
 Source: RabbitMQ documentation, "Queues".  Next: scenario.py runs owners beside publishers and consumers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 checker.py judges these records, and explains the words *settle* and *incarnation*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

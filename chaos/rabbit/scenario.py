@@ -17,8 +17,6 @@ Source: RabbitMQ documentation, "Reliability Guide".  Next: real.py has real pro
 simulated.py a simulated host.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field

@@ -297,7 +297,7 @@ class Client:
     @classmethod
     async def connected(
         cls, connect: Connect, user: str = "guest", password: str = "guest", virtual_host: str = "/"
-    ) -> "Client":
+    ) -> Client:
         """Connect, go through the handshake and open the channel.  Raises OSError, EOFError or Refused."""
         client = cls(await connect())
         try:

@@ -22,8 +22,6 @@ logs, ...) after every event.
 Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Next: simulated.py has the nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from contextlib import AbstractContextManager, suppress

@@ -55,7 +55,7 @@ class SimulatedCluster(Nodes):
 
     port = CLIENTS
 
-    def __init__(self, world: World, nodes: int, shape: "Shape") -> None:
+    def __init__(self, world: World, nodes: int, shape: Shape) -> None:
         super().__init__(world)
         self.shape = shape
         self.members = list(range(1, nodes + 1))

@@ -99,7 +99,7 @@ class Limit(NamedTuple):
         burst = f", burst {self.burst}" if self.algorithm in BUCKETS else ""
         return f"{self.rate} per {self.per_s:g} s ({self.algorithm}{burst})"
 
-    def share(self, nodes: int) -> "Limit":
+    def share(self, nodes: int) -> Limit:
         """Return the limit that one of `nodes` limiters enforces by itself."""
         return self._replace(rate=max(1, self.rate // nodes), burst=max(1, self.burst // nodes))
 

@@ -26,7 +26,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from chaos import frame, recording, timeline
 from chaos.frame import (
@@ -56,7 +56,6 @@ from chaos.redis.wire import Client, Command, Reply, ReplyError, RetryingReader
 from chaos.summary import Summary
 from tooling.plurals import count_of
 
-T = TypeVar("T")
 CHECK_DEADLINE_S = 60.0
 CRASHES = ("kill", "power_failure", "shutdown")
 RECONNECT_S = 0.02
@@ -410,7 +409,7 @@ class Run:
         finally:
             await client.close()
 
-    async def _in_time(self, request: Awaitable[T]) -> T:
+    async def _in_time[T](self, request: Awaitable[T]) -> T:
         """Await a request, or raise TimeoutError."""
         async with asyncio.timeout(self.plan.request_deadline_s):
             return await request

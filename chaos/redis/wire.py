@@ -49,7 +49,7 @@ class Client:
         self._reader, self._writer = streams
 
     @classmethod
-    async def connected(cls, connect: Connect) -> "Client":
+    async def connected(cls, connect: Connect) -> Client:
         return cls(await connect())
 
     async def call(self, *command: bytes | str | int) -> Reply:

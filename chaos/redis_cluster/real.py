@@ -13,7 +13,6 @@ from functools import partial
 from itertools import cycle
 from pathlib import Path
 from random import Random
-from typing import TypeVar
 
 from chaos import frame, recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, cancel, fork
@@ -30,7 +29,6 @@ from tooling.processes.child import Child, ChildError, free_ports
 from tooling.processes.links import Links
 from tooling.processes.redis_cluster import DEADLINE_S, HOST, form, redis_cluster_answers, redis_cluster_command
 
-T = TypeVar("T")
 NAMES = [f"redis-{number}" for number in range(1, 7)]
 SHARDS = (0, SLOTS // 2, SLOTS - 1)
 """One slot of each master."""
@@ -244,7 +242,7 @@ class Run:
                 self.history.failovers.append(Failover(node, self._agreed_at, self.now()))
         self._agreed_at = self.now()
 
-    async def _until(self, failure: str, step: Callable[[], Awaitable[T]]) -> T:
+    async def _until[T](self, failure: str, step: Callable[[], Awaitable[T]]) -> T:
         """Repeat `step` until it succeeds, and return its result.  Raises Violated with `failure`, or if a node exits."""
 
         async def step_unless_exited() -> T:

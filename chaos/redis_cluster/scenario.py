@@ -45,7 +45,7 @@ class Report(frame.Report):
 
 
 class Run:
-    def __init__(self, harness: "SimulatedHarness", plan: Plan) -> None:
+    def __init__(self, harness: SimulatedHarness, plan: Plan) -> None:
         self.harness = harness
         self.plan = plan
         self.report = Report()

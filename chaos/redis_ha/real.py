@@ -6,7 +6,7 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 from random import Random
-from typing import TypeVar, cast
+from typing import cast
 
 from chaos import recording, timeline
 from chaos.frame import ChaosTest, Note, Violated, quiet
@@ -28,7 +28,6 @@ from tooling.processes.redis_ha import (
     redis_ha_command,
 )
 
-T = TypeVar("T")
 NAMES = [*(f"ha-{number}" for number in SERVERS), *(f"sentinel-{number - len(SERVERS)}" for number in SENTINELS)]
 MASS_KEYS = 200_000
 MASS_DATABASE = 9
@@ -96,7 +95,7 @@ class RealRun(Run):
 
     ENDS_AT_FIRST_VIOLATION = True
 
-    async def _until(self, failure: str, look: Callable[[], Awaitable[T]], poll_s: float = 0.0) -> T:
+    async def _until[T](self, failure: str, look: Callable[[], Awaitable[T]], poll_s: float = 0.0) -> T:
         """Wait as `Run` does, but raise Violated as soon as a node has exited by itself."""
 
         async def look_unless_exited() -> T:

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from itertools import cycle
 from random import Random
 from statistics import median
-from typing import TypeVar
 
 from chaos import frame, recording, timeline
 from chaos.frame import Action, Note, Violated, cancel, counted, fork
@@ -28,7 +27,6 @@ from chaos.timeline import Moment
 from chaos.violations import Severity, with_story
 from tooling.plurals import count_of
 
-T = TypeVar("T")
 WRITERS = ((False, False), (True, True), (False, True))
 """For each writer: whether it sends WAIT, and whether it is loyal to its server."""
 
@@ -283,7 +281,7 @@ class Run:
             raise ValueError(f"the lengths of the lists are {[list(map(len, lists)) for lists in (first, *others)]}")
         return first
 
-    async def _until(self, failure: str, look: Callable[[], Awaitable[T]], poll_s: float = 0.0) -> T:
+    async def _until[T](self, failure: str, look: Callable[[], Awaitable[T]], poll_s: float = 0.0) -> T:
         """Return the result of `look` as soon as it raises no error.  Raises Violated when the plan's timeout ends."""
         deadline = self.now() + self.plan.timeout_s
         while True:

@@ -4,7 +4,6 @@ A value may have several sources; the one that counts is followed by the others,
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 import click
 
@@ -21,8 +20,6 @@ from minikafka.client.outcomes import NO_ANSWER
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.configs import DescribeConfigsResponse
 from tooling.terminal import printable
-
-Command = TypeVar("Command", bound=Callable[..., None])
 
 KINDS = {"topics": admin.TOPIC, "brokers": admin.BROKER, "groups": admin.GROUP}
 ONE = {"topics": "topic", "brokers": "broker", "groups": "group"}
@@ -55,7 +52,7 @@ Examples:
 """
 
 
-def entity_options(command: Command) -> Command:
+def entity_options[Command: Callable[..., None]](command: Command) -> Command:
     """Add the options that choose a topic, a broker or a group."""
     for option in reversed(
         [

@@ -181,11 +181,11 @@ class Rebalance:
             elif rate:
                 say_after_interrupt(_THROTTLE_STAYS)
             raise
-        except (KafkaError, click.ClickException):
+        except KafkaError, click.ClickException:
             if rate:
                 try:
                     await self._remove_throttle_if_idle()
-                except (KafkaError, click.ClickException):  # the first failure is the one to report
+                except KafkaError, click.ClickException:  # the first failure is the one to report
                     say_failure(_THROTTLE_STAYS)
             raise
         if rate:

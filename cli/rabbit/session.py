@@ -10,7 +10,6 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 import click
 
@@ -29,15 +28,13 @@ from minirabbit.client import Address, Connection, ConnectionLost, connect
 from minirabbit.client.channel import Channel, PublishFailed, QueueGone
 from minirabbit.errors import AccessRefused, AmqpError, ConnectionForced, InternalError, NotFound
 
-Result = TypeVar("Result")
-
 FAILURES = (AmqpError, ConnectionLost, PublishFailed, QueueGone, ValueError, OSError)
 """All that the client raises."""
 POLL_S = 0.25
 """How often a command looks at what it waits for."""
 
 
-def run_session(url: str, work: Callable[["Session"], Awaitable[Result]]) -> Result:
+def run_session[Result](url: str, work: Callable[[Session], Awaitable[Result]]) -> Result:
     """Connect, and return the result of `work`.  A failure or Ctrl-C ends the program with a line on stderr."""
     session = Session(url)
     change = session.change
@@ -95,7 +92,7 @@ class Session:
         self.interrupts = Interrupts(grace_s=POLL_S)
         self._has_explained = False
 
-    async def run(self, work: Callable[["Session"], Awaitable[Result]]) -> Result:
+    async def run[Result](self, work: Callable[[Session], Awaitable[Result]]) -> Result:
         """Connect, return the result of `work`, and close the connection."""
         with self.interrupts.cancelling_at(signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             try:
@@ -121,7 +118,7 @@ class Session:
 
     # Requests
 
-    async def answer_to(self, request: Awaitable[Result]) -> Result:
+    async def answer_to[Result](self, request: Awaitable[Result]) -> Result:
         """Return the broker's answer.  If that takes a few seconds, say for what the command waits."""
         timer = asyncio.get_running_loop().call_later(EXPLAIN_S, self.explain_wait)
         try:
@@ -131,7 +128,7 @@ class Session:
         self.note_answer()
         return answer
 
-    async def make_change(self, name: str, request: Awaitable[Result], is_forwarded: bool = False) -> Result:
+    async def make_change[Result](self, name: str, request: Awaitable[Result], is_forwarded: bool = False) -> Result:
         """Return the answer to a request that changes something.  `name` is pending until its outcome is known.
 
         is_forwarded   the queue's node carries the request out, and may have done so before it went down

@@ -73,7 +73,7 @@ class Subscriber:
                 await self._settle_after_timeout()
             elif session.change.is_pending:
                 await session.answer_to(session.settle(self._queue))
-        except (asyncio.CancelledError, OutputFailed):
+        except asyncio.CancelledError, OutputFailed:
             if session.change.is_pending:
                 await session.finish(session.settle(self._queue))
             raise

@@ -79,7 +79,7 @@ def plot(trace: str, text: str, algorithms: str, seed: int, svg_file: Path | Non
         svg_file.write_text(svg(title, played, limit, length_ms), encoding="utf-8")
 
 
-def times_of(trace: str, limit: "Limit", seed: int) -> list[int]:
+def times_of(trace: str, limit: Limit, seed: int) -> list[int]:
     """Return the trace of that name, or the one in that file.  Raises click.ClickException."""
     if TYPE_CHECKING:
         from learn.lessons.ratelimit.traces import TRACES, read_trace

@@ -1,13 +1,14 @@
 """The command line's client of the limiter service, and `mini ratelimit status`."""
 
 import json
+from collections.abc import Callable
 from contextlib import nullcontext
 from http import HTTPStatus
 from typing import Any
 
 import click
 
-from cli.addresses import Command, address_option, failure_of, json_option
+from cli.addresses import address_option, failure_of, json_option
 from cli.asking import ABORTED, LIVE_ANSWER_S, unanswered, warn_of_refused_file
 from cli.reporting import Change, changing, waiting_for
 from cli.status import TIMEOUT_S, limit_option, more, report
@@ -18,7 +19,7 @@ DEFAULT_URL = "http://127.0.0.1:8429"
 ANSWER_S = 5.0
 
 
-def url_option(f: Command) -> Command:
+def url_option[Command: Callable[..., Any]](f: Command) -> Command:
     """Add the options `--address` and `--url` to a command."""
     attributes: dict[str, Any] = {"default": DEFAULT_URL, "help": "Where the service is."}
     return address_option("ratelimit", "--url", scheme="http://", unless="rules", **attributes)(f)

@@ -90,7 +90,7 @@ class Call:
             try:
                 async with asyncio.timeout(BODY_SILENCE_S):
                     body += await request.content.readany()
-            except (OSError, web.RequestPayloadError):
+            except OSError, web.RequestPayloadError:
                 raise BadRequest("the body is incomplete") from None
             if len(body) > size_max:  # a chunked body has no Content-Length
                 raise TooLarge(BODY_TOO_LARGE.format(size_max))

@@ -8,8 +8,6 @@ The catalog of properties spreads by gossip.  Each property has a logical clock 
 different properties of one bucket do not overwrite each other.  Source: Riak KV 2.2, "Replication Properties".
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Mapping

@@ -14,8 +14,6 @@ owned by the first N distinct nodes after its end.  A node that is down stays in
 Sources: Dynamo §4.3, §4.8.1 and §6.2.  Next: changes.py decides when each step is taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from functools import lru_cache
 from itertools import product

@@ -54,7 +54,7 @@ class Channel(Connection):
                 if not self.closing:
                     self.heard = True
                     self.frame_received(time, content)
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             has_greeted = self.reader.size_max == FRAME_BYTES_MAX  # only an accepted greeting raises this limit
             if has_greeted:  # between nodes of one cluster, this error is a bug
                 raise

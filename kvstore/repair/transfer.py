@@ -12,7 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ..errors import NoAnswer, StaleRing, Unreadable
 from ..network.peers import Peers, Reply
@@ -22,7 +22,6 @@ from ..wire.peer import LARGE, PULL, PUSH
 
 logger = logging.getLogger("kvstore")
 
-T = TypeVar("T")
 BATCH_KEYS = 500
 BATCH_BYTES = 512 * 1024
 PAUSE_TIMEOUTS_MAX = 16
@@ -46,7 +45,7 @@ class Backoff(NamedTuple):
     retry_at: float
 
 
-def batches(items: Iterable[T], size: int = BATCH_KEYS) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T], size: int = BATCH_KEYS) -> Iterator[list[T]]:
     """Yield `items` in lists of at most `size`."""
     iterator = iter(items)
     while batch := list(islice(iterator, size)):

@@ -142,7 +142,7 @@ class _Reader:
                 layer["services"] = {
                     name: self.service(document, name, folder) for name in content.get("services") or {}
                 }
-            except (AttributeError, LookupError, TypeError):
+            except AttributeError, LookupError, TypeError:
                 raise ComposeError(f"{path}: is no compose file: `services` must be a mapping of services") from None
             project = merged(project, layer, document.replaced)
         for service in project["services"].values():  # a config or a secret is one more mounted file
@@ -185,7 +185,7 @@ class _Reader:
                     own[key] = FORMS[key](value, folder) if key in FORMS else value
             except ComposeError as error:
                 own[ERRORS].append(f"{key}: {error}")
-            except (AttributeError, LookupError, TypeError, ValueError):
+            except AttributeError, LookupError, TypeError, ValueError:
                 own[ERRORS].append(f"{key}: cannot read it, since it has none of the forms that Compose allows")
         if "extends" not in own:
             return own

@@ -61,7 +61,7 @@ class Service:
     script_files: list[str] = field(default_factory=list)  # the properties files of its script, if they are read
 
     @classmethod
-    def of(cls, name: str, image: Image, description: Description, scratch: Path | None) -> "Service":
+    def of(cls, name: str, image: Image, description: Description, scratch: Path | None) -> Service:
         """Return the service of a description.  Mounts explains `scratch`.  Raises ComposeError."""
         environment = {**image.defaults, **environment_of(description)}
         mounts = Mounts(description["volumes"], description.get("working_dir", "/data"), scratch)

@@ -29,9 +29,7 @@ FAMILIES = (
 """The variables of one family describe one server together, so a client may combine them."""
 
 
-def changes_for(
-    lab: Lab, application: "Application | None", outer: Mapping[str, str], say: Say
-) -> dict[str, str | None]:
+def changes_for(lab: Lab, application: Application | None, outer: Mapping[str, str], say: Say) -> dict[str, str | None]:
     """Return the variables that the command gets on top of `outer`.  None removes a variable."""
     rows = lab.rows()
     ours = variables_of(rows)
@@ -61,7 +59,7 @@ def changes_for(
     return changes
 
 
-def _contradicting(application: "Application", of_service: Mapping[str, str], rows: Rows) -> list[str]:
+def _contradicting(application: Application, of_service: Mapping[str, str], rows: Rows) -> list[str]:
     """Return those of our variables that are wrong for the server to which the service's own of that family lead."""
     ours = variables_of(rows)
     found = []
@@ -99,7 +97,7 @@ def _has_stray_password(outer: Mapping[str, str], ours: Mapping[str, str], rows:
     return False
 
 
-def _of_application(lab: Lab, application: "Application", say: Say) -> dict[str, str]:
+def _of_application(lab: Lab, application: Application, say: Say) -> dict[str, str]:
     """Return the variables of a service, with the ports that its servers have got."""
 
     def port_of(reference: re.Match[str]) -> str:

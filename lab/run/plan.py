@@ -43,7 +43,7 @@ class Plan(NamedTuple):
     servers: list[Server]
     on_offer: list[Server]  # for `mini start` inside the command
     toml: str  # a mini.toml that starts the same servers
-    application: "Application | None" = None  # the service of `--as`
+    application: Application | None = None  # the service of `--as`
 
 
 def plan_of(wanted: Wanted, say: Callable[[str], None], scratch: Path | None = None) -> Plan:
@@ -85,7 +85,7 @@ def _needs_compose(wanted: Wanted, toml_file: Path) -> bool:
 
 def _translation_of_namesakes(
     wanted: Wanted, toml_file: Path, say: Callable[[str], None], scratch: Path | None
-) -> "Translation | None":
+) -> Translation | None:
     """Return the translated compose file if one of its brokers has a wanted name that is also ours, such as `redis`.
 
     Otherwise return None.  If a service of such a name is not used, or may exist, `say` why.
@@ -129,7 +129,7 @@ def _names_in_toml(names: Sequence[str], file: Path) -> list[str]:
     return [name for name in names if described.intersection(meaning_of(name, project.servers))]
 
 
-def _translation_of(wanted: Wanted, scratch: Path | None, way_out: str = "") -> "Translation | None":
+def _translation_of(wanted: Wanted, scratch: Path | None, way_out: str = "") -> Translation | None:
     """Return the translated compose file, or None if the project has none."""
     from lab.compose import ComposeError, read_compose  # only now, because it imports a YAML library
 
@@ -149,7 +149,7 @@ def _translation_of(wanted: Wanted, scratch: Path | None, way_out: str = "") -> 
         raise ProjectError(str(error)) from None
 
 
-def _plan_of_compose(translation: "Translation", say: Callable[[str], None], is_by_name: bool) -> Plan:
+def _plan_of_compose(translation: Translation, say: Callable[[str], None], is_by_name: bool) -> Plan:
     """Return the plan for a compose file.  Its text and its notes leave out the brokers that do not start.
 
     is_by_name   whether only a name such as `redis` has led to the file.  The user has then not asked for its ports.

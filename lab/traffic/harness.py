@@ -5,7 +5,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from lab.traffic.client import Client, Row
 from lab.traffic.faults import active_fault, state_of
@@ -13,7 +13,6 @@ from lab.traffic.flow import Flow, reason
 
 Act = Callable[..., Awaitable[dict[str, Any]]]
 """Carries out a request to the lab, such as `act("kill", "kafka-2")`, and returns the answer of the control socket."""
-ClientT = TypeVar("ClientT", bound=Client)
 
 ASK_S = 0.2
 DEADLINE_S = 60.0
@@ -86,7 +85,7 @@ class Harness:
             raise Spoiled(f"the round timed out waiting until {what}{why}") from None
 
     @asynccontextmanager
-    async def client(self, kind: type[ClientT]) -> AsyncIterator[ClientT]:
+    async def client[ClientT: Client](self, kind: type[ClientT]) -> AsyncIterator[ClientT]:
         """Yield an open client of the round's data.  `kind` is the class of the server's client."""
         async with self.flow.client() as client:
             assert isinstance(client, kind)

@@ -4,8 +4,6 @@ An algorithm knows nothing about health.  The pool (pool.py) decides which backe
 chooses among those candidates by their `weight`, their `active` requests and their response `times`.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Generator, Mapping, Sequence
 from random import Random

@@ -11,8 +11,6 @@ which is called cache poisoning.  So the target is not normalised, and the field
 Source: RFC 9111 §2 (the key), §4.1 (Vary).
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

@@ -157,7 +157,7 @@ class PoolSettings:
     sticky: Sticky | None = key(Sticky, None, "Sticky sessions; none without this table.")
     call_timeouts: Timeouts = CALL_TIMEOUTS  # reading.py adds those of `timeouts` that are written in the file
 
-    def with_timeouts(self, written: dict[str, float]) -> "PoolSettings":
+    def with_timeouts(self, written: dict[str, float]) -> PoolSettings:
         """Return these settings with the `written` timeouts, which hold for requests and for gRPC calls."""
         timeouts = replace(self.timeouts, **written)
         return replace(self, timeouts=timeouts, call_timeouts=replace(self.call_timeouts, **written))

@@ -10,8 +10,6 @@ their protocols together.
 Sources: accept(2), epoll(7), and MSG_MORE in send(2).
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -3,8 +3,6 @@
 It is for *usual* heads, which usual_heads.py recognises, and whose field lines it keeps as one `block` of bytes.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from ..l7.client_connection import ClientConnection

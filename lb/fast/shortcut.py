@@ -11,8 +11,6 @@ arrived whole.  So a Shortcut is a Forward that begins without one.  It sends th
 whole, usual response back.  If anything else happens, it makes the Exchange, and the request goes on along the plain path.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from ..admin import access_log

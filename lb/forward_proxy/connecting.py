@@ -9,7 +9,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from random import Random
-from typing import TypeVar
 
 from ratelimit.matching.client_address import pack
 from ratelimit.timeout import PauseAwareTimeout
@@ -24,8 +23,6 @@ from ..l7.interfaces import Failure
 from ..legs.leg import Leg
 from ..pool import Pool
 from .destinations import kind_of, may_dial
-
-AnyLeg = TypeVar("AnyLeg", bound=Leg)
 
 POOL = "forward proxy"
 """The name of the empty pool in whose name requests are forwarded.  No pool of a configuration can have it."""
@@ -82,7 +79,9 @@ class ProxyFrontend(Frontend):
             oldest.close_idle()
         return backend
 
-    async def connect(self, destination: Address, new_leg: Callable[[], AnyLeg], client: bytes = b"") -> AnyLeg:
+    async def connect[AnyLeg: Leg](
+        self, destination: Address, new_leg: Callable[[], AnyLeg], client: bytes = b""
+    ) -> AnyLeg:
         """Return a leg that is connected to a listed `destination`.  Raises NoConnection."""
         host, port = destination
         deadline = self.now() + self.proxy.connect_timeout
@@ -137,7 +136,7 @@ class ProxyFrontend(Frontend):
             del self._lookup_clients[name]
             self._lookups.pop(name).set_result(found)
 
-    async def _dial(self, leg: AnyLeg, address: str, port: int, seconds: float) -> AnyLeg:
+    async def _dial[AnyLeg: Leg](self, leg: AnyLeg, address: str, port: int, seconds: float) -> AnyLeg:
         """Connect `leg`, and return it.  Raises OSError and NoConnection."""
         with PauseAwareTimeout(max(seconds, self.proxy.connect_timeout * DIAL_SHARE_MIN)):
             await self._outside.connect(leg, address, port)

@@ -13,8 +13,6 @@ At the start every backend counts as up, so the balancer serves from its first m
 until its first pass, and gets requests only if no other backend can take them.  Next: probes.py produces the results.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from ..config.health import Check

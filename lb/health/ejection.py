@@ -12,8 +12,6 @@ crashes or stalls a handler.  A failed connect *confirms* it.  A suspected backe
 is decided because of it: it keeps its sticky sessions, and it causes no failover that stays.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from ..config.health import EjectionSettings

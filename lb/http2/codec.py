@@ -87,7 +87,7 @@ class Codec(H2Connection):
     """
 
     MAX_CLOSED_STREAMS = 10 * STREAMS_MAX
-    decoder: "_Decoder"
+    decoder: _Decoder
     is_client = False
     may_repeat_settings = False
     """Whether only distinct settings count for SETTINGS_MAX.  gRPC tunes its windows for as long as a connection lives."""

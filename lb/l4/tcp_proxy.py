@@ -13,8 +13,6 @@ The bytes are not understood, so any protocol passes.  For the same reason nothi
 only a failed connect is tried again on another backend.
 """
 
-from __future__ import annotations
-
 from math import inf
 
 from ..backend import Backend, reason_of

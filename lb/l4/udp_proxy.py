@@ -12,8 +12,6 @@ A DNS client takes a new port for each query, so most of its sessions are finish
 full, the session that has been silent longest makes room, unless it has only just asked and still waits for the reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import logging

@@ -4,8 +4,6 @@ exchange.py has the subclass, which decides where the request goes and what the 
 The calls that need no decision are here: backpressure, interim responses and upgrades.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -10,8 +10,6 @@ The prefix is found as a route finds it: segment by segment, in any spelling.  T
 A `..` in that rest could climb out of the added prefix, so such a path is refused.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import unquote, unquote_to_bytes
 

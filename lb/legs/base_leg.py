@@ -1,7 +1,5 @@
 """What each TCP connection of the balancer needs besides the tunnel of leg.py: a deadline, fairness, and an end by reset."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

@@ -7,8 +7,6 @@
 Each step is optional, and all of them together have `head_timeout`.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable
 

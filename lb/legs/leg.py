@@ -12,8 +12,6 @@ A tunnel is all that a proxy needs at layer 4.  A leg that carries HTTP has no p
 The base class (base_leg.py) has the socket, the backpressure, and the timer that ends an idle tunnel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 
 from serving.connection import PARTNER_CROWDED

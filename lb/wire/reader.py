@@ -12,14 +12,11 @@ Source: RFC 9112 §2.2 (parsing), §6.3 (length), §7.1 (chunks).
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from itertools import islice
-from typing import Generic, TypeVar
 
 import httptools
 
 from .heads import RESERVED, BadMessage, Body, Field, Fields, RequestHead, ResponseHead, without
 from .http1 import parse_request, parse_response
-
-Head = TypeVar("Head", RequestHead, ResponseHead)
 
 EMPTY_LINE = b"\r\n\r\n"
 OVERLAP_BYTES = len(EMPTY_LINE) - 1
@@ -37,7 +34,7 @@ _cached_request = lru_cache(256)(parse_request)
 _cached_response = lru_cache(256)(parse_response)
 
 
-class Reader(Generic[Head]):
+class Reader[Head: (RequestHead, ResponseHead)]:
     """One direction of one connection.  Its owner appends what arrives to `buffer`.
 
     cached   `parse` with a cache

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 from time import monotonic
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from tooling.processes.child import reserved_port
 
@@ -20,7 +20,6 @@ from .node import HOST, Node
 from .output import Output
 from .run import Options
 
-T = TypeVar("T")
 START_S = 10
 REPLY_S = 10
 EVENTUALLY_S = 20
@@ -34,7 +33,7 @@ STARTS = "The program starts, and listens on its port."
 class Stage(NamedTuple):
     """One row of a subject's table, for one heading of its page.  The check may return what it has counted."""
 
-    check: Callable[["Cluster"], Coroutine[Any, Any, str | None]]
+    check: Callable[[Cluster], Coroutine[Any, Any, str | None]]
     nodes: int
     reply_s: float = REPLY_S
     backends: int = 0  # further nodes, which the check plays; such a check starts the program itself
@@ -228,7 +227,7 @@ class Cluster:
 
     # -- waiting
 
-    async def eventually(self, attempt: Callable[[], Awaitable[T]], despite: type[Failure] = Failure) -> T:
+    async def eventually[T](self, attempt: Callable[[], Awaitable[T]], despite: type[Failure] = Failure) -> T:
         """Repeat an attempt while it raises `despite`.  When the time is up, its last failure fails the stage."""
         deadline = monotonic() + self.eventually_s
         pause_s = POLL_S
@@ -242,7 +241,7 @@ class Cluster:
             await asyncio.sleep(pause_s := min(1.5 * pause_s, 0.3))
 
 
-async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+async def together[T](work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run coroutines at once, and return their results.  The first failure cancels the others."""
     try:
         async with asyncio.TaskGroup() as group:

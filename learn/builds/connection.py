@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from chaos.redis.wire import Streams
 from tooling.processes.relays import reset
@@ -13,7 +13,6 @@ from .failure import Failure, NoReply, TimedOut
 from .log import TEXT_MAX
 from .node import HOST
 
-T = TypeVar("T")
 REPLY_BYTES_MAX = 16_000_000
 SHOWN_MAX = 90  # bytes
 
@@ -40,7 +39,7 @@ def first_difference(expected: bytes, received: bytes) -> str:
 
 
 @dataclass
-class Reply(Generic[T]):
+class Reply[T]:
     """A reply, both raw and decoded.  `sent` and `received` are for people."""
 
     node: int
@@ -82,7 +81,7 @@ class Connection:
         self._writer: asyncio.StreamWriter | None = None
         cluster.cleanup.callback(self.close)
 
-    async def exchange(
+    async def exchange[T](
         self, sent: str, data: bytes, read: Callable[[Streams], Awaitable[T]], expected: str, split: bool = False
     ) -> Reply[T]:
         """Send `data`, which `sent` describes, and read the reply.  With `split`, the bytes arrive in several pieces."""
@@ -105,7 +104,7 @@ class Connection:
         except TimeoutError:
             kind = TimedOut
             problem = f"There was no complete reply within {self.cluster.reply_s:g} s."
-        except (OSError, EOFError):
+        except OSError, EOFError:
             problem = "The node has closed the connection." if self._writer else "The node has refused the connection."
         except (ValueError, RecursionError, asyncio.LimitOverrunError) as error:
             kind, problem = Failure, f"The reply is malformed: {error}."

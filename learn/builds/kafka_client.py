@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from chaos.kafka.wire import batch_of, records_of
 
@@ -19,7 +19,6 @@ from .failure import Failure, Retriable
 from .kafka_wire import Response, ask, expect, part, show
 from .node import HOST
 
-T = TypeVar("T")
 BROKERS = (1, 2, 3)
 EARLIEST = -2
 LATEST = -1
@@ -251,7 +250,7 @@ async def list_offsets(timestamps: Mapping[Partition, int], node: int) -> Respon
     return {partition: partition.within(reply) for partition in timestamps}
 
 
-async def at_leaders(
+async def at_leaders[T](
     request: Callable[[Mapping[Partition, T], int], Awaitable[Responses]], arguments: Mapping[Partition, T]
 ) -> Responses:
     """Send a request for all partitions to the leader of the first.  Go on likewise with those that it has refused."""

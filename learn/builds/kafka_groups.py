@@ -91,7 +91,7 @@ class Member:
         await self.group.cluster.eventually(partial(self.heartbeat, ErrorCode.REBALANCE_IN_PROGRESS))
         return await self.join()
 
-    async def sync(self, members: Sequence["Member"] = (), error: int = 0) -> None:
+    async def sync(self, members: Sequence[Member] = (), error: int = 0) -> None:
         """Expect our assignment.  The group's leader sends those of all `members`."""
         shares = [{"member_id": member.id, "assignment": member.assignment} for member in members]
         expected: dict[str, Any] = {"error": error} if error else {"assignment": self.assignment}

@@ -22,7 +22,7 @@ class Message:
     body: bytes = b""
 
     @classmethod
-    def response(cls, status: int, body: bytes) -> "Message":
+    def response(cls, status: int, body: bytes) -> Message:
         """Return a response that ends its connection."""
         headers = [("Connection", "close")]
         if status not in WITHOUT_BODY:

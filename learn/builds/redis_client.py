@@ -154,7 +154,7 @@ class Model:
         self.turns[key] = ("nothing", "nothing")
         return key
 
-    def copy(self) -> "Model":
+    def copy(self) -> Model:
         twin = Model(self.cluster, (), large=False)
         twin.random, twin.turns, twin.entries = self.random, dict(self.turns), dict(self.entries)
         return twin

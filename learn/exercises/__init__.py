@@ -33,7 +33,7 @@ def module_of(name: str) -> str:
     return f"{__name__}.{FOLDER_OF[name]}.{name.replace('-', '_')}"
 
 
-def load(name: str) -> "Exercise":
+def load(name: str) -> Exercise:
     """Import an exercise, and return it."""
     exercise: Exercise = import_module(module_of(name)).EXERCISE
     return exercise

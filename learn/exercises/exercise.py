@@ -70,7 +70,7 @@ class Real:
     """
 
     server: str
-    fault: Callable[["RealLab"], Awaitable[None]]
+    fault: Callable[[RealLab], Awaitable[None]]
     project: str = ""
     may_lose: bool = False
     to_try: str = ""

@@ -45,12 +45,12 @@ def latest() -> str | None:
     return max(begun, key=lambda name: file_of(name).stat().st_mtime_ns, default=None)
 
 
-def blank_of(exercise: "Exercise") -> str:
+def blank_of(exercise: Exercise) -> str:
     """Return the source of the function that the learner fills in."""
     return inspect.getsource(exercise.blank)
 
 
-def solution_of(exercise: "Exercise") -> str:
+def solution_of(exercise: Exercise) -> str:
     """Return our rule as a file that runs alone."""
     rule = exercise.rule
     preamble = exercise.preamble and f"{exercise.preamble}\n\n\n"
@@ -58,7 +58,7 @@ def solution_of(exercise: "Exercise") -> str:
     return f"# {location}\n{preamble}{inspect.getsource(rule)}"
 
 
-def begin(name: str, exercise: "Exercise") -> bool:
+def begin(name: str, exercise: Exercise) -> bool:
     """Write the learner's file unless it exists, and return whether it is new."""
     ours = "yours may differ from our " if exercise.score else ""
     examples = [
@@ -112,5 +112,5 @@ def hints_given(name: str) -> int:
 def _progress() -> dict[str, Any]:
     try:
         return dict(json.loads((folder() / PROGRESS.name).read_bytes()))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return {}

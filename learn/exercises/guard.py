@@ -156,7 +156,7 @@ def read_answer(exercise: Exercise, path: Path) -> Answer:
     parameters = inspect.signature(exercise.blank).parameters
     try:
         inspect.signature(function).bind(*parameters)  # type: ignore[arg-type]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise Mistake(
             f"{path} must have a function that begins so:\n    def {name}({', '.join(parameters)}):"
         ) from None
@@ -203,7 +203,7 @@ def fits(value: Any, kind: Any) -> bool:
     if not isinstance(value, origin):
         return False
     if origin is tuple and inner[-1] is not ...:
-        return len(value) == len(inner) and all(map(fits, value, inner))
+        return len(value) == len(inner) and all(map(fits, value, inner, strict=False))
     if isinstance(value, dict):
         return all(fits(key, inner[0]) and fits(each, inner[1]) for key, each in value.items())
     return all(fits(each, inner[0]) for each in value)

@@ -39,8 +39,6 @@ Left out, and where the full server has it:
     all other requests and versions                                 minikafka/handlers/
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -1079,7 +1077,7 @@ class Peer:
                 writer.write(encode("bytes", json.dumps(arguments).encode()))
                 reply: Message = json.loads(await read_frame(reader))
                 return None if "error" in reply else reply
-        except (OSError, EOFError, ValueError):
+        except OSError, EOFError, ValueError:
             if self.streams:
                 _, writer = self.streams
                 writer.close()  # otherwise a late reply would be taken for that of the next call

@@ -32,8 +32,6 @@ Left out, and where the full server has it:
     replicated quorum queues                              minirabbit/cluster/
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

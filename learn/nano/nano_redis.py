@@ -563,9 +563,9 @@ async def serve(node: Node, reader: StreamReader, writer: StreamWriter) -> None:
                 reply = error
             if reply is not ALREADY_SENT:
                 send(writer, encode(reply, client.protocol))
-    except (ValueError, asyncio.LimitOverrunError):
+    except ValueError, asyncio.LimitOverrunError:
         send(writer, b"-ERR Protocol error\r\n")
-    except (OSError, EOFError):
+    except OSError, EOFError:
         pass  # the client has gone
     finally:
         node.clients.remove(client)

@@ -4,8 +4,6 @@ So no message needs an id, and the client stays untouched.  Causes follow from t
 where a message ends and what it means, so a decoder's mistake cannot break a chain.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -10,8 +10,6 @@ A *named value* is that of a cookie, or of an HTTP field such as `X-User`.  It m
 So it is masked only after its name, as in `theme=****`, and in a variable that holds nothing else.
 """
 
-from __future__ import annotations
-
 import base64
 import copy
 import hashlib

@@ -1,7 +1,5 @@
 """Reads the files of a recording into steps."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ the file too.  It is in the launcher's private folder, and no socket leads to it
 has no handler for it yet ignores it.  serving/advancing.py says what a server does with the clock.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import mmap
@@ -20,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from mini_infra.testing.cluster import Cluster
 from mini_infra.testing.server import Server, ServerError
@@ -142,10 +140,7 @@ class ServerWithClock(Advancing, Server):
                 move_clock([self], 0)
 
 
-Node = TypeVar("Node", bound=ServerWithClock)
-
-
-class ClusterWithClock(Advancing, Cluster[Node]):
+class ClusterWithClock[Node: ServerWithClock](Advancing, Cluster[Node]):
     """A cluster with `advance`, which moves the clocks of all nodes."""
 
     def reset(self) -> None:

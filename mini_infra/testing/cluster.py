@@ -8,14 +8,11 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, ClassVar, Generic, Self, TypeVar
+from typing import Any, ClassVar, Self
 
 from mini_infra.our_packages import our_module
 from mini_infra.testing.link import checked_delay
 from mini_infra.testing.server import Server, ServerError, Settings
-
-Node = TypeVar("Node", bound=Server)
-Result = TypeVar("Result")
 
 Dial = Callable[[int, str], int]
 """Returns the port at which a node reaches another, given the other's number and its port's name; 0 if there is none."""
@@ -25,7 +22,7 @@ DEADLINE_S = 60.0
 POLL_S = 0.02
 
 
-class Cluster(ABC, Generic[Node]):
+class Cluster[Node: Server](ABC):
     """`size` nodes on free ports of the loopback, which dial each other through relays.
 
     `with` starts them and waits until they are one cluster.  In the end, it kills them and removes their data.
@@ -217,7 +214,9 @@ class Cluster(ABC, Generic[Node]):
             else:
                 node._wait_ready()
 
-    def _until(self, condition: Callable[[], Result | None], failure: str, timeout_s: float = DEADLINE_S) -> Result:
+    def _until[Result](
+        self, condition: Callable[[], Result | None], failure: str, timeout_s: float = DEADLINE_S
+    ) -> Result:
         """Return the first true result of `condition`.  Raises ServerError with the text `failure` after `timeout_s`."""
         deadline = time.monotonic() + timeout_s
         while not (result := condition()):

@@ -11,7 +11,7 @@ def only_asserts(function: Callable[..., object]) -> bool:
     try:
         source = inspect.getsource(function.func if isinstance(function, partial) else function)
         nodes = list(ast.walk(ast.parse(f"if True:\n{source}" if source[0].isspace() else source)))
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return False
     is_lambda = getattr(getattr(function, "func", function), "__name__", "") == "<lambda>"
     returns = is_lambda or any(isinstance(node, ast.Return) and node.value for node in nodes)

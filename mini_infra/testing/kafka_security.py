@@ -30,7 +30,7 @@ class Security(NamedTuple):
     mechanism: str
 
     @classmethod
-    def of(cls, settings: Settings) -> "Security":
+    def of(cls, settings: Settings) -> Security:
         """Return what the `settings` of a test ask for.  Raises ServerError."""
         security = cls(
             str(settings.get("security.protocol", "PLAINTEXT")), str(settings.get("sasl.mechanism", "PLAIN"))

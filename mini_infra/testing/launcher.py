@@ -55,7 +55,7 @@ class Launcher:
         self._paused = False
         self.nodes: dict[str, Launcher] = {}
 
-    def node(self, name: str) -> "Launcher":
+    def node(self, name: str) -> Launcher:
         """Return the launcher of one node.  Each node has its own process and its own folder."""
         return self.nodes.setdefault(name, Launcher(self._main, self._root / name))
 

@@ -235,7 +235,7 @@ def _kill(server: Server | Cluster[Any]) -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Add the logs of a test's servers to the report of its failure, and name the clocks that are ahead."""
     report = (yield).get_result()
     if evidence := vars(item).pop("mini_evidence", None):
@@ -410,7 +410,7 @@ def ratelimit_url(mini_ratelimit: RateLimiter) -> str:
 
 
 @pytest.fixture
-def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator["Chaos"]:
+def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[Chaos]:
     """The workers end before the servers.  A project's own fixture named mini_chaos does not ask for this one."""
     from mini_infra.testing.chaos.chaos import Chaos  # only now, because every run of pytest loads this file
 
@@ -431,7 +431,7 @@ def _mini_chaos(request: pytest.FixtureRequest, _mini_start: Start) -> Iterator[
 
 
 @pytest.fixture
-def mini_chaos(_mini_chaos: "Chaos") -> Iterator["Chaos"]:
+def mini_chaos(_mini_chaos: Chaos) -> Iterator[Chaos]:
     """Runs your own processes, and breaks them at each step of a job: via(), start(), explore() and faults()."""
     yield _mini_chaos
     _mini_chaos.kill_workers()  # before the fixtures that the test names earlier end, such as its database

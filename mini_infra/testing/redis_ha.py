@@ -3,15 +3,13 @@
 import json
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from mini_infra.our_packages import our_module
 from mini_infra.testing.clock import ClusterWithClock
 from mini_infra.testing.cluster import DEADLINE_S, Dial
 from mini_infra.testing.server import Settings
 from mini_infra.testing.servers import Redis
-
-AnyRedis = TypeVar("AnyRedis", bound=Redis)
 
 
 class Node(Redis):
@@ -34,7 +32,7 @@ class Sentinel(Node):
         return {"bind": self.host, "port": self._port("clients"), "dir": self.folder}
 
 
-class ReplicatedRedis(ClusterWithClock[AnyRedis]):
+class ReplicatedRedis[AnyRedis: Redis](ClusterWithClock[AnyRedis]):
     """What Redis with sentinels and Redis Cluster have in common: a password, and replicas."""
 
     @property

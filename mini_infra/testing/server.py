@@ -235,7 +235,7 @@ class Server(ABC):
 
     # -- the launcher and the network ---------------------------------------------------------------------------------
 
-    def _join(self, name: str, owner: "Server") -> None:
+    def _join(self, name: str, owner: Server) -> None:
         """Become the node `name` of a cluster, which uses the launcher and the network of `owner`."""
         self.name, self._launcher, self._network, self._is_in_cluster = name, owner._launcher, owner._network, True
 

@@ -7,8 +7,6 @@ KafkaError with the broker's message.
 Source: Kafka's `KafkaAdminClient`; KIP-4, KIP-195, KIP-222, KIP-226, KIP-339, KIP-496.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

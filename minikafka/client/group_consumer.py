@@ -10,8 +10,6 @@ Leaving the `async with` block commits too.  If an exception ends it, the record
 Source: Kafka's `ConsumerCoordinator`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -14,8 +14,6 @@ expired cannot overwrite the commits of its successor.
 Source: KIP-62, KIP-345 (static members), KIP-394 (member id first); Kafka's `AbstractCoordinator`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: KIP-79 (ListOffsets by time), KIP-734 (the largest timestamp).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

@@ -19,8 +19,6 @@ leave a gap in the sequence, so later batches use a new producer id.
 Source: Kafka's `RecordAccumulator`, `Sender`; KIP-98, KIP-480.  Next: consumer.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence

@@ -7,8 +7,6 @@ The controller runs a reassignment by itself, also after the client has ended.  
 Source: KIP-455, KIP-73, KIP-460; Kafka's `ReassignPartitionsCommand`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

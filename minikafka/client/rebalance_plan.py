@@ -22,8 +22,6 @@ Source: the method of successive shortest paths for flows of minimum cost.  Kafk
 partitions from scratch, and so it copies most of them.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

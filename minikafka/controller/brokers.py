@@ -160,7 +160,7 @@ class Standing(Enum):
     SHUTDOWN_NOW = auto()  # fenced, and told to stop
 
     @classmethod
-    def of(cls, broker: Broker) -> "Standing":
+    def of(cls, broker: Broker) -> Standing:
         """Return the standing that the metadata records for `broker`."""
         if broker.fenced:
             return cls.FENCED

@@ -180,12 +180,12 @@ class PartitionRegistration(NamedTuple):
             return self.directories[self.replicas.index(broker_id)]
         return UNASSIGNED_DIRECTORY
 
-    def with_directory(self, broker_id: int, directory: bytes) -> "PartitionRegistration":
+    def with_directory(self, broker_id: int, directory: bytes) -> PartitionRegistration:
         """Return this partition with the replica on `broker_id` in `directory`."""
         placed = zip(self.replicas, self.directories, strict=True)
         return self._replace(directories=tuple(directory if id == broker_id else present for id, present in placed))
 
-    def merge(self, change: PartitionChangeRecord) -> "PartitionRegistration":
+    def merge(self, change: PartitionChangeRecord) -> PartitionRegistration:
         """Return this partition after `change`.  None, NO_LEADER_CHANGE and NO_RECOVERY_CHANGE keep the old value."""
 
         def after(now: tuple[Any, ...], new: Sequence[Any] | None) -> tuple[Any, ...]:
@@ -293,7 +293,7 @@ class MetadataImage:
                 full.append(broker_id)
         return tuple(full)
 
-    def copy(self) -> "MetadataImage":
+    def copy(self) -> MetadataImage:
         """Return a copy that can change without affecting this image."""
         return MetadataImage(
             offset=self.offset,

@@ -20,8 +20,6 @@ the whole tree after each failover.  With a replicated log, a new controller alr
 Source: KIP-500, KIP-595, KIP-630, KIP-631; Kafka `QuorumController`.  Next: raft/README.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import deque
@@ -206,7 +204,7 @@ class Quorum:
                 async with asyncio.timeout(HAND_OVER_S):
                     self._resigned.clear()
                     await self._resigned.wait()
-            except (Refused, OutcomeUnknown, TimeoutError):
+            except Refused, OutcomeUnknown, TimeoutError:
                 logger.info("Controller %d did not take over from this one: the others will elect a leader", successor)
         self._resign()
         self.host.close()
@@ -361,7 +359,7 @@ class Quorum:
             data = self.term.to_bytes(EPOCH_BYTES, "big") + encode_records(decision.records)
             try:
                 index = self.driver.append(data)
-            except (Refused, OutcomeUnknown):
+            except Refused, OutcomeUnknown:
                 respond(None)
                 self._resign()
                 return

@@ -14,8 +14,6 @@ are given at once.
 Source: Kafka `GroupCoordinatorShard`, `CoordinatorRuntime`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto

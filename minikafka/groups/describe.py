@@ -1,7 +1,5 @@
 """Groups for tools: DescribeGroups, ListGroups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from minikafka.groups.consumer_protocol.group import ConsumerGroup

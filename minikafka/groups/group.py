@@ -21,8 +21,6 @@ This file holds what a group *is*, and which changes are legal; membership.py de
 Source: Kafka `ClassicGroup.java`, `ClassicGroupMember.java`; KIP-62, KIP-345, KIP-394.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """A group and its offsets as records of __consumer_offsets, in the versions that Apache Kafka 4.1.1 writes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from minikafka.groups.group import EMPTY, STABLE, Group, Member

@@ -13,8 +13,6 @@
 Source: Kafka `GroupMetadataManager.classicGroupJoin`; KIP-345, KIP-394, KIP-814 (skip_assignment).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from minikafka.groups.consumer_protocol.changes import make_classic

@@ -13,8 +13,6 @@ Loading runs in slices, because a million commits take some seconds and other cl
 Source: Kafka `CoordinatorLoaderImpl`, `GroupCoordinatorShard.replay`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from struct import Struct
 from struct import error as StructError
@@ -94,7 +92,7 @@ class Loading:
             elif kind not in VERSIONS:
                 self.skipped += 1
                 return
-        except (ValueError, StructError):
+        except ValueError, StructError:
             self.skipped += 1
             return
 

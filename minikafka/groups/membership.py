@@ -25,8 +25,6 @@ leaving.py handles LeaveGroup, and group.py has the classes Group and Member.
 Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 (initial delay), KIP-345.
 """
 
-from __future__ import annotations
-
 import logging
 
 from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, Member, SyncReply

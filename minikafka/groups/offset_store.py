@@ -13,8 +13,6 @@ A long job is a generator that yields after each slice of its work, so that the 
 Source: Kafka `OffsetMetadataManager.java`; KIP-211 (what expires when).  offsets.py answers the requests.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 

@@ -8,8 +8,6 @@ Each change is a record in the coordinator's log.  It takes effect when it is re
 Source: Kafka `OffsetMetadataManager.java`; KIP-496 (OffsetDelete), KIP-709.  The base class is in offset_store.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 
 from minikafka.controller.image import MetadataImage

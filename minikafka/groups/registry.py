@@ -3,8 +3,6 @@
 Next: membership.py has the subclass that rebalances them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from random import Random
 from uuid import UUID

@@ -1,7 +1,5 @@
 """The settings of group coordinators, under Kafka's names with underscores."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -7,8 +7,6 @@ new one.
 Source: Varghese and Lauck 1987 compare the structures; Kafka uses their hierarchical wheels (`SystemTimer`).
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Hashable
 from typing import NamedTuple

@@ -18,8 +18,6 @@ committed after all.
 Source: Kafka `CoordinatorRuntime` (deferred events, write timeouts).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -9,8 +9,6 @@ Reading order: cluster, metadata, produce, fetch, list_offsets; then groups, off
 the controller; then what tools ask to describe a cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from minikafka.handlers.acls_and_quotas import (

@@ -124,5 +124,5 @@ def matching(pattern: str | None, names: list[str]) -> set[str]:
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION)
     try:
         return set(filter(re.compile(pattern).fullmatch, names))
-    except (re.error, OverflowError, RecursionError):
+    except re.error, OverflowError, RecursionError:
         raise KafkaError(ErrorCode.INVALID_REGULAR_EXPRESSION) from None

@@ -1,7 +1,5 @@
 """What an append to a partition's log returns."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from minikafka.log.producer_state import SeenBatch

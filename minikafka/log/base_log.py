@@ -13,8 +13,6 @@ The records below the *recovery point* are durable.  Later ones may be only in t
 Source: Kafka's `UnifiedLog.java`, `LocalLog.java`.  Next: retention.py decides what is deleted.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 from collections.abc import Callable

@@ -5,8 +5,6 @@ another broker leads the partition     the log is set aside, and copied again fr
 otherwise                              it waits for the operator, and its files stay as they are
 """
 
-from __future__ import annotations
-
 import logging
 from posixpath import basename
 from typing import NamedTuple

@@ -46,7 +46,7 @@ class LeaderEpochs:
         """Read the file.  Return False if it is missing or corrupt; the epochs must then be read from the batches."""
         try:
             self._set(decode(self._disk.read(self.path)))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             self._set([])
             return False
         return True

@@ -27,7 +27,7 @@ def timestamp_range(records: Buffer, batch: Batch, needs_keys: bool) -> tuple[in
     try:
         payload = bytes(unpack(batch.codec, memoryview(records)[HEADER_SIZE : batch.size]))
         deltas = _timestamp_deltas(payload, batch.record_count, needs_keys)
-    except (CompressionError, IndexError, ValueError):
+    except CompressionError, IndexError, ValueError:
         return None
     if not deltas:
         return None

@@ -38,7 +38,7 @@ def is_foreign(disk: Disk, path: str) -> bool:
     """Return whether `path` is a file, or a directory that has only the files of somebody else."""
     try:
         return bool(disk.listdir(path)) and not files_of_log(disk, path)
-    except (NotADirectoryError, FileNotFoundError):
+    except NotADirectoryError, FileNotFoundError:
         return disk.exists(path)
     except OSError:
         return False  # opening the log will report the error

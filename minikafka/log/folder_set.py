@@ -10,8 +10,6 @@ manages the logs.
 Source: Kafka `LogManager`, `KafkaRaftServer.initializeLogDirs`; KIP-858.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from posixpath import join

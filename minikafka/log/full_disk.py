@@ -18,8 +18,6 @@ Each rule applies only if other replicas have room.  So the records can still be
 Kafka takes a full log directory offline in every case, and cannot start until somebody frees space.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import suppress
 from posixpath import basename, dirname, join

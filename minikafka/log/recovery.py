@@ -168,7 +168,7 @@ def _check_topic_id(log: ReplicaLog, topic_id: bytes) -> None:
     path = join(log.folder, METADATA)
     try:
         found = read_partition_metadata(log.disk, path)
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         write_partition_metadata(log.disk, path, topic_id)
     else:
         if found != topic_id:

@@ -6,8 +6,6 @@ log, such as its start.  The *snapshots* are files with the state of the produce
 Source: Kafka's `UnifiedLog.java`.  Next: recovery.py checks the files of a log that is opened.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from random import Random
 from typing import Self

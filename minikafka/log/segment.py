@@ -16,8 +16,6 @@ sent with sendfile, because a socket may still refer to them.
 Source: Kafka's `LogSegment.java`, `FileRecords.java`.  Next: segmented_log.py puts segments in order.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterator

@@ -17,8 +17,6 @@ created, renamed or removed files (`directory_changes`), and syncs the directory
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -97,5 +97,5 @@ def _newest_in(segment: Segment, position: int, batch: Batch) -> int:
         if batch.codec != Codec.NONE:
             data = recompress(data, batch, Codec.NONE)
         return newest_by_steps(data, read_header(data), segment.folder)
-    except (BadBatch, KafkaError):
+    except BadBatch, KafkaError:
         return batch.base_timestamp

@@ -6,8 +6,6 @@ API, Raft's hello with a msgpack array and the words "mini-raft".  After six byt
 Kafka needs no such thing, since its quorum speaks Kafka's own requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import cast

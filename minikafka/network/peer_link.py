@@ -7,12 +7,10 @@ No task waits for a response: a fetcher takes the records out of the buffer that
 sends its next fetch, all in one callback.  A message goes in its newest version, unless it is sent with `call_in`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from minikafka.security.sockets import UNPROTECTED, Dialler
 from minikafka.wire.apis import APIS, Api
@@ -93,10 +91,7 @@ class PeerLink(FrameConnection):
         self.on_lost(self)
 
 
-LinkType = TypeVar("LinkType", bound=PeerLink)
-
-
-async def dial(
+async def dial[LinkType: PeerLink](
     kind: type[LinkType],
     host: str,
     port: int,

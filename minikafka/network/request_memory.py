@@ -10,8 +10,6 @@ than the bound is served.
 Source: Kafka `SimpleMemoryPool`, KIP-72.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

@@ -21,8 +21,6 @@ the Heartbeat behind it; in Kafka it does.  The responses always leave in the or
 Source: Kafka `SocketServer`: a `Processor` mutes a connection while one of its requests is being worked on.
 """
 
-from __future__ import annotations
-
 from enum import Flag, auto
 from functools import cache
 from typing import NamedTuple

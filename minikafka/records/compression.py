@@ -81,7 +81,7 @@ def begins_as(codec: int, data: memoryview) -> bool:
         return True
     try:
         _unpack_block(bytearray(), data, UNPACKED_MAX)
-    except (cramjam.DecompressionError, CompressionError):
+    except cramjam.DecompressionError, CompressionError:
         return False
     return True
 

@@ -41,11 +41,11 @@ class ConsumerGroupMemberMetadataValue(Struct):
     subscribed_topic_regex: String | None
     rebalance_timeout_ms: Int32 = -1
     server_assignor: String | None
-    classic_member_metadata: "ClassicMemberMetadata | None" = tagged(0, nullable=True)
+    classic_member_metadata: ClassicMemberMetadata | None = tagged(0, nullable=True)
 
     class ClassicMemberMetadata(Struct):
         session_timeout_ms: Int32
-        supported_protocols: list["SupportedProtocol"]
+        supported_protocols: list[SupportedProtocol]
 
         class SupportedProtocol(Struct):
             name: String
@@ -74,7 +74,7 @@ class ConsumerGroupTargetAssignmentMemberKey(Struct):
 
 @value(type=7, versions="0", flexible="0+")
 class ConsumerGroupTargetAssignmentMemberValue(Struct):
-    topic_partitions: list["TopicPartitions"]
+    topic_partitions: list[TopicPartitions]
 
     class TopicPartitions(Struct):
         topic_id: Uuid
@@ -94,8 +94,8 @@ class ConsumerGroupCurrentMemberAssignmentValue(Struct):
     member_epoch: Int32
     previous_member_epoch: Int32
     state: Int8
-    assigned_partitions: list["TopicPartitions"]
-    partitions_pending_revocation: list["TopicPartitions"]
+    assigned_partitions: list[TopicPartitions]
+    partitions_pending_revocation: list[TopicPartitions]
 
     class TopicPartitions(Struct):
         topic_id: Uuid
@@ -126,13 +126,13 @@ class ConsumerGroupPartitionMetadataKey(Struct):
 
 @value(type=4, versions="0", flexible="0+")
 class ConsumerGroupPartitionMetadataValue(Struct):
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic_id: Uuid
         topic_name: String
         num_partitions: Int32
-        partition_metadata: list["PartitionMetadata"]
+        partition_metadata: list[PartitionMetadata]
 
         class PartitionMetadata(Struct):
             partition: Int32

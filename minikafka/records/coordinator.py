@@ -26,7 +26,6 @@ from minikafka.wire.types import (
     Int64,
     String,
     Struct,
-    StructType,
     Uuid,
     WireError,
     message,
@@ -43,7 +42,7 @@ VALUES: dict[int, type[Struct]] = {}
 BODY_AT = 2  # the body of a key or a value follows an int16
 
 
-def key(*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
+def key[StructType: Struct](*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
     """Declare a key of __consumer_offsets."""
 
     def declare(cls: builtins.type[StructType]) -> builtins.type[StructType]:
@@ -53,7 +52,7 @@ def key(*, type: int) -> Callable[[builtins.type[StructType]], builtins.type[Str
     return declare
 
 
-def value(
+def value[StructType: Struct](
     *, type: int, versions: str, flexible: str = "none"
 ) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
     """Declare the value for the key of the same type."""
@@ -94,13 +93,13 @@ def encode_versioned(value: Struct, version: int | None = None) -> bytes:
     return version.to_bytes(2, "big") + encode(value, version)
 
 
-def decode_versioned(cls: type[StructType], data: bytes | bytearray) -> StructType:
+def decode_versioned[StructType: Struct](cls: type[StructType], data: bytes | bytearray) -> StructType:
     """Decode the output of `encode_versioned`.  Raises WireError, also for an unknown version."""
     decoded, _ = decode(cls, _int16(data), data, BODY_AT)
     return decoded
 
 
-def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> StructType:
+def decode_of_consumer[StructType: Struct](cls: type[StructType], data: bytes | bytearray) -> StructType:
     """Decode a ConsumerProtocolSubscription or ConsumerProtocolAssignment.  Raises WireError.
 
     A version newer than ours is read as ours, because new versions only append fields.
@@ -111,12 +110,12 @@ def decode_of_consumer(cls: type[StructType], data: bytes | bytearray) -> Struct
     return decoded
 
 
-def encode_transaction_key(key: "TransactionLogKey") -> bytes:
+def encode_transaction_key(key: TransactionLogKey) -> bytes:
     """Encode the key of a record in __transaction_state."""
     return bytes(2) + encode(key, 0)
 
 
-def decode_transaction_key(data: bytes | bytearray) -> "TransactionLogKey":
+def decode_transaction_key(data: bytes | bytearray) -> TransactionLogKey:
     """Decode the key of a record in __transaction_state.  `decode_versioned` reads its value.  Raises WireError."""
     if _int16(data) != 0:
         raise WireError(f"a transaction record of the unknown type {_int16(data)}")
@@ -171,7 +170,7 @@ class GroupMetadataValue(Struct):
     protocol: String | None
     leader: String | None
     current_state_timestamp: Int64 = since(2, default=-1)  # ms; -1: unknown
-    members: list["Member"]
+    members: list[Member]
 
     class Member(Struct):
         member_id: String
@@ -202,7 +201,7 @@ class ConsumerProtocolSubscription(Struct):
 
     topics: list[String]
     user_data: Bytes | None
-    owned_partitions: list["Topic"] = since(1)  # so that a cooperative assignor lets it keep them
+    owned_partitions: list[Topic] = since(1)  # so that a cooperative assignor lets it keep them
     generation_id: Int32 = since(2, default=-1)  # the generation in which it got them
     rack_id: String | None = since(3)
 
@@ -215,7 +214,7 @@ class ConsumerProtocolSubscription(Struct):
 class ConsumerProtocolAssignment(Struct):
     """What a consumer gets: the partitions it shall read."""
 
-    assigned_partitions: list["Topic"]
+    assigned_partitions: list[Topic]
     user_data: Bytes | None
 
     class Topic(Struct):
@@ -242,7 +241,7 @@ class TransactionLogValue(Struct):
     transaction_timeout_ms: Int32
     # 0 empty, 1 ongoing, 2 prepare commit, 3 prepare abort, 4 committed, 5 aborted, 6 dead
     transaction_status: Int8
-    transaction_partitions: list["Topic"] | None
+    transaction_partitions: list[Topic] | None
     transaction_last_update_timestamp_ms: Int64
     transaction_start_timestamp_ms: Int64
     client_transaction_version: Int16 = tagged(2, since=1)

@@ -33,7 +33,6 @@ from minikafka.wire.types import (
     Int64,
     String,
     Struct,
-    StructType,
     UInt16,
     Uuid,
     WireError,
@@ -49,7 +48,9 @@ METADATA_RECORDS: dict[int, type[Struct]] = {}
 """The record classes by type."""
 
 
-def record(*, type: int, versions: str) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
+def record[StructType: Struct](
+    *, type: int, versions: str
+) -> Callable[[builtins.type[StructType]], builtins.type[StructType]]:
     """Declare a metadata record.  All its versions use the compact layout."""
 
     def declare(cls: builtins.type[StructType]) -> builtins.type[StructType]:
@@ -94,8 +95,8 @@ class RegisterBrokerRecord(Struct):
     is_migrating_zk_broker: Boolean = since(2)
     incarnation_id: Uuid  # new each time the process starts
     broker_epoch: Int64
-    end_points: list["EndPoint"]
-    features: list["Feature"]
+    end_points: list[EndPoint]
+    features: list[Feature]
     rack: String | None
     fenced: Boolean = True
     in_controlled_shutdown: Boolean = since(1)
@@ -241,8 +242,8 @@ class RegisterControllerRecord(Struct):
     controller_id: Int32
     incarnation_id: Uuid
     zk_migration_ready: Boolean
-    end_points: list["EndPoint"]
-    features: list["Feature"]
+    end_points: list[EndPoint]
+    features: list[Feature]
 
     class EndPoint(Struct):
         name: String
@@ -260,7 +261,7 @@ class RegisterControllerRecord(Struct):
 class ClientQuotaRecord(Struct):
     """A quota for a user, a client id, or both."""
 
-    entity: list["Entity"]
+    entity: list[Entity]
     key: String
     value: Float64
     remove: Boolean

@@ -5,8 +5,6 @@
 +-----------------+---------+-----------------+---------+---
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from minikafka.records.metadata import MetadataRecord, decode_record, encode_record

@@ -12,8 +12,6 @@ hold the records of all.
 Source: KIP-227; Kafka `FetchSession.java`, CachedPartition.maybeUpdateResponseData.
 """
 
-from __future__ import annotations
-
 from minikafka.replication.reading import Answer
 from minikafka.wire.messages.fetch import FetchRequest
 

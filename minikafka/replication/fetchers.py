@@ -9,8 +9,6 @@ A task dials, and dials again when the connection is lost; no task waits for a r
 Next: fetcher.py decides what is asked and what a response means.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterator

@@ -12,8 +12,6 @@ the response, and through the metadata log.  The first to arrive counts; the par
 Source: KIP-497; Kafka `AlterPartitionManager`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -13,8 +13,6 @@ A fetch may name the epoch of the reader's last record.  If this log diverges fr
 Source: Kafka `ReplicaManager.readFromLog`, `Partition.fetchRecords`.
 """
 
-from __future__ import annotations
-
 from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import LENGTH_MIN, PREFIX, PREFIX_SIZE, Buffer
 from minikafka.replication import rules

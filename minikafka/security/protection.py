@@ -13,8 +13,6 @@ In this file, `own` is the settings as one listener sees them.  `own.get(name)` 
 Source: Kafka `ChannelBuilders`, `JaasContext`; KIP-684 (client certificates beside SASL).
 """
 
-from __future__ import annotations
-
 import logging
 import ssl
 from collections.abc import Callable, Iterable

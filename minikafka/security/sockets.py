@@ -8,14 +8,12 @@ and a listener without SASL runs none of it.  A login reads no byte beyond its o
 stays in the socket for the next protocol.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar, cast
+from typing import cast
 
 from minikafka.security.login import ClientLogin, Refused, ServerLogin
 from minikafka.security.plain import LoginFailed
@@ -30,8 +28,6 @@ LOGINS_MAX = 500
 PIECE_BYTES = 4096
 RESPONSE_BYTES_MAX = 64 * 1024
 SIZE_BYTES = 4  # a frame begins with its size
-
-AnyProtocol = TypeVar("AnyProtocol", bound=asyncio.BaseProtocol)
 
 
 class LoginSocket(asyncio.BufferedProtocol):
@@ -87,7 +83,7 @@ class LoginSocket(asyncio.BufferedProtocol):
         if not self.transport.is_closing():
             self.transport.write(frame)
 
-    def hand_over(self, make: Callable[[], AnyProtocol]) -> AnyProtocol:
+    def hand_over[AnyProtocol: asyncio.BaseProtocol](self, make: Callable[[], AnyProtocol]) -> AnyProtocol:
         """Give the connection to a new protocol, and return that.  Raises OSError if the connection has ended."""
         if self.transport.is_closing() or not self._received.empty():
             raise ConnectionResetError("the connection was closed after the login")
@@ -190,7 +186,9 @@ class Dialler:
     def __post_init__(self) -> None:
         self._reasons: dict[tuple[str, int], str] = {}
 
-    async def connect(self, make: Callable[[], AnyProtocol], host: str, port: int) -> AnyProtocol:
+    async def connect[AnyProtocol: asyncio.BaseProtocol](
+        self, make: Callable[[], AnyProtocol], host: str, port: int
+    ) -> AnyProtocol:
         """Connect, and return the protocol that `make` has created.  Raises OSError, which may be NotAdmitted."""
         try:
             protocol = await self._connect(make, host, port)
@@ -204,7 +202,9 @@ class Dialler:
         self._reasons.pop((host, port), None)
         return protocol
 
-    async def _connect(self, make: Callable[[], AnyProtocol], host: str, port: int) -> AnyProtocol:
+    async def _connect[AnyProtocol: asyncio.BaseProtocol](
+        self, make: Callable[[], AnyProtocol], host: str, port: int
+    ) -> AnyProtocol:
         """Open a connection.  If it needs SASL, authenticate before the protocol gets the socket."""
         if self.login is None:
             _, protocol = await create_connection(make, host, port, ssl=self.tls)

@@ -83,7 +83,7 @@ def read_pkcs12(data: bytes, password: str, only_trusted: bool) -> Store:
         raise ValueError(f"this store is PKCS12, which needs a library: {INSTALL}") from None
     try:
         store = pkcs12.load_pkcs12(data, password.encode() or None)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise ValueError("the store's password is wrong, or it is no PKCS12 that can be read") from None
 
     key = store.key

@@ -117,7 +117,7 @@ def load_trust(context: ssl.SSLContext, own: ListenerSettings) -> None:
         return
     try:
         context.load_verify_locations(cadata=store.certificates or "none")  # an empty store must fail as unreadable
-    except (ssl.SSLError, TypeError):
+    except ssl.SSLError, TypeError:
         raise own.refusal(name, "this store has no certificate that can be read") from None
 
 

@@ -20,8 +20,6 @@ So if only `log.retention.hours` is set, it takes effect, but the list is empty.
 Source: Kafka `LogConfig`, `ConfigHelper`, `DynamicBrokerConfig`, `KafkaConfigSchema`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import copy
 from functools import cached_property

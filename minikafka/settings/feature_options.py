@@ -7,8 +7,6 @@ Source: Apache Kafka 4.1.1, `RemoteLogManagerConfig`, `GroupCoordinatorConfig`, 
 `ShareCoordinatorConfig`, `QuotaConfig`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, Long, OneInAnyCase, Short, compression_codec

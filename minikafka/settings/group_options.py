@@ -3,8 +3,6 @@
 A group chooses its session timeout and heartbeat interval within limits that the brokers set (`check_limits`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

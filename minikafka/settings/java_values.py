@@ -8,8 +8,6 @@
 Source: `String.trim`, `Integer.parseInt`, `Double.parseDouble` and `Double.toString`; Kafka `ConfigDef.Type`.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from decimal import Decimal

@@ -11,8 +11,6 @@ Only lists and settings of the kind `EmptyText` distinguish between the two.
 Source: Kafka `ConfigDef.parseType` and its validators.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

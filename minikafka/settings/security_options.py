@@ -12,8 +12,6 @@ that is off.  Apache Kafka lets clients change many of these settings; here they
 Source: Kafka `BrokerSecurityConfigs`, `SslConfigs`, `SaslConfigs`, `SocketServerConfigs`, `StandardAuthorizer`.
 """
 
-from __future__ import annotations
-
 import logging
 from random import Random
 from typing import Any

@@ -10,8 +10,6 @@ settings (minikafka/handlers/configs.py).  Addresses have rules of their own (ad
 Source: Kafka `KafkaConfig.validateValues`, and the constructors of `GroupCoordinatorConfig` and `ShareGroupConfig`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any

@@ -7,8 +7,6 @@ of whole features in feature_options.py.
 Source: Apache Kafka 4.1.1, asked for each by DescribeConfigs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from minikafka.settings.kinds import Boolean, Double, Int, JavaList, Long, OneInAnyCase, Or, compression_codec

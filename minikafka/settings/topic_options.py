@@ -11,8 +11,6 @@ types, the order of synonyms, and the error texts.  Rows, ranges and error texts
 Kafka 4.1.1.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace

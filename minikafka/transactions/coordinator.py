@@ -13,8 +13,6 @@ CONCURRENT_TRANSACTIONS then, and the client asks again after a pause.  Here the
 Source: KIP-98; Kafka `TransactionCoordinator`, `TransactionStateManager`.  Next: markers.py.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress

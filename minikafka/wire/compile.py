@@ -34,9 +34,9 @@ from typing import Any
 from minikafka.wire.decode_source import DecodeSource
 from minikafka.wire.encode_source import EncodePartsSource, EncodeSource
 from minikafka.wire.source import Source
-from minikafka.wire.types import Buffer, Struct, StructType, WireError
+from minikafka.wire.types import Buffer, Struct, WireError
 
-Decoder = Callable[[Any, int], tuple[StructType, int]]
+type Decoder[StructType] = Callable[[Any, int], tuple[StructType, int]]
 Part = Buffer
 
 
@@ -46,26 +46,28 @@ def encode(value: Struct, version: int) -> bytes:
     return result
 
 
-def decode(cls: type[StructType], version: int, data: bytes | bytearray, position: int = 0) -> tuple[StructType, int]:
+def decode[StructType: Struct](
+    cls: type[StructType], version: int, data: bytes | bytearray, position: int = 0
+) -> tuple[StructType, int]:
     """Return the message that begins at `position`, and where it ends.  Raises WireError for malformed bytes."""
     value: StructType
     value, end = _decoders[cls, version](data, position)
     return value, end
 
 
-def encoder(cls: type[StructType], version: int) -> Callable[[StructType], bytes]:
+def encoder[StructType: Struct](cls: type[StructType], version: int) -> Callable[[StructType], bytes]:
     """Return the function behind `encode`, for callers that use it often."""
     function: Callable[[StructType], bytes] = _encoders[cls, version]
     return function
 
 
-def decoder(cls: type[StructType], version: int) -> Decoder[StructType]:
+def decoder[StructType: Struct](cls: type[StructType], version: int) -> Decoder[StructType]:
     """Return the function behind `decode`: (data, position) -> (value, end)."""
     function: Decoder[StructType] = _decoders[cls, version]
     return function
 
 
-def part_encoder(cls: type[StructType], version: int) -> Callable[[StructType], list[Part]]:
+def part_encoder[StructType: Struct](cls: type[StructType], version: int) -> Callable[[StructType], list[Part]]:
     """Return a function that encodes a body as a list of parts, so that large Records are not copied."""
     function: Callable[[StructType], list[Part]] = _part_encoders[cls, version]
     return function

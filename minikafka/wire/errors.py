@@ -20,7 +20,7 @@ class ErrorCode(IntEnum):
     retriable: bool
     refreshes_metadata: bool
 
-    def __new__(cls, code: int, message: str, flags: int = 0) -> "ErrorCode":
+    def __new__(cls, code: int, message: str, flags: int = 0) -> ErrorCode:
         member = int.__new__(cls, code)
         member._value_ = code
         member.message = message

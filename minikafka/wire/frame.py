@@ -22,7 +22,7 @@ from typing import NamedTuple
 from minikafka.wire.apis import APIS, BY_NAME, Api
 from minikafka.wire.compile import Part, decoder, encoder, part_encoder
 from minikafka.wire.decode_source import skip_tags
-from minikafka.wire.types import Struct, StructType, WireError
+from minikafka.wire.types import Struct, WireError
 
 _REQUEST = struct.Struct(">hhih")  # api key, api version, correlation id, length of the client id
 _REQUEST_FRAME = struct.Struct(">ihhih")  # the same after the size
@@ -120,7 +120,9 @@ def response_header(frame: bytes | bytearray, api: Api, version: int, position: 
     return correlation_id, position
 
 
-def read_response(frame: bytes | bytearray, cls: type[StructType], version: int) -> tuple[int, StructType]:
+def read_response[StructType: Struct](
+    frame: bytes | bytearray, cls: type[StructType], version: int
+) -> tuple[int, StructType]:
     """Return the correlation id and the decoded body of a whole response.  Raises WireError."""
     api = BY_NAME[cls.__name__.removesuffix("Response")]
     correlation_id, position = response_header(frame, api, version)

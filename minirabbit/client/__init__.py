@@ -16,8 +16,6 @@ A method that has no function here can be sent directly: `await channel.ask(Queu
 Source: AMQP 0-9-1, section 2.2.4, "The Connection Class"; https://www.rabbitmq.com/docs/confirms.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

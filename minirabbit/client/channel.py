@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict, deque
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from minirabbit.errors import AmqpError, ChannelError, UnexpectedFrame
 from minirabbit.wire import methods as m
@@ -24,7 +24,6 @@ from minirabbit.wire.types import Table
 if TYPE_CHECKING:
     from minirabbit.client import Connection
 
-Answer = TypeVar("Answer", bound=Method)
 
 _CANCELLED = (
     "the broker ended the consumer: either somebody has deleted the queue, or its node is down. "
@@ -60,7 +59,7 @@ class Conversation:
         """Send a method that has no reply.  Raises the error that ended the channel."""
         self._write(method.frame(self.number))
 
-    async def ask(self, method: Method, answer: type[Answer]) -> Answer:
+    async def ask[Answer: Method](self, method: Method, answer: type[Answer]) -> Answer:
         """Send a method and return its reply.  Raises the error that ended the channel, also while it waits."""
         self.tell(method)
         found = await self._next_reply()

@@ -1,7 +1,5 @@
 """The result of a command that is still on its way: a future that needs no event loop."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Generator, Sequence
 from functools import partial

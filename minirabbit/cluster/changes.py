@@ -13,8 +13,6 @@ A change is stored as a field table, {"change": [name, argument, ...]}.  Old log
 row of `CHANGES` or reorder its arguments.  A new row needs a new format (log_format.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from copy import copy, deepcopy
 from types import SimpleNamespace

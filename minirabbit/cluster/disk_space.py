@@ -10,8 +10,6 @@ must be written before that.  So a member keeps room for both in a reserve file,
 The *backlog* is the messages of all quorum queues.  A snapshot is about as large as that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

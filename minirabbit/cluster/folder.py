@@ -9,8 +9,6 @@ Raft is safe only if a voter remembers its votes and its entries.  So a member r
 a member that has lost its log may not vote until it has caught up.
 """
 
-from __future__ import annotations
-
 import json
 
 from durable.disk import Disk
@@ -87,7 +85,7 @@ class MemberFile:
         """Take over the file, and raise an old format.  Raises OSError, or ValueError if it is corrupt or another's."""
         try:
             saved = dict(json.loads(self._disk.read(self._path)))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             saved = {}
         if isinstance(saved.get("format"), int) and saved["format"] > GUARDED_FORMAT:
             raise ValueError(f"a later version has written it, in format {saved['format']}.  Start that version")

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from minirabbit.cluster.answers import Answer, Steps, all_of
 from minirabbit.cluster.commands import ASK_AGAIN, NodeDown, QueueGone
@@ -38,12 +38,11 @@ if TYPE_CHECKING:
     from minirabbit.virtual_host import QueueOwner
 
 Handler = Callable[["Forwarder", "Channel", Any], Steps | Method | None]
-H = TypeVar("H", bound=Handler)
 
 CLUSTER_HANDLERS: dict[type[Method], Handler] = {}
 
 
-def handles(*methods: type[Method]) -> Callable[[H], H]:
+def handles[H: Handler](*methods: type[Method]) -> Callable[[H], H]:
     """Enter a function into CLUSTER_HANDLERS."""
 
     def enter(function: H) -> H:

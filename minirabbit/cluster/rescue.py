@@ -9,8 +9,6 @@ its confirm, so leaving them out would lose confirmed messages.
 Nothing expires here.  A message keeps its deadline, and the single node acts on it when it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict
@@ -122,7 +120,7 @@ def _settings_of(disk: Disk, folder: str) -> Any:
         cluster = ",".join(f"{name}=127.0.0.1:{port}" for port, name in enumerate(saved["members"], start=1))
         given = {"dir": folder, "node-name": str(saved["name"]), "cluster": cluster}
         return OPTIONS.load(Given(name, [value], MEMBER_FILE) for name, value in given.items())
-    except (ValueError, KeyError, TypeError, SettingError):
+    except ValueError, KeyError, TypeError, SettingError:
         raise CannotRescue(f"{MEMBER_FILE} is damaged") from None
 
 

@@ -10,8 +10,6 @@ A member whose log is upgraded is *guarded*: its links and its folder have a ver
 (log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Sequence

@@ -18,8 +18,6 @@ This file has the rule, and keeps the numbers.  `confirm` (handlers/publish.py) 
 Source: https://www.rabbitmq.com/docs/confirms.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from typing import NamedTuple

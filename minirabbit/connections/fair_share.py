@@ -17,12 +17,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from minirabbit.queues.entry import Entry
 
-T = TypeVar("T")
 
 SHARE = 2000
 """The work of one session in one turn.  The unit is the acknowledgement of one delivery, so this takes some milliseconds."""
@@ -75,7 +74,7 @@ class Share:
             raise Postponed
         self.left -= work
 
-    def in_pieces(self, items: Collection[T], work_each: int, handle: Callable[[Collection[T]], None]) -> None:
+    def in_pieces[T](self, items: Collection[T], work_each: int, handle: Callable[[Collection[T]], None]) -> None:
         """Call `handle` with all items now if the share allows it, and otherwise with pieces of them in later turns."""
         work = len(items) * work_each
         if work <= SHARE and not self.jobs:

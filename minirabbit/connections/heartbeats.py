@@ -13,8 +13,6 @@ second.
 Source: AMQP 0-9-1, section 4.2.7, "Heartbeat Frames"; RabbitMQ, `rabbit_heartbeat.erl`.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Protocol
 

@@ -19,8 +19,6 @@ usual form before a cluster writes it into its log.  Members of earlier releases
 Source: https://www.rabbitmq.com/docs/definitions, and documents that RabbitMQ 3.10.8 exported.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 

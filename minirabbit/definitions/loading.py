@@ -3,8 +3,6 @@
 Source: https://www.rabbitmq.com/docs/definitions, "Definition Import at Node Boot Time".
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from durable.disk import Disk

@@ -10,8 +10,6 @@ The management API and the files of definitions both check a parameter here, so 
 Source: https://www.rabbitmq.com/docs/parameters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -17,8 +17,6 @@ arguments.  An exchange takes only `alternate-exchange`.
 Source: https://www.rabbitmq.com/docs/policies; the texts of refusals are RabbitMQ's.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from bisect import insort

@@ -20,7 +20,7 @@ A handler whose reply must come last sends it itself, and returns None.  Channel
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minirabbit.definitions.access import check, check_binding
 from minirabbit.errors import CommandInvalid, PreconditionFailed
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from minirabbit.connections.channel import Channel
 
 Function = Callable[["Channel", Any], Method | None]
-F = TypeVar("F", bound=Function)
 
 
 class Handler(NamedTuple):
@@ -47,7 +46,7 @@ HANDLERS: dict[bytes, Handler] = {}
 """The handlers, by the first four bytes of a method's payload."""
 
 
-def handles(method: type[Method], *, last_queue: bool = False) -> Callable[[F], F]:
+def handles[F: Function](method: type[Method], *, last_queue: bool = False) -> Callable[[F], F]:
     """Enters a function into the table; `last_queue` says that an empty queue name means the last one declared."""
 
     def enter(function: F) -> F:

@@ -297,7 +297,7 @@ async def body_of(request: web.Request, may_be_form: bool) -> dict[str, Any]:
         return {}
     try:
         value = json.loads(text, parse_constant=int)  # `int` refuses NaN and Infinity, which are not JSON
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise bad_request("not_json") from None
     if not isinstance(value, dict):
         raise bad_request("body must be a JSON object")
@@ -314,7 +314,7 @@ def _file_in_form(content_type: str, body: bytes) -> bytes:
     try:
         form = message_from_bytes(header + body)
         fields = {part.get_param("name", header="Content-Disposition"): part for part in form.walk()}
-    except (ValueError, TypeError, RecursionError):  # `email` raises TypeError for some malformed parameters
+    except ValueError, TypeError, RecursionError:  # `email` raises TypeError for some malformed parameters
         raise bad_request("the form cannot be read") from None
     if not form.is_multipart():
         return body

@@ -1,7 +1,5 @@
 """API routes for what an operator sets: limits of virtual hosts and users, operator policies, and runtime parameters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -5,8 +5,6 @@ difference from the last sample gives the rate.  Many queues are sampled in slic
 In the names below, a *look* is a sample.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import NamedTuple

@@ -13,8 +13,6 @@ here keeps only the value, so the smallest type that a client would choose is na
 Source: `declare_args` of rabbit_amqqueue.erl, and the texts of RabbitMQ 3.10.8.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple

@@ -22,8 +22,6 @@ also after a restart and on another node.  It marks them by the order of their f
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 from minirabbit.message import Message, address_of

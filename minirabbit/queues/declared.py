@@ -3,8 +3,6 @@
 Nothing here touches a message.  `Queue` (queue.py) adds the messages and the consumers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

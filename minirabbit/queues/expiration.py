@@ -1,7 +1,5 @@
 """The property `expiration` of a message: its own time to live, in milliseconds, written as text."""
 
-from __future__ import annotations
-
 import re
 
 from minirabbit.errors import PreconditionFailed

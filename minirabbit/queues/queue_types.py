@@ -1,7 +1,5 @@
 """Which class of queue a declaration asks for."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

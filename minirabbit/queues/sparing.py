@@ -10,8 +10,6 @@ Each publish into a full queue asks for these numbers.  So they come from runnin
 Source: `checkout` of RabbitMQ's rabbit_fifo.erl, and UNSENT_MESSAGE_LIMIT of rabbit_queue_consumers.erl.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable
 from itertools import accumulate

@@ -6,16 +6,13 @@ One turn may drop only a part of a large backlog, and a timer continues (limits.
 and memory stays bounded.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from heapq import heapify, heappop, heappush
-from typing import Any, TypeVar
+from typing import Any
 
 from serving.background import report
 
-Owner = TypeVar("Owner")
 Key = tuple[Any, Callable[[Any], None]]
 """A timer is known by its owner and its callback."""
 
@@ -58,7 +55,7 @@ class Timers:
             heappop(heap)  # this timer was cancelled or moved
         return None
 
-    def at(self, when_ms: int, owner: Owner, callback: Callable[[Owner], None]) -> None:
+    def at[Owner](self, when_ms: int, owner: Owner, callback: Callable[[Owner], None]) -> None:
         """Call `callback` with `owner` at that time.  An earlier timer with this pair is replaced."""
         self._last_ticket += 1
         key = (owner, callback)
@@ -70,7 +67,7 @@ class Timers:
             self._heap = [(at_ms, serial, key) for key, (at_ms, serial) in self._tickets.items()]
             heapify(self._heap)
 
-    def cancel(self, owner: Owner, callback: Callable[[Owner], None]) -> None:
+    def cancel[Owner](self, owner: Owner, callback: Callable[[Owner], None]) -> None:
         """Cancel the timer with this owner and callback, if there is one."""
         self._tickets.pop((owner, callback), None)
 

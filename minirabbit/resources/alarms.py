@@ -7,8 +7,6 @@ end.  So the broker adds up the bytes that it holds by its own count, in `Broker
     used  <  paging ratio * limit  <=  messages wait in the log rather than in memory  <  limit  <=  alarm: publishers wait
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 MEMORY = "memory"

@@ -3,8 +3,6 @@
 The one file of minirabbit that asks the operating system about itself; simulation and tests leave it out.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import suppress

@@ -9,11 +9,9 @@ bits are equal if their values are, and so are an integer and a float; a text an
 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Mapping
 from decimal import Decimal
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from minirabbit.routing.exchanges import Exchange
 
@@ -25,10 +23,7 @@ class Named(Hashable, Protocol):
     def name(self) -> str: ...
 
 
-Q = TypeVar("Q", bound=Named)
-
-
-class Binding(Generic[Q]):
+class Binding[Q: Named]:
     """`source` hands messages to `destination`, a queue or another exchange, if `key` and `arguments` say so.
 
     identity   tells this binding from the others of the same destination

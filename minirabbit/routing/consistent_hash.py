@@ -19,19 +19,16 @@ message_id, correlation_id and timestamp.  Messages without it all go to the sam
 Source: J. Lamping, E. Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", 2014, https://arxiv.org/abs/1406.2294.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Collection, Iterable, Sequence
-from typing import Generic
 
 from xxhash import xxh64_intdigest
 
 from minirabbit.errors import PreconditionFailed
-from minirabbit.routing.bindings import Binding, Q
+from minirabbit.routing.bindings import Binding, Named
 from minirabbit.routing.exchanges import Exchange
-from minirabbit.routing.matchers import D, RoutingProperties
+from minirabbit.routing.matchers import RoutingProperties
 from minirabbit.wire.erlang_terms import term
 
 PROPERTIES = ("correlation_id", "message_id", "timestamp")
@@ -41,7 +38,7 @@ WEIGHT_MAX = 1_000_000
 """RabbitMQ sets no limit, but keeps one entry in memory for each unit of weight."""
 
 
-class HashMatcher(Generic[Q]):
+class HashMatcher[Q: Named]:
     """One destination matches, chosen by a hash."""
 
     def __init__(self, exchange: Exchange) -> None:
@@ -121,7 +118,7 @@ class HashMatcher(Generic[Q]):
         self.row.close_up_if_sparse()
 
 
-class Row(Generic[D]):
+class Row[D]:
     """A row of buckets, each of which belongs to an owner or lies in a gap.  Neighbours with the same owner are one run.
 
     starts   the first bucket of each run, ascending

@@ -4,8 +4,6 @@ An exchange keeps no message.  It has a kind (the protocol calls it `type`) that
 name an alternate exchange for messages that match no binding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from minirabbit.errors import PreconditionFailed

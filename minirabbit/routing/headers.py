@@ -19,13 +19,10 @@ An `any` binding waits under each of its marks and matches as soon as one appear
 them, the one with the fewest others, and asks for the rest when that appears.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Hashable, Mapping, Sequence
-from typing import Generic
 
 from minirabbit.errors import PreconditionFailed
-from minirabbit.routing.bindings import Binding, Q, comparable
+from minirabbit.routing.bindings import Binding, Named, comparable
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Destinations, RoutingProperties
 from minirabbit.wire.erlang_terms import term, type_name
@@ -33,7 +30,7 @@ from minirabbit.wire.erlang_terms import term, type_name
 MODES = ("all", "any", "all-with-x", "any-with-x")
 
 
-class HeadersMatcher(Generic[Q]):
+class HeadersMatcher[Q: Named]:
     """A binding matches if the message has the headers that its arguments ask for."""
 
     depends_only_on_key = False

@@ -17,16 +17,11 @@ A destination may have several bindings that match the same messages (they diffe
 message once, and must still take it when one of them is removed.  So the matchers count bindings for each destination.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
-from minirabbit.routing.bindings import Binding, Q
+from minirabbit.routing.bindings import Binding, Named
 from minirabbit.routing.exchanges import Exchange
-
-D = TypeVar("D")
-"""The type of a destination."""
 
 
 class RoutingProperties(Protocol):
@@ -42,7 +37,7 @@ class RoutingProperties(Protocol):
     def timestamp(self) -> int | None: ...
 
 
-class Matcher(Protocol[Q]):
+class Matcher[Q: Named](Protocol):
     """An index of the bindings of one exchange.  It finds the matching bindings without testing each of them.
 
     depends_only_on_key   if True, `match` ignores the properties, so its result can be cached for each routing key
@@ -63,7 +58,7 @@ class Matcher(Protocol[Q]):
         """Return the destinations that take a message with these routing keys, each once."""
 
 
-class Destinations(dict[D, int], Generic[D]):
+class Destinations[D](dict[D, int]):
     """Destinations, and for each of them the number of its bindings."""
 
     __slots__ = ()
@@ -81,7 +76,7 @@ class Destinations(dict[D, int], Generic[D]):
             del self[destination]
 
 
-class DirectMatcher(Generic[Q]):
+class DirectMatcher[Q: Named]:
     """A binding matches if its key equals the routing key."""
 
     depends_only_on_key = True
@@ -113,7 +108,7 @@ class DirectMatcher(Generic[Q]):
         return matched
 
 
-class FanoutMatcher(Generic[Q]):
+class FanoutMatcher[Q: Named]:
     """Every binding matches every message."""
 
     depends_only_on_key = True

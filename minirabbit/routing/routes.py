@@ -16,13 +16,11 @@ if the other one finds no queue (then the other one's alternate is).
 Source: https://www.rabbitmq.com/docs/ae, https://www.rabbitmq.com/docs/e2e, https://www.rabbitmq.com/docs/sender-selected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from minirabbit.errors import PreconditionFailed
-from minirabbit.routing.bindings import Binding, Q, identity
+from minirabbit.routing.bindings import Binding, Named, identity
 from minirabbit.routing.consistent_hash import HashMatcher
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.headers import HeadersMatcher
@@ -42,7 +40,7 @@ PLAIN_KINDS = KINDS | {"topic": PlainTopicMatcher}
 """The same types in a broker whose fast paths are off."""
 
 
-class Route(NamedTuple, Generic[Q]):
+class Route[Q: Named](NamedTuple):
     """The queues that take a message, each once.
 
     depends_only_on_key   if True, the caller may keep the route for the next message with the same exchange and routing
@@ -53,14 +51,14 @@ class Route(NamedTuple, Generic[Q]):
     depends_only_on_key: bool
 
 
-class Removed(NamedTuple, Generic[Q]):
+class Removed[Q: Named](NamedTuple):
     """Everything that a removal deleted: bindings and exchanges, including auto-delete ones that lost their last binding."""
 
     exchanges: list[Exchange]
     bindings: list[Binding[Q]]
 
 
-class Routing(Generic[Q]):
+class Routing[Q: Named]:
     """All exchanges and bindings of one virtual host.  `Q` is the class of the queues; they are hashable and have a `name`.
 
     exchanges   by name; RabbitMQ's predeclared ones are there from the beginning

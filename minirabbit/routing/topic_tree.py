@@ -31,12 +31,9 @@ Read `fits` first: it is the whole rule, for one pattern.  The two matchers appl
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
-from typing import Generic
 
-from minirabbit.routing.bindings import Binding, Q
+from minirabbit.routing.bindings import Binding, Named
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Destinations, RoutingProperties
 
@@ -63,7 +60,7 @@ def fits(pattern: list[str], words: list[str]) -> bool:
     return len(words) in counts
 
 
-class PlainTopicMatcher(Generic[Q]):
+class PlainTopicMatcher[Q: Named]:
     """Tests each pattern with `fits`.  With `fast_paths = false`, the broker uses this instead of the trie."""
 
     depends_only_on_key = True
@@ -97,7 +94,7 @@ class PlainTopicMatcher(Generic[Q]):
         return matched
 
 
-class Node(Generic[Q]):
+class Node[Q: Named]:
     """A node of the trie.
 
     children       by the word that follows
@@ -151,7 +148,7 @@ class Node(Generic[Q]):
             del self.children[word]
 
 
-class TopicMatcher(Generic[Q]):
+class TopicMatcher[Q: Named]:
     """A binding matches if its key, read as a pattern, fits the routing key."""
 
     depends_only_on_key = True

@@ -8,8 +8,6 @@ These names are our own.  RabbitMQ finds its members by `cluster_formation.*`, w
 join and leave while it runs.  Here the members are fixed.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from ipaddress import ip_address

@@ -12,8 +12,6 @@ protection (a password, TLS or a limit) would be missing, or the log names it as
 Source: https://www.rabbitmq.com/docs/configure; RabbitMQ 3.13, `rabbit_env.erl` and `cuttlefish_generator.erl`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
@@ -104,7 +102,7 @@ def is_folder(disk: Disk, path: str) -> bool:
     """Return whether `path` is a folder.  Raises OSError if it may not be read."""
     try:
         disk.listdir(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Turns the settings of rabbitmq.conf into the addresses to listen on, with and without TLS."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Values as rabbitmq.conf writes them: addresses, sizes with units, numbers that may be `infinity`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -33,8 +33,6 @@ say, in long arrays.  A start reads these and looks at no message.  After it, th
 A later version of the format gets a new first line, and reads this one.  The file GUARD (segment.py) has taken the number 2.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Iterator
 from struct import Struct

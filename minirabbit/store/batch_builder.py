@@ -10,8 +10,6 @@ A *row* says that a queue holds a new message, and a *note* is about earlier one
 by numbers.  Below, "a, b, ..." stands for a flat array of such pairs, so `values[::2]` has the first of each pair.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Mapping
 

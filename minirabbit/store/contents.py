@@ -9,8 +9,6 @@ Python object for each message.  The last segment has no table yet; its batches 
                                                        +---------- read_table -------------+
 """
 
-from __future__ import annotations
-
 from array import array
 
 from minirabbit.store.batch import (

@@ -10,8 +10,6 @@ queue (`settle`) and entering another (`keep`) happen in the same turn.
                            sync()   ->  durable_batch is 17      a power failure loses nothing of it; confirms go out
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field

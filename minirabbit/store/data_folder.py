@@ -8,8 +8,6 @@ A start refuses a folder in which something that was durable is missing, and lea
 stores tell that (stamps.py).  Only `accept-data-loss` starts with what is left (salvage.py).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from contextlib import closing

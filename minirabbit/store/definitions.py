@@ -18,8 +18,6 @@ The message log calls a message durable only when all declarations that were wri
 The journal holds the hashes of passwords, so only the server's user may read it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from hashlib import blake2b
@@ -58,7 +56,7 @@ def check_storable(kind: str, key: Key, value: Mapping[str, Any]) -> None:
     """
     try:
         check_table(encode_table({"k": [kind, *key], "v": dict(value)}))
-    except (SyntaxFault, RecursionError):
+    except SyntaxFault, RecursionError:
         raise PreconditionFailed(f"cannot store this {kind}: its values are nested too deeply") from None
     except ValueError as error:
         raise PreconditionFailed(f"cannot store this {kind}: {error}") from None

@@ -10,8 +10,6 @@ A batch records a settled, purged or requeued message in a *note*.  A note must 
 segment lists the others that its notes are `about` (segment.py).
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 

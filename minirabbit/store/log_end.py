@@ -14,8 +14,6 @@ The declarations of queues have a journal of their own (definitions.py).  A batc
 were written before it are durable too: a message must not be confirmed while its queue could still be lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -12,8 +12,6 @@ already.
 Nothing is checked here: the start has compared every checksum.
 """
 
-from __future__ import annotations
-
 from durable.disk import Disk, File
 from minirabbit.message import Message
 from minirabbit.store.batch import AGAIN, BODY_OF, DEAD_LETTER, HEADER, PERSISTENT, ROW, SHARED

@@ -24,8 +24,6 @@ Source: RabbitMQ 3.13, `rabbit_msg_store` and `rabbit_classic_queue_index_v2`; R
 Implementation of a Log-Structured File System" (1992), for segments that are cleaned by what is alive in them.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from array import array

@@ -4,8 +4,6 @@
 can be confirmed at once.  After a restart nothing is left.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Collection, Sequence
 

@@ -24,8 +24,6 @@ failed fsync the kernel never writes them to the disk.  So a file is rewritten u
 durable.  If the disk is too full for that, the file is synced in place, unless the log has noted a failed fsync.
 """
 
-from __future__ import annotations
-
 import re
 from array import array
 from bisect import bisect_left

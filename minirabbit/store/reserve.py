@@ -12,8 +12,6 @@ program may take the space.  New messages are refused until there is room for th
 The copy of a segment borrows from the file, and gives the room back when it has replaced that segment.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from posixpath import join
 

@@ -16,8 +16,6 @@ Reading continues after a corrupt record or batch only where its header says tha
 be dangerous: the body of a message can look like a batch.
 """
 
-from __future__ import annotations
-
 import logging
 from array import array
 from collections.abc import Iterator

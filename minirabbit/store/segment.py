@@ -13,8 +13,6 @@ Only the list of settled messages grows with the number of messages, by 8 bytes 
 took the same 8 bytes in the queue.  The list is kept as long as the queue has other messages in this segment.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ A *row* says that a queue holds a message, and a *note* is about earlier message
 queue holds it, or while it is *pinned*: a dead letter shares its body.  segment.py explains the counts of a segment.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Iterator, Mapping

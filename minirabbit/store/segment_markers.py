@@ -12,8 +12,6 @@ No crash may leave a marker without its segment.  That decides the order of the 
 A segment without a marker is read like any other, and gets its marker at the next start.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from posixpath import join
 

@@ -3,8 +3,6 @@
 This only finds out how far the file is valid.  recovery.py decides whether a missing part is a torn tail or corruption.
 """
 
-from __future__ import annotations
-
 import re
 
 from crc32c import crc32c

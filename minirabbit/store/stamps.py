@@ -16,8 +16,6 @@ The journal and each segment repeat the identity, so that a single file from ano
 A folder without stamps gets them at its next start.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from posixpath import join

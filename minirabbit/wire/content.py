@@ -12,8 +12,6 @@ between them, which makes a delivery one join of five pieces.
 A stored message keeps its header BCC, because those keys also route its dead letter.  Each encoder for a client removes it.
 """
 
-from __future__ import annotations
-
 import struct
 
 from minirabbit.wire.methods import BasicAck, BasicDeliver, BasicGetOk, BasicNack, BasicReturn

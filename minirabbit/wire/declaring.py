@@ -10,26 +10,24 @@ A declaration reads like a row of the specification's table; annotations give th
 Next: compiling.py turns declarations into functions, methods.py is the table itself.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable
-from typing import Any, ClassVar, Self, TypeAlias, TypeVar, dataclass_transform
+from typing import Any, ClassVar, Self, dataclass_transform
 
 from minirabbit.wire import types
 from minirabbit.wire.compiling import KINDS, compile_decoder, compile_encoder
 
-Octet: TypeAlias = int
-Short: TypeAlias = int
-Long: TypeAlias = int
-LongLong: TypeAlias = int
-Bit: TypeAlias = bool
-ShortString: TypeAlias = str
+type Octet = int
+type Short = int
+type Long = int
+type LongLong = int
+type Bit = bool
+type ShortString = str
 """Up to 255 bytes: names, keys, tags.  UTF-8 with surrogateescape."""
-LongString: TypeAlias = bytes
+type LongString = bytes
 """Up to 4 GiB that need not be text: passwords, lists of mechanisms."""
-Table: TypeAlias = types.Table
+type Table = types.Table
 EMPTY: Table = {}
 """Marks the default of a table argument; each instance gets a new empty table."""
 
@@ -91,11 +89,8 @@ class Method:
         return f"{type(self).__name__}({arguments})"
 
 
-M = TypeVar("M", bound=Method)
-
-
 @dataclass_transform()
-def method(class_id: int, method_id: int, *, content: bool = False) -> Callable[[type[M]], type[M]]:
+def method[M: Method](class_id: int, method_id: int, *, content: bool = False) -> Callable[[type[M]], type[M]]:
     """Declares a method of the protocol by its two numbers; `content` says that a content header and a body follow."""
 
     def declared(cls: type[M]) -> type[M]:
@@ -103,7 +98,7 @@ def method(class_id: int, method_id: int, *, content: bool = False) -> Callable[
         cls.ID = class_id.to_bytes(2, "big") + method_id.to_bytes(2, "big")
         cls.NAME = f"{class_word}.{'-'.join(method_words)}".lower()  # QueueDeclareOk is queue.declare-ok
         cls.CONTENT = content
-        cls.FIELDS = inspect.get_annotations(cls)
+        cls.FIELDS = {name: alias.__name__ for name, alias in inspect.get_annotations(cls).items()}
         cls.DEFAULTS = {name: getattr(cls, name) for name in cls.FIELDS}
         assert all(kind in KINDS for kind in cls.FIELDS.values()), cls
         return cls

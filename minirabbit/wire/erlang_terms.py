@@ -7,8 +7,6 @@ RabbitMQ is written in Erlang, and where it refuses a value, the text shows the 
 Tests and people look for these texts, so ours are the same.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 

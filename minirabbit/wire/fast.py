@@ -12,8 +12,6 @@ Repeated messages share their payload and their header, which saves memory and m
 The setting `fast_paths = false` turns all this off.  docs/benchmarks/README.md says how many instructions it saves.
 """
 
-from __future__ import annotations
-
 import struct
 
 from minirabbit.wire.reader import (

@@ -9,8 +9,6 @@ nothing any more, but their bytes are still there.  `METHODS` finds a class by t
 Source: amqp0-9-1.xml and its extensions, https://www.rabbitmq.com/amqp-0-9-1-reference.html.
 """
 
-from __future__ import annotations
-
 from minirabbit.wire.declaring import (
     EMPTY,
     Bit,

@@ -11,8 +11,6 @@ as dead-lettering, calls `changed`, which encodes only what is new.
 Source: AMQP 0-9-1, section 4.2.6.1, "The Content Header".
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Any
 

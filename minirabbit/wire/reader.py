@@ -17,10 +17,7 @@ fast.py reads the usual sequences of frames in one step.  You may skip it.
 Source: AMQP 0-9-1, section 4.2.3, "General Frame Format", and 4.2.6, "Content Framing".  Next: methods.py.
 """
 
-from __future__ import annotations
-
 import struct
-from typing import TypeAlias
 
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
 from minirabbit.wire.methods import METHODS, ChannelClose, ChannelCloseOk, ChannelOpen
@@ -48,7 +45,7 @@ CONTENT_COST = 400
 WITH_CONTENT = frozenset(name for name, method in METHODS.items() if method.CONTENT)
 ENDS_CHANNEL = frozenset((ChannelClose.ID, ChannelCloseOk.ID))
 
-Item: TypeAlias = tuple[int, bytes, bytes | None, bytes]
+type Item = tuple[int, bytes, bytes | None, bytes]
 """The channel, the payload of the method frame, the payload of the content header frame, and the body.
 
     (1, payload, None, b"")       a method without content

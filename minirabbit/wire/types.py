@@ -19,16 +19,13 @@ Integers are written as `l`, as RabbitMQ does, and clients choose other widths: 
 Source: https://www.rabbitmq.com/amqp-0-9-1-errata.html, section 3, "Field types".
 """
 
-from __future__ import annotations
-
 import struct
 from decimal import Decimal
-from typing import TypeAlias, Union
 
 from minirabbit.errors import SyntaxFault
 
-FieldValue: TypeAlias = Union[bool, int, float, str, bytes, Decimal, "list[FieldValue]", "dict[str, FieldValue]", None]
-Table: TypeAlias = "dict[str, FieldValue]"
+type FieldValue = bool | int | float | str | bytes | Decimal | "list[FieldValue]" | "dict[str, FieldValue]" | None
+type Table = "dict[str, FieldValue]"
 
 
 DEPTH_MAX = 64
@@ -71,7 +68,7 @@ def check_table(data: bytes) -> None:
         raise SyntaxFault(LENGTHS_DIFFER)
     try:
         _check(data, 4, len(data), True, 0)  # a table has keys, and this one is at depth 0
-    except (IndexError, KeyError, struct.error):
+    except IndexError, KeyError, struct.error:
         raise SyntaxFault(CUT_SHORT) from None
 
 

@@ -12,8 +12,6 @@ set.
 Source: Redis 7.2 `acl.c`, ACLLoadUsersAtStartup and ACLLoadFromFile.
 """
 
-from __future__ import annotations
-
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Sequence
 

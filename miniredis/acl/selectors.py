@@ -12,8 +12,6 @@ introspection/facts.py.
 Source: Redis 7.2 `acl.c`.  Next: users.py.
 """
 
-from __future__ import annotations
-
 import enum
 import re
 from collections.abc import Collection, Iterator

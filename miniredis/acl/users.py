@@ -11,8 +11,6 @@ must be long and random, as those of ACL GENPASS are.
 Source: Redis 7.2 `acl.c`, ACLSetUser.  Next: control.py.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace

@@ -7,17 +7,13 @@ its messages would fill the server's memory.
 A *pattern* such as `news.*` matches many channels.  A *shard channel* belongs to one slot of a cluster, as a key does.
 """
 
-from __future__ import annotations
-
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from miniredis.environment import Environment
 from miniredis.keyspace.glob import CompiledPatterns, compiled
 from miniredis.keyspace.slots import SlotIndex
 from miniredis.wire.replies import Push
 from serving.shrinking import shrink
-
-Member = TypeVar("Member")
 
 
 class Subscriber(Protocol):
@@ -76,11 +72,11 @@ class PubSub:
             shrink(self._compiled)
 
     @staticmethod
-    def add(table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
+    def add[Member](table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
         table.setdefault(name, {})[session] = None
 
     @staticmethod
-    def remove(table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
+    def remove[Member](table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
         """Take `session` off the subscribers of `name`, and forget a name that has none left."""
         subscribers = table[name]
         del subscribers[session]

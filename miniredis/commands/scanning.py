@@ -4,8 +4,6 @@ A small collection is returned whole with cursor 0, whatever COUNT says.  Redis 
 A large one is returned bucket by bucket; `keyspace/buckets.py` explains the guarantees.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ An argument `row` is a command, as a row of the server's command table.
 Source: Redis 7.2, `src/commands/*.json`; documentation, "Key specifications", "Command tips".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property

@@ -9,8 +9,6 @@
 As in Redis, the reply is an array with one simple string for each line.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -10,8 +10,6 @@ Dots at the end of brackets repeat all that is in them.  So `[GET pattern ...]` 
 repeats the choice.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Any

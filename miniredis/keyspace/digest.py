@@ -10,8 +10,6 @@ members of a set, the keys of a database), they are combined by XOR:
 Source: Redis 7.2 `debug.c`, computeDatasetDigest, xorObjectDigest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha1
 from typing import Any

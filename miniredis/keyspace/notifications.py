@@ -6,8 +6,6 @@ message), E for `__keyevent@0__:event` channels (the key is the message), and th
 Source: Redis documentation, "Redis keyspace notifications"; `notify.c`.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from miniredis.clients.pubsub import PubSub

@@ -13,7 +13,7 @@ because that differs from run to run, and a simulation must repeat exactly.
 
 from collections.abc import Iterator, Mapping, MutableMapping
 from itertools import chain
-from typing import Any, TypeVar
+from typing import Any
 
 from xxhash import xxh3_64_digest
 
@@ -23,8 +23,6 @@ SHARDS = 256
 
 hash_bytes = xxh3_64_digest
 """Returns the hash of a key as bytes.  Taking the first of them is faster than dividing an integer."""
-
-V = TypeVar("V")
 
 
 class Shard:
@@ -39,7 +37,7 @@ class Shard:
         self.sizes: dict[bytes, int] = {}
 
 
-class ShardedDict(MutableMapping[bytes, V]):
+class ShardedDict[V](MutableMapping[bytes, V]):
     """One dict from each shard, used as if they were one dict.  Code that must be fast goes to the shard itself."""
 
     __slots__ = ("_dicts",)

@@ -13,7 +13,6 @@ import re
 from binascii import crc_hqx
 from collections import defaultdict
 from functools import lru_cache
-from typing import Generic, TypeVar
 
 from miniredis.keyspace.buckets import Buckets
 from serving.shrinking import shrink
@@ -22,8 +21,6 @@ SLOTS = 16384
 SLOT_MASK = SLOTS - 1  # `& SLOT_MASK` is `% SLOTS`
 ALL_SLOTS = (1 << SLOTS) - 1
 OPENING_BRACE = ord("{")
-
-Item = TypeVar("Item")
 
 
 def key_slot(key: bytes) -> int:
@@ -65,7 +62,7 @@ def ranges_of(slots: int) -> tuple[tuple[int, int], ...]:
     return tuple((run.start(), run.end() - 1) for run in runs)
 
 
-class SlotIndex(Generic[Item]):
+class SlotIndex[Item]:
     """Channels or blocked clients by their slots, so that the move of one slot need not look at all of them."""
 
     def __init__(self) -> None:

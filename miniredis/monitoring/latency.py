@@ -15,8 +15,6 @@ Redis has a few more events, for its threads and for defragmentation.
 Source: Redis 7.2 `latency.c`, `sparkline.c`; documentation, "Redis latency monitoring".
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

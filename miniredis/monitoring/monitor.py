@@ -1,7 +1,5 @@
 """The lines that MONITOR shows: one for each command that the server runs."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from miniredis.wire.quoting import quoted

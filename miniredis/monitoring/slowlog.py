@@ -3,8 +3,6 @@
 The log is in memory and has a bounded length.  Long arguments are cut, because slow commands tend to be large.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 

@@ -30,8 +30,6 @@ The disk can fail in two ways:
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """
 
-from __future__ import annotations
-
 from durable.appender import Appender
 from miniredis.persistence.aof_encoding import EXEC, MULTI, Unit, encode, select
 from miniredis.persistence.aof_state import LogState

@@ -1,7 +1,5 @@
 """Commands as bytes, for the append-only file and the replication stream.  The format is RESP, as clients send it."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS

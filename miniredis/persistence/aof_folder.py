@@ -20,8 +20,6 @@ of them.
 Source: Redis 7.2 `aof.c`, openNewIncrAofForAppend, backgroundRewriteDoneHandler, aofUpgradePrepare.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import re

@@ -14,8 +14,6 @@ This module handles only the text.  aof_folder.py changes the files.
 Source: Redis 7.2 `aof.c`, "AOF Manifest".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Read aof.py first.  It has the subclass that writes and syncs, and it explains the offsets.
 """
 
-from __future__ import annotations
-
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable

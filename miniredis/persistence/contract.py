@@ -5,8 +5,6 @@ engine has `NoPersistence`, with which every save fails.  The server replaces it
 A replica gets the same object as its `ReplicaStorage`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from typing import Protocol

@@ -12,8 +12,6 @@ through all the checks of `rdb_reader`.
 Source: Redis `cluster.c` (createDumpPayload, verifyDumpPayload).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from io import BytesIO
 from typing import Any

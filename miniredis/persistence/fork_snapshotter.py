@@ -16,8 +16,6 @@ The child must not act like a server.  In this order it
 Source: Redis 7.2 `rdb.c`, rdbSaveBackground; `childinfo.c`; `man 2 fork`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc

@@ -4,8 +4,6 @@ At CONFIG SET dir, the log moves before the reply, and the old one gets a mark (
 Redis moves its log only with the next rewrite.  Until then, a start in the new folder would lack all the data.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Hashable
 from contextlib import suppress
@@ -94,7 +92,7 @@ class Mover:
             folder.read()
             is_ours = self._logs_left.get(identity) == (folder.manifest, folder.size())
             folder.is_unread = folder.exists and not is_ours and superseded.moved_to(folder) is None
-        except (ManifestError, OSError):
+        except ManifestError, OSError:
             folder.is_unread = True
 
         if self.log.is_on:

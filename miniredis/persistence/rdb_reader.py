@@ -14,8 +14,6 @@ commands.  `position` is then that end.
 rdb_format.py draws the file.  Each record begins with one byte: the type of a key's value, or an *opcode* for anything else.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable, Generator, Iterator

@@ -4,8 +4,6 @@ Corrupt lengths are caught here.  If the size of the file is known, each length 
 not known (a socket), bytes are gathered as they come and nothing is allocated in advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from miniredis.persistence import lzf

@@ -23,8 +23,6 @@ Redis walks backwards.  Deleted entries are skipped when a file is read, and nev
 Source: Redis 7.2 `rdb.c`, rdbSaveObject and rdbLoadObject; `t_stream.c`, streamAppendItem.  Types 26 and 27: real files.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from functools import partial
 from itertools import chain, islice

@@ -7,8 +7,6 @@ many elements, not if one is too long.  And a list of several nodes stays a quic
 A small value is made in one step.  A large one grows in many, so that clients are served in between.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

@@ -10,8 +10,6 @@ Version 10 (Redis 7.0) is what we write unless asked for 11: a 7.0 server reads 
 `length(number)` and `string(text)` come from rdb_strings.py.  They *encode* a number and a text as bytes of the file.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain

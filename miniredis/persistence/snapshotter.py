@@ -10,8 +10,6 @@ The file at `path` is whole and durable when `done` is called without an error. 
 renaming it or by replacing a manifest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 pairing.py has the rule for the choice, restore.py reads the files, and files.py runs these steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

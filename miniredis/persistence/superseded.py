@@ -52,7 +52,7 @@ def names_this_folder(new_dir: str, data_folder: DataFolder) -> bool:
     try:
         (path,) = split_bytes(new_dir.encode()) or []  # the mark has it in quotes if it has a space
         return data_folder.is_at(os.fsdecode(path))
-    except (OSError, ValueError):  # the folder is gone, or the mark was edited
+    except OSError, ValueError:  # the folder is gone, or the mark was edited
         return False
 
 

@@ -3,8 +3,6 @@
 main.py installs the real host (machine.py).  `NoHost` has no process, and serves tests and simulation.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """What a master knows of one replica.  master.py explains the states."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, Protocol
 

@@ -3,8 +3,6 @@
 Read master.py first.  It has the subclass that sends the stream, and acts on these answers.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

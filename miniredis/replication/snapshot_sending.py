@@ -1,7 +1,5 @@
 """The SENDING step of a full resync (master.py): a snapshot goes to each replica in chunks, at that replica's pace."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

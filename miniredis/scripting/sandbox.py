@@ -10,8 +10,6 @@ and the script's result becomes a reply (`script_lua.c`: redisProtocolToLuaType,
 tables are read without their metatables, because no code of the script may run while its reply is built.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from functools import cache

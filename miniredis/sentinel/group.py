@@ -7,8 +7,6 @@
 All times are milliseconds of the sentinel's monotonic clock.  Next: watching.py keeps this knowledge up to date.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from miniredis.sentinel.link import NEVER, Link

@@ -93,7 +93,7 @@ class Link:
                     callback(reply)
                 else:
                     self.on_message(reply)
-        except (hiredis.ProtocolError, MemoryError):
+        except hiredis.ProtocolError, MemoryError:
             self.close()
         if self._unparsed > REPLY_BYTES_MAX:
             self.close()

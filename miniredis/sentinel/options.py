@@ -9,8 +9,6 @@ Next: saved_state.py reads and writes the lines that begin with `sentinel`.
 Source: Redis 7.2 `sentinel.conf`; `sentinel.c`, sentinelHandleConfiguration.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from hashlib import sha256

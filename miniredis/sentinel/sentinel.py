@@ -14,8 +14,6 @@ the mode of a sentinel whose own process has stood still: for a while it keeps w
 Source: Redis documentation, "High availability with Redis Sentinel"; Redis 7.2 `sentinel.c`.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from functools import lru_cache

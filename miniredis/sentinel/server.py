@@ -1,7 +1,5 @@
 """The sockets, the timer and the file around a sentinel."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections import deque
@@ -265,7 +263,7 @@ class Outgoing(asyncio.Protocol):
         hosts = [host for host in hosts if host]
         try:
             await first_to_accept(partial(create_connection, port=port), lambda: self, hosts)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             self.connection_lost(None)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:

@@ -3,11 +3,9 @@
 A usage line gives the name of a command, and its function's parameters give the number of arguments.  Next: commands.py.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from miniredis import REDIS_VERSION
 from miniredis.errors import RedisError, SyntaxFault, unknown_command, unknown_subcommand, wrong_arity
@@ -20,7 +18,6 @@ from miniredis.wire.replies import OK, Encoded, Push, Status, encode2, encode3
 from miniredis.wire.requests import Request
 from serving.garbage import without_traceback
 
-Handler = TypeVar("Handler", bound=Callable[..., Any])
 COMMANDS: dict[str, tuple[str, Callable[..., Any], inspect.Signature]] = {}
 """The usage line, function and signature of each command.  A subcommand has a name such as `sentinel|masters`."""
 CONTAINERS = (b"sentinel", b"client")  # the commands that have subcommands
@@ -30,7 +27,7 @@ SUBSCRIPTIONS_MAX = 200
 NAME_MAX = 200
 
 
-def command(usage: str) -> Callable[[Handler], Handler]:
+def command[Handler: Callable[..., Any]](usage: str) -> Callable[[Handler], Handler]:
     """Declare a command.  Its function gets the session, and the arguments as texts."""
 
     def declare(function: Handler) -> Handler:

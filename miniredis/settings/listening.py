@@ -11,8 +11,6 @@ are connected stay connected.  If the server cannot listen there, the command fa
 Source: Redis 7.2 `config.c`, applyBind, updatePort, applyTlsCfg; `server.c`, listenToPort.
 """
 
-from __future__ import annotations
-
 import logging
 import ssl
 from functools import partial

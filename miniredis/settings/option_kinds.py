@@ -9,8 +9,6 @@ line of the same option.
 Source: Redis 7.2 `config.c`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -6,8 +6,6 @@ Beside the dict there is a heap of (deadline, name).  A heap can remove only its
 deadline changes or ends, and is skipped when it comes to the top.  The heap is rebuilt when most of it is stale.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from heapq import heapify, heappop, heappush
 

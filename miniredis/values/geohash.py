@@ -16,8 +16,6 @@ done in the same order as in Redis, because the printed digits depend on it.
 Source: Redis 7.2 `geohash.c`, `geohash_helper.c`; Niemeyer 2008 for the text form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import asin, cos, isfinite, nan, pi, sin, sqrt
 from typing import NamedTuple

@@ -10,8 +10,6 @@ Next: keyspace/field_expiry.py, which says when an expired field is removed.
 Source: Redis 7.2 `t_hash.c`, hashTypeTryConversion and hashTypeSet.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from miniredis.keyspace.rules import is_expired

@@ -29,8 +29,6 @@ Sources: Flajolet 2007, "HyperLogLog"; Ertl 2017, "New cardinality estimation al
 (arXiv:1702.01284), for the estimate; Appleby, MurmurHash64A; Redis 7.2 `hyperloglog.c` for the format.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from struct import Struct
@@ -341,7 +339,7 @@ def merge(registers: bytearray, data: String) -> None:
                     if value > registers[register]:
                         registers[register] = value
                     register += 1
-    except (IndexError, StopIteration):  # too many registers, or half of an XZERO run
+    except IndexError, StopIteration:  # too many registers, or half of an XZERO run
         raise Corrupted from None
     if register != REGISTERS:
         raise Corrupted

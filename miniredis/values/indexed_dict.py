@@ -5,22 +5,17 @@ A small dict does both on a temporary list.  A large one (`hashtable` in Redis's
 A very large one gets it in advance (indexing.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from random import Random
-from typing import TypeVar
 
 from miniredis.keyspace.buckets import Buckets, index_of
 from serving.shrinking import CHECKED_LENGTHS, shrink
 
-V = TypeVar("V")
-
 SAMPLE_SHARE = 3  # for more than a third of the keys, shuffling all is cheaper than picking until enough differ
 
 
-class IndexedDict(dict[bytes, V]):
+class IndexedDict[V](dict[bytes, V]):
     """A dict with the `encoding` that Redis would use.  Code that adds a key must update `index` and `element_bytes`."""
 
     __slots__ = ("element_bytes", "encoding", "index")

@@ -11,8 +11,6 @@ Redis looks at its nodes when it converts back: a list whose last few elements h
 quicklist a little longer than here.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import islice

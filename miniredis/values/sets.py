@@ -14,8 +14,6 @@ An intset is kept sorted by Redis, so it replies in numeric order; here it is so
 Source: Redis 7.2 `t_set.c`, setTypeAddAux.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import filterfalse
 

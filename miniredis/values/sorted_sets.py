@@ -16,8 +16,6 @@ scores as integers, which have no minus zero, and it is searched from end to end
 Source: Pugh 1990, "Skip Lists"; Redis 7.2 `t_zset.c`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable
 from math import inf, nextafter

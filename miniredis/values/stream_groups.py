@@ -12,8 +12,6 @@ number of consumers can share one stream and acknowledge in any order.
 Source: Redis 7.2 `t_stream.c`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from sortedcontainers import SortedList

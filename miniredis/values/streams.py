@@ -12,8 +12,6 @@ seen an id would miss a new entry with the same id.
 Source: Redis 7.2 `t_stream.c`.  Next: stream_groups.py, then commands/streams.py.
 """
 
-from __future__ import annotations
-
 import copy
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator

@@ -37,7 +37,7 @@ class SlidingWindowLog(Algorithm):
         self.keeps_denied = limit.log_denied
         self.horizon_ms = limit.per_ms
 
-    def take(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> "tuple[array[int] | None, Decision]":
+    def take(self, state: array[int] | None, now_ms: int, cost: int = 1) -> tuple[array[int] | None, Decision]:
         """Log a hit if the last period has room for `cost`.  Return the log and the decision."""
         capacity = self.capacity
         period_ms = self._period_ms
@@ -82,12 +82,12 @@ class SlidingWindowLog(Algorithm):
         reset_ms = log[-1] - window_start
         return log, make(Decision, (False, free, retry_after_ms, reset_ms, 0))
 
-    def give_back(self, state: "array[int]", cost: int) -> "array[int] | None":
+    def give_back(self, state: array[int], cost: int) -> array[int] | None:
         """Return the log without its newest `cost` entries, or None if that leaves it empty."""
         del state[-cost:]
         return state or None
 
-    def overdraw(self, state: "array[int] | None", now_ms: int, cost: int) -> "array[int]":
+    def overdraw(self, state: array[int] | None, now_ms: int, cost: int) -> array[int]:
         """Return the log with `cost` entries added.  Only the newest R are kept, since no older one can matter."""
         log = array("q")
         if state and state[-1] - now_ms <= self._period_ms:
@@ -97,11 +97,11 @@ class SlidingWindowLog(Algorithm):
         del log[: -self.capacity]
         return log
 
-    def peek(self, state: "array[int] | None", now_ms: int, cost: int = 1) -> Decision:
+    def peek(self, state: array[int] | None, now_ms: int, cost: int = 1) -> Decision:
         """Decide on a copy of the log, because `take` changes it."""
         copy = state[:] if state else state
         return super().peek(copy, now_ms, cost)
 
-    def expires_ms(self, state: "array[int]") -> int:
+    def expires_ms(self, state: array[int]) -> int:
         """Return the moment at which the newest entry leaves the window, and the log may be forgotten."""
         return state[-1] + self._period_ms

@@ -9,8 +9,6 @@ is refused too.  An editor or a full disk can leave such a file, and it should n
 watched_file.py notices the changes.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Callable

@@ -6,8 +6,6 @@ misspelling, the likely name:
     rules.toml, line 9: rules.per-address.limt: unknown; do you mean limit?
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

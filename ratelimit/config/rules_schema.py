@@ -28,8 +28,6 @@
 A reader raises ValueError with the reason.  Next: rules_file.py reads a file against these tables.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, get_args

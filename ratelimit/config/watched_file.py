@@ -6,8 +6,6 @@ pointing a link to a new ConfigMap.  A changed file is read only after it has st
 half-written file may be valid but lack entries.  A file that cannot be read is tried again.
 """
 
-from __future__ import annotations
-
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable

@@ -35,7 +35,7 @@ class Answer(NamedTuple):
         return bytes(msgpack.packb([self.status, headers, self.body]))
 
     @classmethod
-    def decode(cls, data: bytes) -> "Answer":
+    def decode(cls, data: bytes) -> Answer:
         """Return the response in bytes that came from `encode`.  Raises ValueError for any other bytes."""
         try:
             status, headers, body = msgpack.unpackb(data)
@@ -43,7 +43,7 @@ class Answer(NamedTuple):
         except TypeError as error:
             raise ValueError(f"not a stored answer: {error}") from error
 
-    def replayed(self, replay_status: int | None) -> "Answer":
+    def replayed(self, replay_status: int | None) -> Answer:
         """Return the response for a duplicate.  A success gets `replay_status`: the textbook has 201 first, then 200."""
         status = self.status
         if replay_status is not None and 200 <= status < 300:

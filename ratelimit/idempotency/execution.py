@@ -35,7 +35,7 @@ class ExecutionHost(Protocol):
     policy: Policy
     counts: Counter[str]
     backlog: Backlog
-    in_flight: "WeakSet[Execution]"
+    in_flight: WeakSet[Execution]
 
     def response_to_duplicate(self, outcome: Outcome) -> Answer: ...
 

@@ -16,8 +16,6 @@ address but at least 2**64 of IPv6, so addresses are cut to a prefix: 32 and 64 
 Sources: RFC 7239 (Forwarded), §4 and §6; RFC 4291 §2.5.5.2 (IPv4-mapped addresses); RFC 6177 (/64 to /48 for a site).
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Iterable, Sequence
@@ -54,7 +52,7 @@ def pack(text: str) -> Packed | None:
         if ":" not in text:
             return socket.inet_pton(socket.AF_INET, text)
         packed = socket.inet_pton(socket.AF_INET6, text.partition("%")[0])
-    except (OSError, ValueError):  # ValueError: a zero byte or a letter that no address has
+    except OSError, ValueError:  # ValueError: a zero byte or a letter that no address has
         return None
     return packed.removeprefix(MAPPED)
 

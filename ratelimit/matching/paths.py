@@ -21,8 +21,6 @@ route, unless the client has escaped the `;` or `\\`, or the pattern has it too 
 Sources: RFC 3986 §5.2.4 (`.` and `..`), §6.2.2 (escapes); UAX #15 (NFC); ASGI specification 3.0, `root_path`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import cached_property

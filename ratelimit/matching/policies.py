@@ -1,7 +1,5 @@
 """The parts of a rules file: a rule, its policies, and its routes.  Next: rules.py applies them to a request."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from ..limit import Limit

@@ -25,7 +25,7 @@ class RuleIndex:
                 found[rule] = next((route for route in candidates if routes[route].matches(method, *spellings)), None)
         return found
 
-    def in_lower_case(self) -> "RuleIndex":
+    def in_lower_case(self) -> RuleIndex:
         """Return the index for loose readings.  That is this index itself if no pattern has a capital letter."""
         rules = [rule.in_lower_case() for rule in self._rules]
         routes_of_rules = [[route.in_lower_case() for route in routes] for routes in self._routes_of_rules]

@@ -22,8 +22,6 @@ Sources: draft-ietf-httpapi-ratelimit-headers-11 §3, §4, and -12 §3.1; RFC 96
 the legacy fields are those of the drafts up to 07 (reset in seconds) and GitHub's (reset as epoch seconds).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Literal, NamedTuple
 

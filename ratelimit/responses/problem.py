@@ -11,8 +11,6 @@ Sources: RFC 9457 (problem details), RFC 6585 §4 (429; caches must not store it
 §5 (the types and their member `violated-policies`).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """The service's JSON for verdicts and rules."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

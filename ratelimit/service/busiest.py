@@ -14,8 +14,6 @@ Source: J. Misra, D. Gries, "Finding repeated elements" (1982); E. Anderson et a
 identifying frequent items in data streams" (2017), for the median.
 """
 
-from __future__ import annotations
-
 from heapq import nlargest
 from typing import NamedTuple
 

@@ -27,8 +27,6 @@ grpclib speaks gRPC (grpc_calls.py); the messages are tables of protobuf.py.
 Sources: envoy/service/ratelimit/v3/rls.proto, envoy/extensions/common/ratelimit/v3/ratelimit.proto.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from math import ceil

@@ -10,19 +10,13 @@ and pyproject.toml therefore allows only the versions that are tested.
 Sources: vmagamedov/grpclib, issue 217; gRPC's "Status codes and their use".
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from grpclib import protocol
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
 from grpclib.server import Handler, Server, Stream
-
-Question = TypeVar("Question")
-Answer = TypeVar("Answer")
 
 
 class _ReleasingHandler(Handler):
@@ -60,7 +54,7 @@ class ReleasingServer(Server):
         return protocol.H2Protocol(handler, self._config, self._h2_config)
 
 
-async def only_message(stream: Stream[Question, Answer]) -> Question:
+async def only_message[Question, Answer](stream: Stream[Question, Answer]) -> Question:
     """Return the message of a unary call.  Raises GRPCError for a client's mistake, where grpclib would log a traceback."""
     try:
         message = await stream.recv_message()

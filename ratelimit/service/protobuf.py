@@ -13,8 +13,6 @@ A library would bring generated code, a compiled runtime and a registry of descr
 the format itself, in a page.  Source: protobuf.dev, "Encoding".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any

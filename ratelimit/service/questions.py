@@ -6,8 +6,6 @@
 The first describes a request, which is matched against the rules.  The second names one rule and the key to count.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -18,8 +18,6 @@ replaced after another `open_ms`.
 Time is an argument: milliseconds of any clock that does not go back.  Source: M. Nygard, "Release It!" (2007), ch. 5.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

@@ -33,7 +33,7 @@ shard_number = attrgetter("number")
 class Table:
     """The states of one limit's keys.  `numbers` gives each shard a number that no other shard of the store has."""
 
-    def __init__(self, limit: Limit, max_keys: int, now_ms: Callable[[], int], numbers: "count[int]") -> None:
+    def __init__(self, limit: Limit, max_keys: int, now_ms: Callable[[], int], numbers: count[int]) -> None:
         self.algorithm = algorithm(limit)
         self.max_keys = max_keys
         self._take = self.algorithm.take

@@ -10,8 +10,6 @@ answers those.  If that counted as a failure of the store, a burst would open th
 The same holds for one *node* of a cluster that does not answer, because the other nodes still enforce their limits.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import Literal

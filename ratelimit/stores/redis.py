@@ -34,8 +34,6 @@ LLEN, RPUSH, LTRIM, PEXPIRE.  Next: redis_script.py builds the calls, redis_link
 outages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 hiredis parses RESP.  redis_link.py decides what is sent and when, and replaces a connection that is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, cast

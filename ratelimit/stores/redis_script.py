@@ -13,8 +13,6 @@ A limit's arguments are the same at every hit, so they are packed once and cache
 each time.  Next: redis_link.py sends the calls.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from functools import cache, lru_cache

@@ -8,9 +8,6 @@ import gc
 import signal
 import threading
 from collections.abc import Callable
-from typing import TypeVar
-
-Result = TypeVar("Result")
 
 
 class OutOfTime(Exception):
@@ -22,7 +19,7 @@ def can_interrupt() -> bool:
     return threading.current_thread() is threading.main_thread()
 
 
-def within(seconds: float, compute: Callable[[], Result]) -> Result:
+def within[Result](seconds: float, compute: Callable[[], Result]) -> Result:
     """Return the result of `compute`, which must be safe to abandon at any moment.  Raises OutOfTime."""
     previous = signal.signal(signal.SIGVTALRM, _interrupt)
 

@@ -20,8 +20,6 @@ There are two ways to use a pattern.  In each, whatever passes the check can be 
 `finder` must go on refusing what it refuses.  Every member of a cluster applies a policy with it, whatever its release.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Callable
@@ -78,7 +76,7 @@ def checked_compile(pattern: str, flags: re.RegexFlag) -> re.Pattern[str]:
     """Compile a pattern in Python's dialect.  Raises only re.error, where `re.compile` has three more exceptions."""
     try:
         return re.compile(pattern, flags)
-    except (OverflowError, RecursionError):
+    except OverflowError, RecursionError:
         raise re.error("too many repetitions or brackets") from None
     except ValueError as error:  # for example, the flag (?u) contradicts re.ASCII
         raise re.error(reason_in(error)) from None
@@ -125,7 +123,7 @@ def _giving_up(search: Callable[[str], bool], pattern: str) -> Callable[[str], b
     def find(name: str) -> bool:
         try:
             return search(name)
-        except (TooManySteps, RecursionError):
+        except TooManySteps, RecursionError:
             _logger.warning("The pattern %.100r takes too many steps, so %.100r does not match it", pattern, name)
             return False
 
@@ -136,7 +134,7 @@ def is_found(pattern: str, name: str) -> bool:
     """Whether the pattern matches somewhere in the name.  Raises re.error only if `compiled` does."""
     try:
         return bool(finder(_without_python_escapes(pattern))(name))
-    except (re.error, UnicodeError, RecursionError):  # for example, its brackets are nested too deeply for `finder`
+    except re.error, UnicodeError, RecursionError:  # for example, its brackets are nested too deeply for `finder`
         return _finder_of_any_syntax(compiled(pattern))(name)
 
 

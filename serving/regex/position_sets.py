@@ -13,8 +13,6 @@ there is one.
 Source: K. Thompson, "Regular Expression Search Algorithm", 1968; https://swtch.com/~rsc/regexp/regexp1.html.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import NamedTuple

@@ -49,7 +49,7 @@ async def is_taken(subject, numbers):
     try:
         async with asyncio.timeout(BLOCKED_S):
             await subject.put(numbers)
-    except (Refused, TimeoutError):
+    except Refused, TimeoutError:
         return False
     return True
 

@@ -53,7 +53,7 @@ class HandedOut(str):
     __slots__ = ("kind",)
     kind: str
 
-    def __new__(cls, kind: str, value: object) -> "HandedOut":
+    def __new__(cls, kind: str, value: object) -> HandedOut:
         self = super().__new__(cls, value)
         self.kind = kind
         return self

@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from types import TracebackType
-from typing import Any, TypeVar
+from typing import Any
 
 from minikafka.wire.apis import BY_NAME, Api
 from minikafka.wire.compile import decode
@@ -40,7 +40,6 @@ NO_ANSWER = "no answer"
 CLOSED = "the connection is closed"
 
 Answer = Any  # a response; stories read its fields without a cast for each
-S = TypeVar("S", bound=Struct)
 NO_FSYNC = "log.flush.interval.messages=9223372036854775807"
 """Kafka's default.  A theme needs it if it reads a record with acks=1 at once, which our default shows after an fsync."""
 
@@ -78,18 +77,18 @@ class Theme:
     overrides: tuple[str, ...] = ()
     """Settings of the server, as in server.properties."""
     brokers: int = 1
-    stories: list[tuple[str, str, Callable[["Harness"], None]]] = field(default_factory=list)
+    stories: list[tuple[str, str, Callable[[Harness], None]]] = field(default_factory=list)
 
-    def story(self, function: Callable[["Harness"], None]) -> Callable[["Harness"], None]:
+    def story(self, function: Callable[[Harness], None]) -> Callable[[Harness], None]:
         self.stories.append((function.__name__, function.__doc__ or "", function))
         return function
 
     def story_by_version(
         self, name: str, versions: Sequence[int] = ()
-    ) -> Callable[[Callable[["Harness", int], None]], Callable[["Harness", int], None]]:
+    ) -> Callable[[Callable[[Harness, int], None]], Callable[[Harness, int], None]]:
         """Declare a story that is played once for each served version of an API, or for each of `versions`."""
 
-        def declare(function: Callable[["Harness", int], None]) -> Callable[["Harness", int], None]:
+        def declare(function: Callable[[Harness, int], None]) -> Callable[[Harness, int], None]:
             for version in versions or BY_NAME[name].served:
                 told = _with_version(function, version)
                 self.stories.append((f"{function.__name__}_{version}", function.__doc__ or "", told))
@@ -116,7 +115,7 @@ class Theme:
         return scenes
 
 
-def _with_version(function: Callable[["Harness", int], None], version: int) -> Callable[["Harness"], None]:
+def _with_version(function: Callable[[Harness, int], None], version: int) -> Callable[[Harness], None]:
     return lambda harness: function(harness, version)
 
 
@@ -130,13 +129,13 @@ class Harness:
         self._connections: list[Connection] = []
         self._backstage: dict[int, Connection] = {}
 
-    def connect(self, who: str = "a", node: int = 1) -> "Connection":
+    def connect(self, who: str = "a", node: int = 1) -> Connection:
         """A new connection; `who` is its name in the golden file and its client id."""
         connection = Connection(self, who, self.addresses[node])
         self._connections.append(connection)
         return connection
 
-    def backstage(self, node: int = 1) -> "Connection":
+    def backstage(self, node: int = 1) -> Connection:
         """The connection whose exchanges are not written down."""
         if node not in self._backstage:
             self._backstage[node] = self.connect("", node)
@@ -203,7 +202,7 @@ class Harness:
         self.backstage(found).until(lambda answer: answer.groups[0].error_code == 0, described, 5)
         return found
 
-    def __enter__(self) -> "Harness":
+    def __enter__(self) -> Harness:
         return self
 
     def __exit__(
@@ -227,7 +226,7 @@ class Connection:
         """Send, and wait for the answer."""
         return self.send(request, version).answer()
 
-    def send(self, request: Struct, version: int) -> "Held":
+    def send(self, request: Struct, version: int) -> Held:
         """Send only; the answer is read by `Held.answer`."""
         self._correlation_id += 1
         frame = request_frame(request, version, self._correlation_id, self.who or "backstage")
@@ -260,7 +259,7 @@ class Connection:
         self.ask(ApiVersionsRequest(), 0)
         self.who = who
 
-    def raw(self, what: str, frame: bytes, name: str = "ApiVersions", version: int = 0) -> "Held":
+    def raw(self, what: str, frame: bytes, name: str = "ApiVersions", version: int = 0) -> Held:
         """Send raw bytes.  An answer is decoded as a response of API `name`."""
         return self._sent(Step(self.who, f"({what}) {name} {version}", frame), BY_NAME[name], version)
 
@@ -269,7 +268,7 @@ class Connection:
         self._socket.sendall(struct.pack(">i", len(token)) + token)
         return self.read()[4:]
 
-    def _sent(self, step: Step, api: Api, version: int) -> "Held":
+    def _sent(self, step: Step, api: Api, version: int) -> Held:
         if self.who:
             self._harness.scene.steps.append(step)
         self._socket.sendall(step.request)

@@ -25,12 +25,12 @@ class Producer(NamedTuple):
     def fields(self) -> dict[str, Any]:
         return {"transactional_id": self.name, "producer_id": self.id, "producer_epoch": self.epoch}
 
-    def after(self, answer: Any) -> "Producer":
+    def after(self, answer: Any) -> Producer:
         """Return this producer with the id and epoch that `answer` gives it."""
         assert not answer.error_code, answer
         return Producer(self.name, answer.producer_id, answer.producer_epoch)
 
-    def impostors(self) -> list["Producer"]:
+    def impostors(self) -> list[Producer]:
         """Return producers that differ from this one in one field each."""
         return [self._replace(name=""), self._replace(name="nobody"), self._replace(id=99_999), self._replace(epoch=7)]
 

@@ -8,7 +8,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from minikafka.node import Node
 from minikafka.records.batch import build_batch
@@ -27,7 +27,6 @@ from simulation.network import NetworkOptions
 from simulation.world import Host, World
 from tests.waiting import eventually
 
-T = TypeVar("T")
 PORT, CONTROLLER_PORT = 9092, 9093
 UNTIL_S = 900.0
 QUICK = {
@@ -171,7 +170,7 @@ class Nodes:
         return Client(*await asyncio.open_connection(f"n{id}", PORT))
 
 
-def in_world(
+def in_world[T](
     story: Callable[[Nodes], Awaitable[T]], nodes: int = 1, *, started: bool = True, seed: int = 1, **settings: Any
 ) -> T:
     """Run `story`.  In the names of settings, `_` replaces the dots."""

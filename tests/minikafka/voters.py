@@ -5,7 +5,7 @@ with_voters(story, voters=3)    runs `async def story(voters)` in virtual time; 
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from minikafka.network.controller_channel import ControllerChannel, LocalController, unwrap, wrap_answer
 from minikafka.wire.apis import APIS
@@ -16,7 +16,6 @@ from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import Host, World
 
-T = TypeVar("T")
 PORT = 9093
 ENVELOPE = APIS[EnvelopeRequest.__api_key__]
 SILENCE = object()
@@ -80,7 +79,7 @@ class Voter:
                     self.unanswered.append(say)
                 else:
                     say(response)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
 
 
@@ -107,7 +106,7 @@ class Voters:
         return {id: len(voter.requests) for id, voter in self.voter.items()}
 
 
-def with_voters(story: Callable[[Voters], Awaitable[T]], voters: int = 3) -> T:
+def with_voters[T](story: Callable[[Voters], Awaitable[T]], voters: int = 3) -> T:
     """Run `story` on the machine of broker 9."""
     world = World(1, network=NetworkOptions(), disk=DiskOptions(stall=0.0))
     held = Voters(world, voters)

@@ -1,7 +1,5 @@
 """Our broker must answer as RabbitMQ did in every story of tests/golden/rabbit/stories, alone and in a cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An engine without a server.  The test advances its clock and fires its timers."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from random import Random

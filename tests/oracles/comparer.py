@@ -16,8 +16,6 @@ A generator that sets NEEDS_7_4 is compared with the server of `make real-redis`
 One that sets NEEDS_8 needs the server of `make real-redis-8`, or a redis-server 8.8 first on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import re

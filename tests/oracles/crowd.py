@@ -6,8 +6,6 @@ or is held by CLIENT PAUSE.  After each request, the output of every client and 
     python -m tests.oracles.crowd --seed 1 --seeds 20 --count 200      shows the first difference and what led to it
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import socket

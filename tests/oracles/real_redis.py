@@ -4,8 +4,6 @@ The package `redis-tools` is enough.  Its redis-check-rdb is the same program, a
 by the name redis-server.
 """
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

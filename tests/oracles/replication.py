@@ -7,8 +7,6 @@ of the commands reaches the replica in a snapshot.  After the second third the l
 The generators that need Redis 7.2, 7.4 or 8 are used if such a redis-server is first on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import pkgutil

@@ -1,7 +1,6 @@
 """A single server on a test bench.  A test gives it a log, passes it messages, and reads its outputs."""
 
 from random import Random
-from typing import TypeVar
 
 from raft.membership import Membership
 from raft.messages import Entry, EntryKind, HardState, Message, PreVoteReply, SavedState, Snapshot, VoteReply
@@ -9,7 +8,6 @@ from raft.node import Node, Role, Settings
 
 ELECTION = 10
 SETTINGS = Settings(election_ticks=ELECTION, heartbeat_ticks=2, kept_entries=0)
-Kind = TypeVar("Kind")
 
 
 def entries(*terms: int, first: int = 1) -> tuple[Entry, ...]:
@@ -42,7 +40,7 @@ def answer(node: Node, message: Message) -> list[Message]:
     return sent(node)
 
 
-def only(kind: type[Kind], messages: list[Message]) -> list[Kind]:
+def only[Kind](kind: type[Kind], messages: list[Message]) -> list[Kind]:
     return [message for message in messages if isinstance(message, kind)]
 
 

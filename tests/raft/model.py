@@ -279,7 +279,7 @@ class Cluster:
             try:
                 node.transfer_leadership(to)
                 self.say(f"transfer from {node.id} to {to}")
-            except (Refused, ValueError):
+            except Refused, ValueError:
                 continue
             self.pump(node.id)
 
@@ -289,7 +289,7 @@ class Cluster:
             try:
                 node.propose_membership(target)
                 self.say(f"change at {node.id} to {target}")
-            except (Refused, ValueError):
+            except Refused, ValueError:
                 continue
             self.pump(node.id)
 

@@ -226,7 +226,7 @@ async def test_mounts_without_parameters_count_a_route_with_parameters_separatel
     assert await statuses_of(app, "/v1/1", "/v2/1", "/v1/2") == [200, 200, 429]
 
 
-async def numbers(request: Request, first: "Annotated[int, fastapi.Query()]" = 1) -> AsyncIterable[int]:
+async def numbers(request: Request, first: Annotated[int, fastapi.Query()] = 1) -> AsyncIterable[int]:
     yield first
 
 

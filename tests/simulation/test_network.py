@@ -512,6 +512,29 @@ def test_one_port_can_be_bound_once_for_each_family():
     assert world.run(scenario) == {"0.0.0.0": 3, "::": 1, "::1": 0}
 
 
+@pytest.mark.parametrize("method", ["close_clients", "abort_clients"])
+def test_a_server_can_end_its_connections(method):
+    world, closed = World(1, network=CALM), []
+
+    async def software(_):
+        server = await asyncio.get_running_loop().create_server(Recorder, None, 80)
+        await asyncio.sleep(1)
+        server.close()
+        getattr(server, method)()
+        await server.wait_closed()
+        closed.append(True)
+        await asyncio.Event().wait()
+
+    async def scenario(world):
+        world.start("server", software)
+        await asyncio.sleep(0.5)
+        await connected(world)
+        await asyncio.sleep(1)
+
+    world.run(scenario)
+    assert closed
+
+
 def test_a_closed_server_refuses_and_lets_its_connections_be():
     world, made = World(1, network=CALM), []
 

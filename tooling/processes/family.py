@@ -115,7 +115,7 @@ class Family:
         self._guard.communicate()
 
 
-def _members(mark: str, session: int | None) -> set["psutil.Process"]:
+def _members(mark: str, session: int | None) -> set[psutil.Process]:
     """Return the living processes of a family."""
     import psutil  # only here, so that `mini ps` does not wait for it
 
@@ -128,7 +128,7 @@ def _members(mark: str, session: int | None) -> set["psutil.Process"]:
     return found
 
 
-def _is_alive(process: "psutil.Process") -> bool:
+def _is_alive(process: psutil.Process) -> bool:
     import psutil
 
     with suppress(psutil.Error):
@@ -136,7 +136,7 @@ def _is_alive(process: "psutil.Process") -> bool:
     return False
 
 
-def _signal(processes: set["psutil.Process"], number: int) -> set["psutil.Process"]:
+def _signal(processes: set[psutil.Process], number: int) -> set[psutil.Process]:
     """Send a signal, and return the processes that got it.  psutil checks that no other process has taken a pid."""
     import psutil
 

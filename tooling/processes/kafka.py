@@ -122,7 +122,7 @@ def tool(
     jvm: Sequence[str] = RECORDING,
     timeout_s: float = 60.0,
     check: bool = True,
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     """Run one of Kafka's programs, such as the class `kafka.tools.DumpLogSegments`, and return its output.
 
     Raises ChildError if `check` is set and the program fails, and subprocess.TimeoutExpired after `timeout_s`.

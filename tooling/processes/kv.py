@@ -49,7 +49,7 @@ def http(
     connection = HTTPConnection(*address, timeout=timeout_s)
     try:
         return Response(*request(connection, method, path, body or None, headers, on_connected, meanwhile))
-    except (RemoteDisconnected, IncompleteRead):
+    except RemoteDisconnected, IncompleteRead:
         raise OSError("the connection was closed") from None
     except HTTPException:
         raise OSError("the answer is not HTTP") from None
@@ -59,7 +59,7 @@ def stats_at(port: int, timeout_s: float = 2.0) -> dict[str, Any] | None:
     """Return `/stats` of the node with that HTTP port, or None if no node answers there."""
     try:
         stats = dict(http(("127.0.0.1", port), "GET", "/stats", timeout_s=timeout_s).json())
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
     return stats if "ring_members" in stats else None
 
@@ -123,7 +123,7 @@ class Cluster:
             for name, ports in self.ports.items()
         }
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         try:
             for child in self.children.values():
                 child.start()

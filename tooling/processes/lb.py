@@ -55,7 +55,7 @@ def http_status(port: int, path: str, timeout_s: float = 0.5) -> int | None:
     """Return the status of a GET for `path`, or None if there is no response."""
     try:
         status, _, _ = request(HTTPConnection("127.0.0.1", port, timeout=timeout_s), "GET", path)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return None
     return status
 

@@ -16,8 +16,6 @@ and listens on every address.  So each broker here has an epmd of its own, on lo
 the broker.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

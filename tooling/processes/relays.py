@@ -53,7 +53,7 @@ class Relay:
         self._is_cut = self._listens = False
         self._joining: set[asyncio.Task[None]] = set()
 
-    async def __aenter__(self) -> "Relay":
+    async def __aenter__(self) -> Relay:
         self.bind()
         self.listen()
         return self
@@ -150,7 +150,7 @@ class Relay:
         if self._listens:
             asyncio.get_running_loop().add_reader(self._socket.fileno(), self._accept)
 
-    def _new_sides(self, accepted: socket.socket) -> tuple["Side", "Side"]:
+    def _new_sides(self, accepted: socket.socket) -> tuple[Side, Side]:
         """Return the side of a new client, and the side of the target."""
         return Side(self, "forwarded"), Side(self, "returned")
 
@@ -179,7 +179,7 @@ class Relay:
 class Side(asyncio.Protocol):
     """One of the two sockets of a relayed connection.  What it reads waits here until the `other` one may write it."""
 
-    other: "Side"
+    other: Side
 
     def __init__(self, relay: Relay, counter: str) -> None:
         self._relay = relay

@@ -106,7 +106,7 @@ def _ask_all(
             if 400 <= response.status < 500:
                 refusals.append(response.body[:200].decode(errors="replace").strip())
             return dict(response.json(), address=address)
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return {}
 
     with ThreadPoolExecutor(len(addresses) or 1) as threads:

@@ -49,7 +49,7 @@ class Size(NamedTuple):
     text_bytes: int
     saved_keys: int  # in a snapshot
 
-    def scaled(self, factor: float) -> "Size":
+    def scaled(self, factor: float) -> Size:
         """Return a size with `factor` times the elements and bytes."""
         return self._replace(elements=round(self.elements * factor), text_bytes=round(self.text_bytes * factor))
 

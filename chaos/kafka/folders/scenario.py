@@ -26,8 +26,6 @@ Brokers are only stopped or killed here.  ../scenario.py covers power failures.
 Source: Kafka's `LogManager` on strays, `LogLoader` on recovery; KIP-858.  Next: simulated.py has the brokers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field

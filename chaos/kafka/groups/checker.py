@@ -14,8 +14,6 @@ must know those commits, and all that it has acknowledged itself.
 Source: Kafka's documentation, "Consumer Position"; KIP-62.  Next: clients.py has the members.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -12,8 +12,6 @@ A static member has an instance id.  If it is killed, it is restarted with the s
 Source: Kafka's `ConsumerCoordinator`, `AbstractCoordinator`; KIP-62, KIP-345, KIP-394.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, replace
 from random import Random

@@ -10,8 +10,6 @@ member has held it.  The scenario checks progress: in the end, the group must ha
 Source: KIP-848.  Next: consumer_clients.py has the members.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 

@@ -9,8 +9,6 @@ repeats commits of an earlier epoch.  A static member leaves for a while, and co
 Source: Kafka's `ConsumerMembershipManager`, `ConsumerHeartbeatRequestManager`; KIP-848.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

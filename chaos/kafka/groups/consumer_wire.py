@@ -8,8 +8,6 @@ Both have the compact layout.  All lengths here are below 127, so each takes one
 Source: kafka.apache.org/protocol.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import NamedTuple
 

@@ -12,8 +12,6 @@ A coordinator hands subscriptions and assignments on as bytes; only clients read
 Source: kafka.apache.org/protocol; `ConsumerProtocolSubscription.json`, `ConsumerProtocolAssignment.json`.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 

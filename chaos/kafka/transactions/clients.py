@@ -8,8 +8,6 @@
 Source: KIP-98, KIP-447, KIP-890.  Next: scenario.py runs and judges them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

@@ -6,8 +6,6 @@ The worker is killed every few seconds.  Beside that, one broker after the other
 cleaners run all the time.  In the end, the consumer must have seen every input exactly once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable

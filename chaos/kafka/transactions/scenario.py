@@ -24,7 +24,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 from random import Random
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from chaos.frame import Violated, fork
 from chaos.kafka import admin, wire
@@ -60,8 +60,6 @@ DEAD_CONNECTIONS = ("dead_connections", "dead_idle_connections")
 DELETE_RETENTION_MS = (
     9 * 3_600_000
 )  # a wrong clock or a night must not let the tombstones expire before they are checked
-
-ClientType = TypeVar("ClientType", bound=Transactor)
 
 
 class Cluster(kafka.Cluster, Protocol):
@@ -183,7 +181,7 @@ class Run:
     def nodes(self) -> list[int]:
         return self.cluster.nodes()
 
-    def _client(self, kind: type[ClientType], name: str) -> ClientType:
+    def _client[ClientType: Transactor](self, kind: type[ClientType], name: str) -> ClientType:
         client = kind(name, self, self.workload, fork(self.random), self.ledger)
         self._clients.append(client)
         return client

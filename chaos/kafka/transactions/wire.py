@@ -6,8 +6,6 @@ number of its tagged fields, here always 0.  Each request names one partition.
 Source: kafka.apache.org/protocol; KIP-98, KIP-482.  Next: clients.py.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple

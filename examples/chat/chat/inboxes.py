@@ -75,7 +75,7 @@ class Inboxes:
         if await self._redis.exists(*(f"password:{user}" for user in users)) < len(users):
             raise Refused("There is no such user.")
 
-    async def follow(self, user: str, after: str) -> AsyncGenerator[dict[str, Any], None]:
+    async def follow(self, user: str, after: str) -> AsyncGenerator[dict[str, Any]]:
         """Yield updates with the messages that follow the number `after`, without end.  An empty one is a heartbeat.
 
         The next update is read only when the caller asks for it.  So a slow reader has no queue in this process.

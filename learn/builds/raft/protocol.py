@@ -5,12 +5,11 @@ Two values are equal if the fields that the checker understands are equal.  A le
 
 import json
 from dataclasses import dataclass, field, replace
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from .rules import Rule, Violation
 
 Json = dict[str, object]
-Value = TypeVar("Value")
 
 ANSWER_FIELDS = ("send", "save", "applied", "replies", "reset_timer")
 TYPE_NAMES = {int: "a whole number from 0", bool: "true or false", str: "a string", list: "a list", dict: "an object"}
@@ -57,9 +56,9 @@ class Message:
     is_yes: bool = False  # `vote_granted` or `success`
     match_index: int = 0
     sent_at: int = field(default=0, compare=False)  # the position of that step in its run
-    original: "Message | None" = field(default=None, compare=False)  # if the checker has shortened it
+    original: Message | None = field(default=None, compare=False)  # if the checker has shortened it
 
-    def shortened(self, count: int) -> "Message":
+    def shortened(self, count: int) -> Message:
         """Return the message that a leader with a batch size of `count` would have sent."""
         if count >= len(self.entries):
             return self
@@ -119,7 +118,7 @@ def parse_answer(line: str) -> Answer:
     """Return what a line of stdout means.  Raises Violation, as the other functions here do."""
     try:
         fields = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     if not isinstance(fields, dict):
         raise Violation(Rule.FORMAT, "This line of stdout is no JSON object. Print your logs to stderr.")
@@ -187,14 +186,14 @@ def list_in(fields: Json, name: str) -> list[object]:
     return [] if fields.get(name) is None else get(fields, name, list)
 
 
-def get(fields: Json, name: str, kind: type[Value]) -> Value:
+def get[Value](fields: Json, name: str, kind: type[Value]) -> Value:
     """Return a field that must be there, and must have a certain type."""
     if name not in fields:
         raise Violation(Rule.FORMAT, f'"{name}" is missing in {json.dumps(fields)}.')
     return checked(fields[name], kind, f'"{name}"')
 
 
-def checked(value: object, kind: type[Value], what: str) -> Value:
+def checked[Value](value: object, kind: type[Value], what: str) -> Value:
     is_negative = isinstance(value, int) and value < 0
     if type(value) is kind and not is_negative:
         return value

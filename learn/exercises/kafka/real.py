@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from ..real_lab import RealLab
 
 
-async def cut_off_a_leader(lab: "RealLab") -> None:
+async def cut_off_a_leader(lab: RealLab) -> None:
     """Isolate a broker that the producers still reach, until the other two have taken over its partitions.
 
     Then wait until it follows them.  Before that, a reader could still get its records from its own log.

@@ -12,13 +12,13 @@ SLOW_MS = 150
 REQUESTS = 30
 
 
-def backends_of(lab: "RealLab") -> list[dict[str, Any]]:
+def backends_of(lab: RealLab) -> list[dict[str, Any]]:
     """Return the rows of `mini lb status` for demo-1, demo-2 and demo-3."""
     status = lb.read([f"127.0.0.1:{lab.nodes()[0]['other_ports']['admin']}"], timeout_s=30)
     return sorted(status["pools"][0]["backends"], key=lambda row: int(row["address"].rpartition(":")[2]))
 
 
-async def backend_falls_silent(lab: "RealLab") -> None:
+async def backend_falls_silent(lab: RealLab) -> None:
     """Let a backend accept connections and answer nothing, which only a health check can find.  Then let it recover."""
     await lab.do("cut", "demo-2")
     await lab.until("the silent backend to be down", lambda: backends_of(lab)[1]["state"] == "down")
@@ -27,7 +27,7 @@ async def backend_falls_silent(lab: "RealLab") -> None:
     await lab.until("the backend to be up again", lambda: backends_of(lab)[1]["state"] == "up")
 
 
-async def backend_is_slow(lab: "RealLab") -> None:
+async def backend_is_slow(lab: RealLab) -> None:
     """Make one backend slow.  The clients must be served, and both other backends must take part in that."""
     await lab.do("slow", "demo-2", delay_ms=SLOW_MS)
     before = [row["requests"] for row in backends_of(lab)]

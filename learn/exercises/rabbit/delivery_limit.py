@@ -167,7 +167,7 @@ def draw(random: Random) -> Arguments:
 # Real processes
 
 
-async def kill_between_two_failures(lab: "RealLab") -> None:
+async def kill_between_two_failures(lab: RealLab) -> None:
     """Kill the broker while a poison message has one requeue left.  Its count must survive that."""
     async with real_channel(lab) as channel:
         worker = Worker(channel, lab.say, "poisoned")

@@ -26,7 +26,7 @@ async def simulated_channel(world: World) -> AsyncIterator[Channel]:
 
 
 @asynccontextmanager
-async def real_channel(lab: "RealLab") -> AsyncIterator[Channel]:
+async def real_channel(lab: RealLab) -> AsyncIterator[Channel]:
     """Yield a channel to the broker of a running lab."""
     async with await connect(f"amqp://guest:guest@127.0.0.1:{lab.nodes()[0]['port']}/") as connection:
         yield await connection.channel()

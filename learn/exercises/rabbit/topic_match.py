@@ -170,7 +170,7 @@ def draw(random: Random) -> Arguments:
 # Real processes
 
 
-async def kill_after_binding(lab: "RealLab") -> None:
+async def kill_after_binding(lab: RealLab) -> None:
     """Let the teams bind their queues, kill the broker, and publish through the bindings that it recovers."""
     async with real_channel(lab) as channel:
         for team in TEAMS:

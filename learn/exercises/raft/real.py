@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from ..real_lab import RealLab
 
 
-async def kill_the_leader(lab: "RealLab") -> None:
+async def kill_the_leader(lab: RealLab) -> None:
     """Kill the node that has won the latest election, and wait until the other two serve the traffic."""
     elections = [event for event in Logs(lab.supervisor.data / "logs").new_events() if event.kind == "elected"]
     await lab.do("kill", elections[-1].node)

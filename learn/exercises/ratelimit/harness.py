@@ -66,7 +66,7 @@ async def status_of(port: int, address: str) -> int:
         writer.close()
 
 
-async def bursts_around_a_crash(lab: "RealLab") -> None:
+async def bursts_around_a_crash(lab: RealLab) -> None:
     """Send a burst, kill and start the service, and send another.  Each must get the quota, and what time has added."""
     clock = asyncio.get_running_loop().time
     for address in ("203.0.113.1", "203.0.113.2"):

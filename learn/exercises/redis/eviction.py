@@ -171,7 +171,7 @@ async def hit_rate(world: World) -> float:
 # Real processes
 
 
-async def scan_after_a_crash(lab: "RealLab") -> None:
+async def scan_after_a_crash(lab: RealLab) -> None:
     """Kill and start the server, and then scan more keys than fit into it."""
     await lab.do("kill", "redis")
     await lab.do("start", "redis")

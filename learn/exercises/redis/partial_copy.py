@@ -64,7 +64,7 @@ class Harness:
         self.story = story
         self.cluster = Cluster({f"redis-{number}": (f"redis-{number}", PORT) for number in range(1, servers + 1)}, {})
 
-    async def begin(self) -> "Harness":
+    async def begin(self) -> Harness:
         """Start the servers, and write the first word.  From then on, a full resync takes FULL_COPY_S."""
         self.world.network.options = NetworkOptions(split=0.0)
         master, *replicas = self.cluster.servers
@@ -203,7 +203,7 @@ def draw(random: Random) -> Arguments:
 # Real processes
 
 
-async def the_old_master_returns(lab: "RealLab") -> None:
+async def the_old_master_returns(lab: RealLab) -> None:
     """Isolate the master until a replica is promoted, and write to both.  Then all must get the new master's write."""
     cluster = Cluster({row["name"]: ("127.0.0.1", row["port"]) for row in lab.nodes()[:3]}, {})
     clock = asyncio.get_running_loop().time

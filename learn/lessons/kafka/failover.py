@@ -5,8 +5,6 @@ looks at them every few virtual milliseconds and prints what has changed: the le
 log with its committed part.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from typing import Any

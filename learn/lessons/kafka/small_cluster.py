@@ -1,7 +1,6 @@
 """What the lessons share: brokers of minikafka on a quiet simulated network, and minikafka's own client."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from chaos.frame import wait_until
 from chaos.kafka.simulated_cluster import CLIENTS, FLUSH_SETTING, NEVER, Shape, SimulatedCluster, name_of
@@ -11,8 +10,6 @@ from minikafka.client.offsets import EARLIEST
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import Scenario, World
-
-T = TypeVar("T")
 
 LATENCY_S = 0.001  # one way
 
@@ -29,7 +26,7 @@ class Fixed(Shape):
         self.settings = {FLUSH_SETTING: NEVER, **settings}
 
 
-def run(scenario: Scenario[T]) -> T:
+def run[T](scenario: Scenario[T]) -> T:
     """Run a scenario in a world whose network and disks hold no surprises, and return its result."""
     network = NetworkOptions(latency_min_s=LATENCY_S, latency_mean_s=0.00001, split=0.0)
     result = World(1, network=network, disk=DiskOptions(stall=0.0)).run(scenario)

@@ -1,18 +1,16 @@
 """Plays a scene of a lesson on real nodes of kvstore/ in the simulator."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TypeVar
 
 from chaos.kv.scenario import NODES
 from chaos.kv.simulated_cluster import SimulatedCluster
 from simulation.network import NetworkOptions
 from simulation.world import World
 
-T = TypeVar("T")
 NO_ANTI_ENTROPY = ("--anti-entropy-interval", "0")
 
 
-def perform(
+def perform[T](
     play: Callable[[SimulatedCluster], AsyncIterator[T]], nodes: int = 5, options: Sequence[str] = ()
 ) -> list[T]:
     """Return all that `play` yields on a fresh cluster, whose nodes get `options`."""

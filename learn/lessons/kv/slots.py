@@ -2,7 +2,6 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeVar
 
 from hashring import Ring
 from miniredis.keyspace.slots import SLOTS, key_slot
@@ -14,7 +13,6 @@ REQUESTS = {key: 1 / rank for rank, key in enumerate(KEYS, 1)}
 """The nth most popular key gets 1/n of the requests of the first one (Zipf's law)."""
 NODES: dict[str, Tone] = {"a": "blue", "b": "orange", "c": "green", "d": "purple"}
 COLUMNS = 48
-Owner = TypeVar("Owner")
 
 OPENING = f"""\
 Redis Cluster hashes a key to one of {SLOTS:,} slots, and a table says which node
@@ -38,7 +36,7 @@ def resharded(table: list[str], new: str) -> list[str]:
     return [new if slot - firsts[node] < sizes[node] // 4 else node for slot, node in enumerate(table)]
 
 
-def summed(requests: Mapping[bytes, float], owner_of: Callable[[bytes], Owner]) -> dict[Owner, float]:
+def summed[Owner](requests: Mapping[bytes, float], owner_of: Callable[[bytes], Owner]) -> dict[Owner, float]:
     """Return the load of each node, or of each slot."""
     loads: dict[Owner, float] = defaultdict(float)
     for key, load in requests.items():

@@ -2,17 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from chaos.rabbit.host import minirabbit
 from minirabbit.client import Connection, connect
 from simulation.network import NetworkOptions
 from simulation.world import World
 
-Result = TypeVar("Result")
 
-
-def with_a_broker(story: Callable[[Connection], Awaitable[Result]], latency_s: float = 0.001) -> Result:
+def with_a_broker[Result](story: Callable[[Connection], Awaitable[Result]], latency_s: float = 0.001) -> Result:
     """Start a new broker, run `story` with a connection to it, and return its result.  All time is virtual."""
 
     async def scenario(world: World) -> Result:

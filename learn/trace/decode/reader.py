@@ -1,7 +1,5 @@
 """What all decoders share: a position in a stream, which notes each field that is read."""
 
-from __future__ import annotations
-
 import io
 import struct
 from collections.abc import Collection, Iterator

@@ -4,8 +4,6 @@ Tracing makes code about ten times slower, and a leader that is too slow loses i
 calls, and each call a budget of lines.  With one budget for all, a busy function would hide the rare and interesting ones.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 import linecache

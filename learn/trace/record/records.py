@@ -52,7 +52,7 @@ class Call(NamedTuple):
     arguments: dict[str, Description]
     lines: dict[int, dict[str, Description]]  # each line that ran, with the values that it assigned last
     outcome: list[str | bytes]  # such as "→ 1" or "raises KeyError"
-    children: "list[Call | int]"  # its calls, and the positions of its effects among those of the step
+    children: list[Call | int]  # its calls, and the positions of its effects among those of the step
     path: Sequence[LineRun] = ()  # the lines in the order in which they ran, only if the function has a loop
 
 

@@ -5,8 +5,6 @@ ran a single line, ran only what an idle server runs, or repeats an earlier call
 minor only if it repeats an earlier call with the same values.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, TypedDict

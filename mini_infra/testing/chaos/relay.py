@@ -34,8 +34,8 @@ class Observer(typing.Protocol):
 
     response_delay_s: float
 
-    def on_connection(self, relay: "WatchedRelay", source_port: int) -> tuple[Worker, psutil.Process] | None: ...
-    def on_event(self, side: "WatchedSide", event: Event) -> None: ...
+    def on_connection(self, relay: WatchedRelay, source_port: int) -> tuple[Worker, psutil.Process] | None: ...
+    def on_event(self, side: WatchedSide, event: Event) -> None: ...
     def on_unreadable(self, server: Watched, reason: str) -> None: ...
 
 
@@ -65,7 +65,7 @@ class WatchedSide(Side):
     """One direction of a connection that the process `owner` of a worker has opened."""
 
     _relay: WatchedRelay
-    other: "WatchedSide"
+    other: WatchedSide
 
     def __init__(
         self, relay: WatchedRelay, counter: str, server: Watched, worker: Worker, owner: psutil.Process

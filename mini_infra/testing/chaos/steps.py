@@ -49,7 +49,7 @@ class Request(NamedTuple):
     statement: str = ""  # of SQL, where one pattern stands for very different requests
 
     @classmethod
-    def of(cls, role: Role, verb: str, target: str = "", option: str = "") -> "Request":
+    def of(cls, role: Role, verb: str, target: str = "", option: str = "") -> Request:
         """Return the request `verb` on a key, a queue, a topic or a path."""
         exact, pattern = (" ".join(filter(None, [verb, each, option])) for each in (target, pattern_of(target)))
         return cls(role, shortened(exact), shortened(pattern), shortened(verb))
@@ -124,7 +124,7 @@ class Aim:
     writes_to_come: int = 0  # how often that write must be seen before the fault is due
 
     @classmethod
-    def at_next_job(cls, step: Step, fault: Fault, first_write: Step) -> "Aim":
+    def at_next_job(cls, step: Step, fault: Fault, first_write: Step) -> Aim:
         """Return an aim that spares the job whose `first_write` is held.  The response to that write is still to come."""
         return cls(step, fault, first_write=first_write, writes_to_come=2 if fault.when is When.AFTER else 1)
 

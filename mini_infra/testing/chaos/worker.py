@@ -32,7 +32,7 @@ class Worker:
         self.delay_s = 0.0
         self._stopped_program = ""
 
-    def copy(self, name: str) -> "Worker":
+    def copy(self, name: str) -> Worker:
         """Return a worker with the same command, which is not yet started."""
         return Worker(name, self._command, self._env, self._cwd)
 

@@ -73,7 +73,7 @@ class Forwarder:
         is_simulated = getattr(current, "__module__", "").startswith(("simulation.", "mini_infra.", "random"))
         return (current if is_simulated else self._outside)(*args)
 
-    def __deepcopy__(self, memo: object) -> "Forwarder":
+    def __deepcopy__(self, memo: object) -> Forwarder:
         return self
 
 

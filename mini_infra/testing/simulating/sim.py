@@ -8,7 +8,7 @@ import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from chaos import simulated_servers
 from mini_infra.fast_settings import FAST_SETTINGS
@@ -24,7 +24,6 @@ from mini_infra.testing.simulating.refusals import refuse
 from mini_infra.testing.simulating.story import Story
 from tooling.plurals import words_for
 
-Cluster = TypeVar("Cluster", bound=simulated_servers.Servers)
 POLL_S = 0.25
 READY_POLL_S = 0.05
 EVENTUALLY_S = 120
@@ -114,7 +113,7 @@ class Sim:
             )
         return settings
 
-    async def _start(self, kind: str, make: Callable[[], Cluster]) -> Cluster:
+    async def _start[Cluster: simulated_servers.Servers](self, kind: str, make: Callable[[], Cluster]) -> Cluster:
         """Start servers, and wait until they serve.  Raises ServerError."""
         if kind in self._hosts.clusters:
             raise ValueError(f"a test can call sim.{kind}() only once")

@@ -9,8 +9,6 @@ Both are generators: they yield how much work they have done, so that a large gr
 Source: KIP-848; Kafka `UniformAssignor`, `RangeAssignor`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator, Mapping
 from heapq import heapify, heapreplace
 from typing import NamedTuple

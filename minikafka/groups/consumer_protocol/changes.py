@@ -7,8 +7,6 @@ refuses the records, the change is undone.
 Source: Kafka `CoordinatorRuntime`, which undoes a change by going back to a snapshot.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from minikafka.groups.consumer_protocol.group import CURRENT, EPOCH, MEMBER, TARGET, ConsumerGroup

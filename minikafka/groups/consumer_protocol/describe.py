@@ -1,7 +1,5 @@
 """ConsumerGroupDescribe: a group with the current assignment and the target of each member."""
 
-from __future__ import annotations
-
 from minikafka.controller.image import MetadataImage
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.consumer_protocol.planning import chosen_assignor

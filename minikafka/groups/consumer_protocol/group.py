@@ -13,8 +13,6 @@
 Source: Kafka `ConsumerGroup`, `ModernGroup`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator
 from typing import Any

@@ -16,8 +16,6 @@ the session ends.
 Source: Kafka `GroupMetadataManager`: `consumerGroupHeartbeat`, `consumerGroupLeave`, `consumerGroupFenceMember`.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

@@ -11,8 +11,6 @@ that start together do not cause a thousand plans.
 Source: Kafka `TargetAssignmentBuilder`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Generator, Iterable
 from hashlib import blake2b

@@ -15,8 +15,6 @@ reading then, but its commits are refused.
 Source: KIP-848, "Member Reconciliation"; Kafka `CurrentAssignmentBuilder`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

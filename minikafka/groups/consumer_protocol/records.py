@@ -1,7 +1,5 @@
 """The entries of a group as records of __consumer_offsets, and back.  The formats are Kafka's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

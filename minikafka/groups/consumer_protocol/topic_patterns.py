@@ -4,8 +4,6 @@ Any client may send one, so it must not be able to stall the broker.  Kafka uses
 backtracking too (serving/regex/position_sets.py), and count the steps.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Generator
@@ -51,7 +49,7 @@ class TopicPattern:
             try:
                 if len(name) in self._match_ends(name, {0}):
                     found.append(name)
-            except (TooManySteps, RecursionError):
+            except TooManySteps, RecursionError:
                 given_up += 1
             yield 2 * self._steps
         if given_up:

@@ -3,8 +3,6 @@
 Source: Kafka `GroupCoordinatorService.throwIfConsumerGroupHeartbeatRequestIsInvalid`.
 """
 
-from __future__ import annotations
-
 from minikafka.groups.consumer_protocol.topic_patterns import topic_pattern
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import ConsumerGroupHeartbeatRequest

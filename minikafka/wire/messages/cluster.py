@@ -37,11 +37,11 @@ class ApiVersionsResponse(Struct):
     """
 
     error_code: Int16
-    api_keys: list["Api"]
+    api_keys: list[Api]
     throttle_time_ms: Int32 = since(1)
-    supported_features: list["SupportedFeature"] = tagged(0, since=3)
+    supported_features: list[SupportedFeature] = tagged(0, since=3)
     finalized_features_epoch: Int64 = tagged(1, since=3, default=-1)  # -1: unknown
-    finalized_features: list["FinalizedFeature"] = tagged(2, since=3)
+    finalized_features: list[FinalizedFeature] = tagged(2, since=3)
     zk_migration_ready: Boolean = tagged(3, since=3)  # for the migration away from ZooKeeper
 
     class Api(Struct):
@@ -64,7 +64,7 @@ class ApiVersionsResponse(Struct):
 class DescribeLogDirsRequest(Struct):
     """What is in the log directories of the broker?  If `topics` is None, describe all topics."""
 
-    topics: list["Topic"] | None
+    topics: list[Topic] | None
 
     class Topic(Struct):
         topic: String
@@ -77,18 +77,18 @@ class DescribeLogDirsResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16 = since(3)
-    results: list["LogDir"]
+    results: list[LogDir]
 
     class LogDir(Struct):
         error_code: Int16
         log_dir: String
-        topics: list["Topic"]
+        topics: list[Topic]
         total_bytes: Int64 = since(4, default=-1)  # of the disk; -1: unknown
         usable_bytes: Int64 = since(4, default=-1)
 
         class Topic(Struct):
             name: String
-            partitions: list["Partition"]
+            partitions: list[Partition]
 
             class Partition(Struct):
                 partition_index: Int32
@@ -101,11 +101,11 @@ class DescribeLogDirsResponse(Struct):
 class DescribeQuorumRequest(Struct):
     """What is the state of the metadata log and its replicas?"""
 
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic_name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -117,12 +117,12 @@ class DescribeQuorumResponse(Struct):
 
     error_code: Int16
     error_message: String | None = since(2)
-    topics: list["Topic"]
-    nodes: list["Node"] = since(2)
+    topics: list[Topic]
+    nodes: list[Node] = since(2)
 
     class Topic(Struct):
         topic_name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -131,12 +131,12 @@ class DescribeQuorumResponse(Struct):
             leader_id: Int32
             leader_epoch: Int32
             high_watermark: Int64
-            current_voters: list["DescribeQuorumResponse.ReplicaState"]
-            observers: list["DescribeQuorumResponse.ReplicaState"]
+            current_voters: list[DescribeQuorumResponse.ReplicaState]
+            observers: list[DescribeQuorumResponse.ReplicaState]
 
     class Node(Struct):
         node_id: Int32
-        listeners: list["Listener"]
+        listeners: list[Listener]
 
         class Listener(Struct):
             name: String
@@ -156,7 +156,7 @@ class UpdateFeaturesRequest(Struct):
     """Raise or lower the levels of features for the whole cluster."""
 
     timeout_ms: Int32 = 60000
-    feature_updates: list["FeatureUpdate"]
+    feature_updates: list[FeatureUpdate]
     validate_only: Boolean = since(1)
 
     class FeatureUpdate(Struct):
@@ -173,7 +173,7 @@ class UpdateFeaturesResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
-    results: list["Result"] = until(1)
+    results: list[Result] = until(1)
 
     class Result(Struct):
         feature: String

@@ -10,7 +10,7 @@ from minikafka.wire.types import Boolean, Int8, Int16, Int32, String, Struct, me
 class DescribeConfigsRequest(Struct):
     """Settings of resources, with where each value comes from."""
 
-    resources: list["Resource"]
+    resources: list[Resource]
     include_synonyms: Boolean
     include_documentation: Boolean = since(3)
 
@@ -25,14 +25,14 @@ class DescribeConfigsResponse(Struct):
     """The settings of each resource."""
 
     throttle_time_ms: Int32
-    results: list["Resource"]
+    results: list[Resource]
 
     class Resource(Struct):
         error_code: Int16
         error_message: String | None
         resource_type: Int8
         resource_name: String
-        configs: list["Config"]
+        configs: list[Config]
 
         class Config(Struct):
             name: String
@@ -40,7 +40,7 @@ class DescribeConfigsResponse(Struct):
             read_only: Boolean
             config_source: Int8 = -1  # 1 topic, 2 broker, 3 all brokers, 4 file, 5 default, 6 logger, 8 group
             is_sensitive: Boolean  # a password: its value is hidden
-            synonyms: list["Synonym"]  # the sources that set it, in order of precedence
+            synonyms: list[Synonym]  # the sources that set it, in order of precedence
             # 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9 password
             config_type: Int8 = since(3)
             documentation: String | None = since(3)
@@ -55,13 +55,13 @@ class DescribeConfigsResponse(Struct):
 class AlterConfigsRequest(Struct):
     """Replace all settings of resources: what is not named goes back to its default."""
 
-    resources: list["Resource"]
+    resources: list[Resource]
     validate_only: Boolean
 
     class Resource(Struct):
         resource_type: Int8  # as in DescribeConfigs
         resource_name: String
-        configs: list["Config"]
+        configs: list[Config]
 
         class Config(Struct):
             name: String
@@ -73,7 +73,7 @@ class AlterConfigsResponse(Struct):
     """An error per resource."""
 
     throttle_time_ms: Int32
-    responses: list["Resource"]
+    responses: list[Resource]
 
     class Resource(Struct):
         error_code: Int16
@@ -86,13 +86,13 @@ class AlterConfigsResponse(Struct):
 class IncrementalAlterConfigsRequest(Struct):
     """Change single settings and leave the others."""
 
-    resources: list["Resource"]
+    resources: list[Resource]
     validate_only: Boolean
 
     class Resource(Struct):
         resource_type: Int8  # as in DescribeConfigs
         resource_name: String
-        configs: list["Config"]
+        configs: list[Config]
 
         class Config(Struct):
             name: String
@@ -105,7 +105,7 @@ class IncrementalAlterConfigsResponse(Struct):
     """An error per resource."""
 
     throttle_time_ms: Int32
-    responses: list["Resource"]
+    responses: list[Resource]
 
     class Resource(Struct):
         error_code: Int16
@@ -127,7 +127,7 @@ class ListConfigResourcesResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16
-    config_resources: list["ConfigResource"]
+    config_resources: list[ConfigResource]
 
     class ConfigResource(Struct):
         resource_name: String

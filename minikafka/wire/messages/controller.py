@@ -35,8 +35,8 @@ class BrokerRegistrationRequest(Struct):
     broker_id: Int32
     cluster_id: String
     incarnation_id: Uuid  # new each time the process starts
-    listeners: list["Listener"]
-    features: list["Feature"]
+    listeners: list[Listener]
+    features: list[Feature]
     rack: String | None
     is_migrating_zk_broker: Boolean = since(1)
     log_dirs: list[Uuid] = since(2)  # the ids of its log directories
@@ -93,17 +93,17 @@ class AlterPartitionRequest(Struct):
 
     broker_id: Int32
     broker_epoch: Int64 = -1
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic_id: Uuid
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
             leader_epoch: Int32  # an old one is refused
             new_isr: list[Int32] = until(2)
-            new_isr_with_epochs: list["BrokerState"] = since(3)
+            new_isr_with_epochs: list[BrokerState] = since(3)
             leader_recovery_state: Int8  # 1: elected uncleanly, still recovering
             partition_epoch: Int32  # of the state that the change is based on
 
@@ -118,11 +118,11 @@ class AlterPartitionResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic_id: Uuid
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -176,8 +176,8 @@ class ControllerRegistrationRequest(Struct):
     controller_id: Int32
     incarnation_id: Uuid
     zk_migration_ready: Boolean
-    listeners: list["Listener"]
-    features: list["Feature"]
+    listeners: list[Listener]
+    features: list[Feature]
 
     class Listener(Struct):
         name: String
@@ -206,15 +206,15 @@ class AssignReplicasToDirsRequest(Struct):
 
     broker_id: Int32
     broker_epoch: Int64 = -1
-    directories: list["Directory"]
+    directories: list[Directory]
 
     class Directory(Struct):
         id: Uuid
-        topics: list["Topic"]
+        topics: list[Topic]
 
         class Topic(Struct):
             topic_id: Uuid
-            partitions: list["Partition"]
+            partitions: list[Partition]
 
             class Partition(Struct):
                 partition_index: Int32
@@ -226,15 +226,15 @@ class AssignReplicasToDirsResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16
-    directories: list["Directory"]
+    directories: list[Directory]
 
     class Directory(Struct):
         id: Uuid
-        topics: list["Topic"]
+        topics: list[Topic]
 
         class Topic(Struct):
             topic_id: Uuid
-            partitions: list["Partition"]
+            partitions: list[Partition]
 
             class Partition(Struct):
                 partition_index: Int32

@@ -19,15 +19,15 @@ class FetchRequest(Struct):
 
     cluster_id: String | None = tagged(0, since=12)  # only for the metadata log
     replica_id: Int32 = until(14, default=-1)  # -1: a consumer
-    replica_state: "ReplicaState | None" = tagged(1, since=15)  # None: a consumer
+    replica_state: ReplicaState | None = tagged(1, since=15)  # None: a consumer
     max_wait_ms: Int32
     min_bytes: Int32
     max_bytes: Int32 = 2**31 - 1
     isolation_level: Int8  # 1: read_committed
     session_id: Int32 = since(7)  # 0: none yet
     session_epoch: Int32 = since(7, default=-1)  # 0: begin a session, -1: without one, else counts requests
-    topics: list["Topic"]
-    forgotten_topics_data: list["ForgottenTopic"] = since(7)  # what the session should drop
+    topics: list[Topic]
+    forgotten_topics_data: list[ForgottenTopic] = since(7)  # what the session should drop
     rack_id: String = since(11)  # the consumer's rack, to choose a nearby replica
 
     class ReplicaState(Struct):
@@ -39,7 +39,7 @@ class FetchRequest(Struct):
     class Topic(Struct):
         topic: String = until(12)
         topic_id: Uuid = since(13)
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition: Int32
@@ -65,13 +65,13 @@ class FetchResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16 = since(7)  # of the session
     session_id: Int32 = since(7)
-    responses: list["Topic"]
-    node_endpoints: list["NodeEndpoint"] = tagged(0, since=16)
+    responses: list[Topic]
+    node_endpoints: list[NodeEndpoint] = tagged(0, since=16)
 
     class Topic(Struct):
         topic: String = until(12)
         topic_id: Uuid = since(13)
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -80,11 +80,11 @@ class FetchResponse(Struct):
             last_stable_offset: Int64 = -1  # first offset of a transaction still open
             log_start_offset: Int64 = since(5, default=-1)
             # the follower must truncate: the logs agree up to here at most
-            diverging_epoch: "DivergingEpoch | None" = tagged(0, since=12)
-            current_leader: "CurrentLeader | None" = tagged(1, since=12)
+            diverging_epoch: DivergingEpoch | None = tagged(0, since=12)
+            current_leader: CurrentLeader | None = tagged(1, since=12)
             # the follower must load a snapshot first (metadata log)
-            snapshot_id: "SnapshotId | None" = tagged(2, since=12)
-            aborted_transactions: list["AbortedTransaction"] | None  # None for read_uncommitted
+            snapshot_id: SnapshotId | None = tagged(2, since=12)
+            aborted_transactions: list[AbortedTransaction] | None  # None for read_uncommitted
             preferred_read_replica: Int32 = since(11, default=-1)  # -1: this one
             records: Records | None
 
@@ -117,12 +117,12 @@ class ListOffsetsRequest(Struct):
 
     replica_id: Int32  # -1: a consumer
     isolation_level: Int8 = since(2)
-    topics: list["Topic"]
+    topics: list[Topic]
     timeout_ms: Int32 = since(10)  # for what must be looked up in tiered storage
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -135,11 +135,11 @@ class ListOffsetsResponse(Struct):
     """The offset and timestamp of the record found in each partition.  Both are -1 if there is none."""
 
     throttle_time_ms: Int32 = since(2)
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -154,11 +154,11 @@ class OffsetForLeaderEpochRequest(Struct):
     """Where did this epoch end in your log?  Asked to find the point from which two logs differ."""
 
     replica_id: Int32 = since(3, default=-2)  # -2: a consumer that sends no id
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition: Int32
@@ -171,11 +171,11 @@ class OffsetForLeaderEpochResponse(Struct):
     """The largest epoch not above the asked one, and its end."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         topic: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             error_code: Int16

@@ -43,7 +43,7 @@ class FindCoordinatorResponse(Struct):
     node_id: Int32 = until(3)
     host: String = until(3)
     port: Int32 = until(3)
-    coordinators: list["Coordinator"] = since(4)
+    coordinators: list[Coordinator] = since(4)
 
     class Coordinator(Struct):
         key: String
@@ -68,7 +68,7 @@ class JoinGroupRequest(Struct):
     member_id: String  # "" at first: the coordinator gives one
     group_instance_id: String | None = since(5)  # a static member: known by this name across restarts
     protocol_type: String  # "consumer" for consumers, "connect" for Connect
-    protocols: list["Protocol"]  # the assignors that this member knows, the preferred one first
+    protocols: list[Protocol]  # the assignors that this member knows, the preferred one first
     reason: String | None = since(8)
 
     class Protocol(Struct):
@@ -88,7 +88,7 @@ class JoinGroupResponse(Struct):
     leader: String
     skip_assignment: Boolean = since(9)  # the leader need not assign again: nothing changed
     member_id: String
-    members: list["Member"]
+    members: list[Member]
 
     class Member(Struct):
         member_id: String
@@ -106,7 +106,7 @@ class SyncGroupRequest(Struct):
     group_instance_id: String | None = since(3)
     protocol_type: String | None = since(5)
     protocol_name: String | None = since(5)
-    assignments: list["Assignment"]
+    assignments: list[Assignment]
 
     class Assignment(Struct):
         member_id: String
@@ -148,7 +148,7 @@ class LeaveGroupRequest(Struct):
 
     group_id: String
     member_id: String = until(2)
-    members: list["Member"] = since(3)
+    members: list[Member] = since(3)
 
     class Member(Struct):
         member_id: String
@@ -162,7 +162,7 @@ class LeaveGroupResponse(Struct):
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16
-    members: list["Member"] = since(3)
+    members: list[Member] = since(3)
 
     class Member(Struct):
         member_id: String
@@ -183,7 +183,7 @@ class DescribeGroupsResponse(Struct):
     """Groups with their members.  A group that does not exist is "Dead", from version 6 an error."""
 
     throttle_time_ms: Int32 = since(1)
-    groups: list["Group"]
+    groups: list[Group]
 
     class Group(Struct):
         error_code: Int16
@@ -192,7 +192,7 @@ class DescribeGroupsResponse(Struct):
         group_state: String
         protocol_type: String
         protocol_data: String
-        members: list["Member"]
+        members: list[Member]
         authorized_operations: Int32 = since(3, default=-(2**31))
 
         class Member(Struct):
@@ -218,7 +218,7 @@ class ListGroupsResponse(Struct):
 
     throttle_time_ms: Int32 = since(1)
     error_code: Int16
-    groups: list["Group"]
+    groups: list[Group]
 
     class Group(Struct):
         group_id: String
@@ -239,7 +239,7 @@ class DeleteGroupsResponse(Struct):
     """An error per group."""
 
     throttle_time_ms: Int32
-    results: list["Group"]
+    results: list[Group]
 
     class Group(Struct):
         group_id: String
@@ -262,7 +262,7 @@ class ConsumerGroupHeartbeatRequest(Struct):
     subscribed_topic_names: list[String] | None
     subscribed_topic_regex: String | None = since(1)
     server_assignor: String | None
-    topic_partitions: list["TopicPartitions"] | None
+    topic_partitions: list[TopicPartitions] | None
 
     class TopicPartitions(Struct):
         topic_id: Uuid
@@ -279,10 +279,10 @@ class ConsumerGroupHeartbeatResponse(Struct):
     member_id: String | None
     member_epoch: Int32  # to be sent with the next heartbeat
     heartbeat_interval_ms: Int32
-    assignment: "Assignment | None"
+    assignment: Assignment | None
 
     class Assignment(Struct):
-        topic_partitions: list["ConsumerGroupHeartbeatResponse.TopicPartitions"]
+        topic_partitions: list[ConsumerGroupHeartbeatResponse.TopicPartitions]
 
     class TopicPartitions(Struct):
         topic_id: Uuid
@@ -302,7 +302,7 @@ class ConsumerGroupDescribeResponse(Struct):
     """Each member with its current assignment and its target assignment."""
 
     throttle_time_ms: Int32
-    groups: list["Group"]
+    groups: list[Group]
 
     class Group(Struct):
         error_code: Int16
@@ -312,7 +312,7 @@ class ConsumerGroupDescribeResponse(Struct):
         group_epoch: Int32
         assignment_epoch: Int32
         assignor_name: String
-        members: list["Member"]
+        members: list[Member]
         authorized_operations: Int32 = -(2**31)
 
         class Member(Struct):
@@ -324,12 +324,12 @@ class ConsumerGroupDescribeResponse(Struct):
             client_host: String
             subscribed_topic_names: list[String]
             subscribed_topic_regex: String | None
-            assignment: "ConsumerGroupDescribeResponse.Assignment"
-            target_assignment: "ConsumerGroupDescribeResponse.Assignment"
+            assignment: ConsumerGroupDescribeResponse.Assignment
+            target_assignment: ConsumerGroupDescribeResponse.Assignment
             member_type: Int8 = since(1, default=-1)
 
     class Assignment(Struct):
-        topic_partitions: list["ConsumerGroupDescribeResponse.TopicPartitions"]
+        topic_partitions: list[ConsumerGroupDescribeResponse.TopicPartitions]
 
     class TopicPartitions(Struct):
         topic_id: Uuid

@@ -13,7 +13,7 @@ from minikafka.wire.types import Boolean, Int8, Int16, Int32, String, Struct, Uu
 class MetadataRequest(Struct):
     """Describe all brokers and these topics.  None means all topics, and so does an empty list in version 0."""
 
-    topics: list["Topic"] | None = nullable(1)
+    topics: list[Topic] | None = nullable(1)
     allow_auto_topic_creation: Boolean = since(4, default=True)
     include_cluster_authorized_operations: Boolean = since(8, 10)
     include_topic_authorized_operations: Boolean = since(8)
@@ -28,11 +28,11 @@ class MetadataResponse(Struct):
     """Brokers and topics as the answering broker knows them."""
 
     throttle_time_ms: Int32 = since(3)
-    brokers: list["Broker"]
+    brokers: list[Broker]
     cluster_id: String | None = since(2)
     # a broker that forwards requests to the controller
     controller_id: Int32 = since(1, default=-1)
-    topics: list["Topic"]  # each with an error of its own
+    topics: list[Topic]  # each with an error of its own
     # a bit per operation; the smallest int: not asked for
     cluster_authorized_operations: Int32 = since(8, 10, default=-(2**31))
     error_code: Int16 = since(13)
@@ -48,7 +48,7 @@ class MetadataResponse(Struct):
         name: String | None = nullable(12)
         topic_id: Uuid = since(10)
         is_internal: Boolean = since(1)  # created by Kafka for itself, such as __consumer_offsets
-        partitions: list["Partition"]
+        partitions: list[Partition]
         topic_authorized_operations: Int32 = since(8, default=-(2**31))
 
         class Partition(Struct):
@@ -65,9 +65,9 @@ class MetadataResponse(Struct):
 class DescribeTopicPartitionsRequest(Struct):
     """Describe topics in pages, for metadata that does not fit in one response.  Java's admin client uses this."""
 
-    topics: list["Topic"]
+    topics: list[Topic]
     response_partition_limit: Int32 = 2000
-    cursor: "Cursor | None"  # where the last page ended
+    cursor: Cursor | None  # where the last page ended
 
     class Topic(Struct):
         name: String
@@ -82,15 +82,15 @@ class DescribeTopicPartitionsResponse(Struct):
     """A page of partitions, in order of the topics' names."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
-    next_cursor: "NextCursor | None"  # None: this was the last page
+    topics: list[Topic]
+    next_cursor: NextCursor | None  # None: this was the last page
 
     class Topic(Struct):
         error_code: Int16
         name: String | None
         topic_id: Uuid
         is_internal: Boolean
-        partitions: list["Partition"]
+        partitions: list[Partition]
         topic_authorized_operations: Int32 = -(2**31)
 
         class Partition(Struct):
@@ -128,7 +128,7 @@ class DescribeClusterResponse(Struct):
     endpoint_type: Int8 = since(1, default=1)
     cluster_id: String
     controller_id: Int32 = -1
-    brokers: list["Broker"]
+    brokers: list[Broker]
     cluster_authorized_operations: Int32 = -(2**31)
 
     class Broker(Struct):

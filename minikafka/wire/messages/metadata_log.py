@@ -30,7 +30,7 @@ class MetadataFetchResponse(Struct):
     snapshot: Bytes | None
     snapshot_offset: Int64 = -1
     snapshot_epoch: Int32
-    entries: list["Entry"]
+    entries: list[Entry]
 
     class Entry(Struct):
         """What one decision of the controller wrote: metadata records, back to back."""

@@ -19,12 +19,12 @@ class OffsetCommitRequest(Struct):
     member_id: String
     group_instance_id: String | None = since(7)
     retention_time_ms: Int64 = until(4, default=-1)  # -1: the broker's setting
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String = until(9)
         topic_id: Uuid = since(10)
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -38,12 +38,12 @@ class OffsetCommitResponse(Struct):
     """An error per partition."""
 
     throttle_time_ms: Int32 = since(3)
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String = until(9)
         topic_id: Uuid = since(10)
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -55,8 +55,8 @@ class OffsetFetchRequest(Struct):
     """Which offsets has the group committed?  If `topics` is None, return all of them."""
 
     group_id: String = until(7)
-    topics: list["Topic"] | None = since(1, 7, nullable=2)
-    groups: list["Group"] = since(8)  # several groups at once
+    topics: list[Topic] | None = since(1, 7, nullable=2)
+    groups: list[Group] = since(8)  # several groups at once
     require_stable: Boolean = since(7)  # answer UNSTABLE_OFFSET_COMMIT while a transaction may change them
 
     class Topic(Struct):
@@ -67,7 +67,7 @@ class OffsetFetchRequest(Struct):
         group_id: String
         member_id: String | None = since(9)
         member_epoch: Int32 = since(9, default=-1)
-        topics: list["Topic"] | None
+        topics: list[Topic] | None
 
         class Topic(Struct):
             name: String = until(9)
@@ -80,13 +80,13 @@ class OffsetFetchResponse(Struct):
     """The committed offsets, with -1 for a partition that has none."""
 
     throttle_time_ms: Int32 = since(3)
-    topics: list["Topic"] = until(7)
+    topics: list[Topic] = until(7)
     error_code: Int16 = since(2, 7)
-    groups: list["Group"] = since(8)
+    groups: list[Group] = since(8)
 
     class Topic(Struct):
         name: String = until(7)
-        partitions: list["Partition"] = until(7)
+        partitions: list[Partition] = until(7)
 
         class Partition(Struct):
             partition_index: Int32 = until(7)
@@ -97,13 +97,13 @@ class OffsetFetchResponse(Struct):
 
     class Group(Struct):
         group_id: String
-        topics: list["Topic"]
+        topics: list[Topic]
         error_code: Int16
 
         class Topic(Struct):
             name: String = until(9)
             topic_id: Uuid = since(10)
-            partitions: list["Partition"]
+            partitions: list[Partition]
 
             class Partition(Struct):
                 partition_index: Int32
@@ -118,11 +118,11 @@ class OffsetDeleteRequest(Struct):
     """Forget the offsets of partitions which the group no longer reads."""
 
     group_id: String
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -134,11 +134,11 @@ class OffsetDeleteResponse(Struct):
 
     error_code: Int16
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32

@@ -16,12 +16,12 @@ class ProduceRequest(Struct):
     transactional_id: String | None
     acks: Int16  # -1: every in-sync replica has them; 1: the leader has; 0: no response at all
     timeout_ms: Int32  # how long the leader may wait for the replicas
-    topic_data: list["Topic"]
+    topic_data: list[Topic]
 
     class Topic(Struct):
         name: String = until(12)
         topic_id: Uuid = since(13)
-        partition_data: list["Partition"]
+        partition_data: list[Partition]
 
         class Partition(Struct):
             index: Int32
@@ -32,14 +32,14 @@ class ProduceRequest(Struct):
 class ProduceResponse(Struct):
     """The offset at which each partition's batches were appended, or an error."""
 
-    responses: list["Topic"]
+    responses: list[Topic]
     throttle_time_ms: Int32
-    node_endpoints: list["NodeEndpoint"] = tagged(0, since=10)  # where the current leaders below are
+    node_endpoints: list[NodeEndpoint] = tagged(0, since=10)  # where the current leaders below are
 
     class Topic(Struct):
         name: String = until(12)
         topic_id: Uuid = since(13)
-        partition_responses: list["Partition"]
+        partition_responses: list[Partition]
 
         class Partition(Struct):
             index: Int32
@@ -47,10 +47,10 @@ class ProduceResponse(Struct):
             base_offset: Int64
             log_append_time_ms: Int64 = -1  # -1 unless the topic stamps records as they come
             log_start_offset: Int64 = since(5, default=-1)
-            record_errors: list["RecordError"] = since(8)
+            record_errors: list[RecordError] = since(8)
             error_message: String | None = since(8)
             # with NOT_LEADER_OR_FOLLOWER: the current leader
-            current_leader: "CurrentLeader | None" = tagged(0, since=10)
+            current_leader: CurrentLeader | None = tagged(0, since=10)
 
             class RecordError(Struct):
                 """A record for which its whole batch was refused."""

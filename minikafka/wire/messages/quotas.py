@@ -12,7 +12,7 @@ from minikafka.wire.types import Boolean, Float64, Int8, Int16, Int32, String, S
 class DescribeClientQuotasRequest(Struct):
     """Which quotas are there for these entities?"""
 
-    components: list["Component"]
+    components: list[Component]
     strict: Boolean  # only entities that have no other part than these
 
     class Component(Struct):
@@ -28,11 +28,11 @@ class DescribeClientQuotasResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
-    entries: list["Entry"] | None
+    entries: list[Entry] | None
 
     class Entry(Struct):
-        entity: list["Entity"]
-        values: list["Value"]
+        entity: list[Entity]
+        values: list[Value]
 
         class Entity(Struct):
             entity_type: String

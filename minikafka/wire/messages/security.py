@@ -61,13 +61,13 @@ class DescribeAclsResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
-    resources: list["Resource"]
+    resources: list[Resource]
 
     class Resource(Struct):
         resource_type: Int8
         resource_name: String
         pattern_type: Int8 = 3
-        acls: list["Acl"]
+        acls: list[Acl]
 
         class Acl(Struct):
             principal: String
@@ -80,7 +80,7 @@ class DescribeAclsResponse(Struct):
 class CreateAclsRequest(Struct):
     """Add rules."""
 
-    creations: list["Creation"]
+    creations: list[Creation]
 
     class Creation(Struct):
         resource_type: Int8
@@ -97,7 +97,7 @@ class CreateAclsResponse(Struct):
     """An error per rule."""
 
     throttle_time_ms: Int32
-    results: list["Result"]
+    results: list[Result]
 
     class Result(Struct):
         error_code: Int16
@@ -108,7 +108,7 @@ class CreateAclsResponse(Struct):
 class DeleteAclsRequest(Struct):
     """Delete all rules that match one of the filters."""
 
-    filters: list["Filter"]
+    filters: list[Filter]
 
     class Filter(Struct):
         resource_type_filter: Int8
@@ -125,12 +125,12 @@ class DeleteAclsResponse(Struct):
     """The rules that each filter deleted."""
 
     throttle_time_ms: Int32
-    filter_results: list["FilterResult"]
+    filter_results: list[FilterResult]
 
     class FilterResult(Struct):
         error_code: Int16
         error_message: String | None
-        matching_acls: list["MatchingAcl"]
+        matching_acls: list[MatchingAcl]
 
         class MatchingAcl(Struct):
             error_code: Int16
@@ -148,7 +148,7 @@ class DeleteAclsResponse(Struct):
 class DescribeUserScramCredentialsRequest(Struct):
     """How do these users authenticate?  None: all users."""
 
-    users: list["User"] | None
+    users: list[User] | None
 
     class User(Struct):
         name: String
@@ -161,13 +161,13 @@ class DescribeUserScramCredentialsResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
-    results: list["Result"]
+    results: list[Result]
 
     class Result(Struct):
         user: String
         error_code: Int16
         error_message: String | None
-        credential_infos: list["CredentialInfo"]
+        credential_infos: list[CredentialInfo]
 
         class CredentialInfo(Struct):
             mechanism: Int8
@@ -178,8 +178,8 @@ class DescribeUserScramCredentialsResponse(Struct):
 class AlterUserScramCredentialsRequest(Struct):
     """Set or delete SCRAM credentials."""
 
-    deletions: list["Deletion"]
-    upsertions: list["Upsertion"]
+    deletions: list[Deletion]
+    upsertions: list[Upsertion]
 
     class Deletion(Struct):
         name: String
@@ -198,7 +198,7 @@ class AlterUserScramCredentialsResponse(Struct):
     """An error per user."""
 
     throttle_time_ms: Int32
-    results: list["Result"]
+    results: list[Result]
 
     class Result(Struct):
         user: String

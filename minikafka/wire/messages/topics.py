@@ -26,7 +26,7 @@ from minikafka.wire.types import (
 class CreateTopicsRequest(Struct):
     """Create topics, with a number of partitions or with every replica placed by hand."""
 
-    topics: list["Topic"]
+    topics: list[Topic]
     timeout_ms: Int32 = 60000
     validate_only: Boolean  # say what would happen, and do nothing
 
@@ -34,8 +34,8 @@ class CreateTopicsRequest(Struct):
         name: String
         num_partitions: Int32  # -1: num.partitions, or as `assignments` say
         replication_factor: Int16  # -1: default.replication.factor, or as `assignments` say
-        assignments: list["Assignment"]
-        configs: list["Config"]
+        assignments: list[Assignment]
+        configs: list[Config]
 
         class Assignment(Struct):
             """Where one partition lives."""
@@ -53,7 +53,7 @@ class CreateTopicsResponse(Struct):
     """For each topic, an error or a description of what was created."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
@@ -63,7 +63,7 @@ class CreateTopicsResponse(Struct):
         topic_config_error_code: Int16 = tagged(0, since=5)  # why `configs` is missing
         num_partitions: Int32 = since(5, default=-1)
         replication_factor: Int16 = since(5, default=-1)
-        configs: list["Config"] | None = since(5)
+        configs: list[Config] | None = since(5)
 
         class Config(Struct):
             name: String
@@ -77,7 +77,7 @@ class CreateTopicsResponse(Struct):
 class DeleteTopicsRequest(Struct):
     """Delete by name, since version 6 also by id."""
 
-    topics: list["Topic"] = since(6)
+    topics: list[Topic] = since(6)
     topic_names: list[String] = until(5)  # since version 6 in `topics`
     timeout_ms: Int32
 
@@ -91,7 +91,7 @@ class DeleteTopicsResponse(Struct):
     """An error per topic."""
 
     throttle_time_ms: Int32
-    responses: list["Topic"]
+    responses: list[Topic]
 
     class Topic(Struct):
         name: String | None = nullable(6)
@@ -104,14 +104,14 @@ class DeleteTopicsResponse(Struct):
 class CreatePartitionsRequest(Struct):
     """Add partitions to topics.  Keys move to other partitions from then on."""
 
-    topics: list["Topic"]
+    topics: list[Topic]
     timeout_ms: Int32
     validate_only: Boolean
 
     class Topic(Struct):
         name: String
         count: Int32  # the new total
-        assignments: list["Assignment"] | None  # one per added partition, None: the controller places them
+        assignments: list[Assignment] | None  # one per added partition, None: the controller places them
 
         class Assignment(Struct):
             broker_ids: list[Int32]
@@ -122,7 +122,7 @@ class CreatePartitionsResponse(Struct):
     """An error per topic."""
 
     throttle_time_ms: Int32
-    results: list["Topic"]
+    results: list[Topic]
 
     class Topic(Struct):
         name: String
@@ -134,12 +134,12 @@ class CreatePartitionsResponse(Struct):
 class DeleteRecordsRequest(Struct):
     """Forget all records before an offset."""
 
-    topics: list["Topic"]
+    topics: list[Topic]
     timeout_ms: Int32
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -151,11 +151,11 @@ class DeleteRecordsResponse(Struct):
     """The start offset of each log after the deletion."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -168,7 +168,7 @@ class ElectLeadersRequest(Struct):
     """Elect leaders again.  If `topic_partitions` is None, do so in all partitions that need it."""
 
     election_type: Int8 = since(1)  # 0: the preferred replica, 1: any live replica, which may lose records
-    topic_partitions: list["Topic"] | None
+    topic_partitions: list[Topic] | None
     timeout_ms: Int32 = 60000
 
     class Topic(Struct):
@@ -182,11 +182,11 @@ class ElectLeadersResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16 = since(1)
-    replica_election_results: list["Topic"]
+    replica_election_results: list[Topic]
 
     class Topic(Struct):
         topic: String
-        partition_result: list["Partition"]
+        partition_result: list[Partition]
 
         class Partition(Struct):
             partition_id: Int32
@@ -200,11 +200,11 @@ class AlterPartitionReassignmentsRequest(Struct):
 
     timeout_ms: Int32 = 60000
     allow_replication_factor_change: Boolean = since(1, default=True)
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -219,11 +219,11 @@ class AlterPartitionReassignmentsResponse(Struct):
     allow_replication_factor_change: Boolean = since(1, default=True)
     error_code: Int16
     error_message: String | None
-    responses: list["Topic"]
+    responses: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -236,7 +236,7 @@ class ListPartitionReassignmentsRequest(Struct):
     """Which partitions are being moved?  If `topics` is None, list all of them."""
 
     timeout_ms: Int32 = 60000
-    topics: list["Topic"] | None
+    topics: list[Topic] | None
 
     class Topic(Struct):
         name: String
@@ -250,11 +250,11 @@ class ListPartitionReassignmentsResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     error_message: String | None
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32

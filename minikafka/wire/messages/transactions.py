@@ -45,18 +45,18 @@ class AddPartitionsToTxnRequest(Struct):
     partitions of several transactions at once.
     """
 
-    transactions: list["Transaction"] = since(4)
+    transactions: list[Transaction] = since(4)
     v3_and_below_transactional_id: String = until(3)
     v3_and_below_producer_id: Int64 = until(3)
     v3_and_below_producer_epoch: Int16 = until(3)
-    v3_and_below_topics: list["Topic"] = until(3)
+    v3_and_below_topics: list[Topic] = until(3)
 
     class Transaction(Struct):
         transactional_id: String
         producer_id: Int64
         producer_epoch: Int16
         verify_only: Boolean  # only check that the transaction is open and includes the partitions
-        topics: list["AddPartitionsToTxnRequest.Topic"]
+        topics: list[AddPartitionsToTxnRequest.Topic]
 
     class Topic(Struct):
         name: String
@@ -69,16 +69,16 @@ class AddPartitionsToTxnResponse(Struct):
 
     throttle_time_ms: Int32
     error_code: Int16 = since(4)
-    results_by_transaction: list["Transaction"] = since(4)
-    results_by_topic_v3_and_below: list["Topic"] = until(3)
+    results_by_transaction: list[Transaction] = since(4)
+    results_by_topic_v3_and_below: list[Topic] = until(3)
 
     class Transaction(Struct):
         transactional_id: String
-        topic_results: list["AddPartitionsToTxnResponse.Topic"]
+        topic_results: list[AddPartitionsToTxnResponse.Topic]
 
     class Topic(Struct):
         name: String
-        results_by_partition: list["AddPartitionsToTxnResponse.Partition"]
+        results_by_partition: list[AddPartitionsToTxnResponse.Partition]
 
     class Partition(Struct):
         partition_index: Int32
@@ -114,11 +114,11 @@ class TxnOffsetCommitRequest(Struct):
     generation_id: Int32 = since(3, default=-1)  # -1: not a member
     member_id: String = since(3)
     group_instance_id: String | None = since(3)
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -132,11 +132,11 @@ class TxnOffsetCommitResponse(Struct):
     """An error per partition."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
@@ -167,13 +167,13 @@ class EndTxnResponse(Struct):
 class WriteTxnMarkersRequest(Struct):
     """From the coordinator to the leaders: write the end of these transactions into your logs."""
 
-    markers: list["Marker"]
+    markers: list[Marker]
 
     class Marker(Struct):
         producer_id: Int64
         producer_epoch: Int16
         transaction_result: Boolean
-        topics: list["Topic"]
+        topics: list[Topic]
         coordinator_epoch: Int32
 
         class Topic(Struct):
@@ -185,15 +185,15 @@ class WriteTxnMarkersRequest(Struct):
 class WriteTxnMarkersResponse(Struct):
     """An error per partition."""
 
-    markers: list["Marker"]
+    markers: list[Marker]
 
     class Marker(Struct):
         producer_id: Int64
-        topics: list["Topic"]
+        topics: list[Topic]
 
         class Topic(Struct):
             name: String
-            partitions: list["Partition"]
+            partitions: list[Partition]
 
             class Partition(Struct):
                 partition_index: Int32
@@ -204,7 +204,7 @@ class WriteTxnMarkersResponse(Struct):
 class DescribeProducersRequest(Struct):
     """Which producers are known to these partitions?"""
 
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
@@ -216,17 +216,17 @@ class DescribeProducersResponse(Struct):
     """What a leader remembers of each producer."""
 
     throttle_time_ms: Int32
-    topics: list["Topic"]
+    topics: list[Topic]
 
     class Topic(Struct):
         name: String
-        partitions: list["Partition"]
+        partitions: list[Partition]
 
         class Partition(Struct):
             partition_index: Int32
             error_code: Int16
             error_message: String | None
-            active_producers: list["ActiveProducer"]
+            active_producers: list[ActiveProducer]
 
             class ActiveProducer(Struct):
                 producer_id: Int64
@@ -249,7 +249,7 @@ class DescribeTransactionsResponse(Struct):
     """Per transactional id: its state and what it wrote to."""
 
     throttle_time_ms: Int32
-    transaction_states: list["TransactionState"]
+    transaction_states: list[TransactionState]
 
     class TransactionState(Struct):
         error_code: Int16
@@ -259,7 +259,7 @@ class DescribeTransactionsResponse(Struct):
         transaction_start_time_ms: Int64
         producer_id: Int64
         producer_epoch: Int16
-        topics: list["Topic"]
+        topics: list[Topic]
 
         class Topic(Struct):
             topic: String
@@ -283,7 +283,7 @@ class ListTransactionsResponse(Struct):
     throttle_time_ms: Int32
     error_code: Int16
     unknown_state_filters: list[String]
-    transaction_states: list["TransactionState"]
+    transaction_states: list[TransactionState]
 
     class TransactionState(Struct):
         transactional_id: String

@@ -63,7 +63,7 @@ def decompress(data: bytes, size: int) -> bytes:
     if LIBRARY is not None and size <= min(len(data) * plain.EXPANSION_MAX, SIZE_MAX):
         try:
             text = LIBRARY.decompress(data, size)
-        except (ValueError, MemoryError):
+        except ValueError, MemoryError:
             text = None
         if text is not None and len(text) == size:  # truncated data gives a shorter text, and no error
             return text

@@ -159,7 +159,7 @@ def read_run(source: Source, limits: Limits) -> Run:
             if annotation:
                 annotations[key] = annotation
             taken = window.at
-    except (IndexError, Unusual, Corrupt):
+    except IndexError, Unusual, Corrupt:
         pass  # the run ends before this key
     source.take(taken)
     return run

@@ -93,7 +93,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
         elements = plain_listpack.decode(data)
         rows = int(elements[0])
         name_count = int(elements[2])
-    except (Corrupt, IndexError, ValueError):
+    except Corrupt, IndexError, ValueError:
         return None
 
     if len(id_bytes) != ID_BYTES or rows < 1 or name_count < 1:
@@ -122,7 +122,7 @@ def read_block(id_bytes: bytes, data: bytes, previous_id: StreamId) -> Block | N
     if ms is None or sequences is None:
         return None
     ids = [(each_ms << SEQUENCE_BITS) | sequence for each_ms, sequence in zip(ms, sequences, strict=True)]
-    each_is_below_the_next = all(map(lt, ids, ids[1:]))
+    each_is_below_the_next = all(map(lt, ids, ids[1:], strict=False))
     if not (previous_id < first_id <= ids[0] and each_is_below_the_next):
         return None
 

@@ -146,7 +146,7 @@ async def attempt(api, version, **fields):
     """Return the response, or None if the broker closes the connection, or if this version cannot carry the request."""
     try:
         return await ask(api, version, **fields)
-    except (EOFError, ConnectionError, StringTooLong):
+    except EOFError, ConnectionError, StringTooLong:
         return None
 
 

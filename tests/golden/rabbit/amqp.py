@@ -9,8 +9,6 @@ o u8, h u16, l u32, L u64, b bit, s short string, S long string, F table.
 Source: AMQP 0-9-1, "Data types" and "Framing", and RabbitMQ's list of the type tags that it really uses.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ lines are left out one after the other as long as the brokers still differ.  Con
 disk: they are compared at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import time

@@ -7,8 +7,6 @@ A connection whose name begins with `raw` does nothing by itself, except the han
 Confirms come in batches that depend on the moment.  So what is noted is the set of publishes that they settle.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field

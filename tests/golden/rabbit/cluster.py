@@ -6,8 +6,6 @@ n1 leads at the start, and clients connect to the follower n2.  A story about a 
     broker kill(node='n1')       and so on, for each method of `Operator`
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ four_again.json        the steps of stories/ that it answers otherwise than 3.10
 four_differences.tsv   where ours still differs with `rabbitmq_version = 4.2`
 """
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request

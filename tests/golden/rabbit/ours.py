@@ -3,8 +3,6 @@
 Everything that follows from a method has happened when the turn ends, so there is nothing to wait for.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

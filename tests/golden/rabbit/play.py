@@ -18,8 +18,6 @@ also be an order to the world around the clients:
 Answers of one step are ordered by channel, since a broker may serve its channels in any order.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

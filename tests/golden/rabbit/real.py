@@ -5,8 +5,6 @@ a second one               so have the channels to which the first ones led
 silence for a moment       for what goes through queues or over the disk
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -6,8 +6,6 @@ With --check nothing is written: the broker must repeat the recorded answers.  D
 answer was chance.
 """
 
-from __future__ import annotations
-
 import argparse
 import difflib
 

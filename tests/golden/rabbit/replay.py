@@ -6,8 +6,6 @@ RabbitMQ 3.10.8 answered, and ours follows 3.13.  `differences.tsv` has a row fo
 the answer, what ours answers instead, and why.  The rows change what was recorded, and then the answers must be equal.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import traceback

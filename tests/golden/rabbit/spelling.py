@@ -6,8 +6,6 @@ Arguments and properties are side by side.  What is zero or empty is left out, e
 about.  In a table an int is an int64, since RabbitMQ writes no other; the other types are spelled: int32(1), timestamp(0).
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import Any
 

@@ -128,7 +128,7 @@ class Client:
             try:
                 frame, length = frames.Frame.parse_frame_header(memoryview(await self.reader.readexactly(9)))
                 frame.parse_body(memoryview(await self.reader.readexactly(length)))
-            except (EOFError, ConnectionError):
+            except EOFError, ConnectionError:
                 self.closed = True
             else:
                 self._note(frame, self.streams[frame.stream_id])

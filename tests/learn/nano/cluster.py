@@ -98,7 +98,7 @@ def request(port, path, method="GET", body=None, headers=None, timeout=30):
             connection.request(method, path, body, headers or {})
             response = connection.getresponse()
             return response.status, response.read().decode(), response.headers
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, "", {}
 
 

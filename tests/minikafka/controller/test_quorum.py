@@ -117,7 +117,7 @@ class Harness:
 
     # -- what brokers say ------------------------------------------------------------------------------------------------
 
-    def active(self) -> "Harness":
+    def active(self) -> Harness:
         """Make this controller the leader, and commit its first entry."""
         self.raft.lead()
         self.raft.commit()

@@ -6,8 +6,6 @@ harness.run(3000)                               time passes, timers fire
 harness.commit_log()                            the high watermark reaches the end (at once, with auto_commit)
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

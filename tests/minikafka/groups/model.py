@@ -16,8 +16,6 @@ What must hold all along:
     python -m tests.minikafka.groups.model 200
 """
 
-from __future__ import annotations
-
 import heapq
 import sys
 from collections import defaultdict

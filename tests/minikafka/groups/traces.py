@@ -8,8 +8,6 @@
 Members are called by names; ids do not appear.  `python -m tests.minikafka.groups.traces` rewrites the indented lines.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

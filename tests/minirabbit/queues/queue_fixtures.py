@@ -1,7 +1,5 @@
 """A virtual host, a message log and clients for tests of queues: all in memory, with a clock that the test turns."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 from typing import Any

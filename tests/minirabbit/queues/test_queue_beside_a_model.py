@@ -5,8 +5,6 @@ is marked as redelivered if and only if it was delivered before, and that the ri
 count the same messages, so none is lost and none appears twice.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -15,7 +15,7 @@ while True:
             try:
                 client.incr(key)
                 break
-            except (redis.RedisError, RedisClusterException):
+            except redis.RedisError, RedisClusterException:
                 errors += 1
                 time.sleep(0.1)
     rounds += 1

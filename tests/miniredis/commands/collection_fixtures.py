@@ -1,7 +1,5 @@
 """What tests of lists, sets, hashes and SORT look at: replies in RESP2, encodings, events, the log."""
 
-from __future__ import annotations
-
 from tests.miniredis.engine_fixtures import Redis
 
 WRONG_TYPE = b"-WRONGTYPE Operation against a key holding the wrong kind of value\r\n"

@@ -1,7 +1,5 @@
 """A keyspace with every kind of value, and helpers that save and load it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -3,8 +3,6 @@
 test_rdb_reader.py checks the builders by loading their output into a real redis-server.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Looking into a real redis-server: its whole keyspace as Python values, and small readers of its replies."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 from typing import Any

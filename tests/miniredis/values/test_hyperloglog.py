@@ -105,7 +105,7 @@ def test_runs_that_do_not_cover_the_registers_are_refused(runs):
 def test_a_union_takes_the_greater_of_each_two():
     random = Random(4)
     one, other = (bytes(random.choices(range(64), k=REGISTERS)) for _ in range(2))
-    assert hyperloglog.union(one, other) == bytes(map(max, one, other))
+    assert hyperloglog.union(one, other) == bytes(map(max, one, other, strict=False))
 
 
 @pytest.mark.parametrize("count", [0, 1, 10, 1000, 30_000])

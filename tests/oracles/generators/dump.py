@@ -1,7 +1,5 @@
 """DUMP and RESTORE, right and wrong payloads, every option; other commands show what came of it."""
 
-from __future__ import annotations
-
 from random import Random
 
 from miniredis.persistence.crc64 import crc64

@@ -44,7 +44,7 @@ class Jobs:
         ids = list(listed)
         try:
             self.effects = Counter(map(int, ids))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise ValueError(f"done() must list the numbers that send() has got, but it has {ids[:3]}") from None
         self.finished.update(job for job in self.effects if job in self.sent)
 

@@ -6,7 +6,7 @@ own last byte: the server gets the request, and nothing behind it.
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from mini_infra.testing.chaos.moments import Moment
 from mini_infra.testing.chaos.steps import Passage
@@ -23,8 +23,7 @@ class Member(NamedTuple):
 
 
 Event = Moment | Passage | Member
-Result = TypeVar("Result")
-Parser = Generator[None, None, Result]
+type Parser[Result] = Generator[None, None, Result]
 
 
 class Unreadable(Exception):
@@ -34,7 +33,7 @@ class Unreadable(Exception):
 class Stream:
     """The bytes of one direction.  `parse` reads one frame from them."""
 
-    def __init__(self, parse: Callable[["Stream"], Parser[list[Event]]]) -> None:
+    def __init__(self, parse: Callable[[Stream], Parser[list[Event]]]) -> None:
         self._unread = bytearray()
         self._parse, self._parser = parse, parse(self)
 
@@ -47,7 +46,7 @@ class Stream:
                 return next(self._parser)
             except StopIteration as frame:
                 events, end = frame.value, len(data) - len(self._unread)
-            except (ValueError, LookupError, RecursionError):
+            except ValueError, LookupError, RecursionError:
                 raise Unreadable("has a malformed frame") from None
             self._parser = self._parse(self)
             yield from ((event, start, end) for event in events)
