@@ -22,6 +22,7 @@ import asyncio
 import functools
 import inspect
 import logging
+from annotationlib import Format, ForwardRef
 from collections.abc import AsyncIterable, Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -224,7 +225,7 @@ class RouteLimit:
         `request` is the parsed body.  Such an endpoint gets one more parameter, which makes this limit a dependency.
         """
         name = getattr(endpoint, "__qualname__", endpoint)
-        signature = inspect.signature(endpoint)
+        signature = inspect.signature(endpoint, annotation_format=Format.FORWARDREF)
         takes_request = any(map(_is_request, signature.parameters.values()))
         if not takes_request and "request" not in signature.parameters:
             raise TypeError(f"{name} has no parameter `request`: add one, or let the route depend on the limit")
@@ -280,7 +281,7 @@ class RouteLimit:
         with suppress(ImportError):
             from fastapi import Depends
 
-            signature = inspect.signature(endpoint)
+            signature = inspect.signature(endpoint, annotation_format=Format.FORWARDREF)
             added = inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=Depends(self))
             parameters = sorted([added, *signature.parameters.values()], key=lambda one: one.kind)
             endpoint.__signature__ = signature.replace(parameters=parameters)
@@ -292,8 +293,10 @@ def _as_text(fields: Sequence[Field]) -> dict[str, str]:
 
 
 def _is_request(parameter: inspect.Parameter) -> bool:
-    """Return whether an endpoint gets the request in this parameter.  An annotation may be a text."""
+    """Return whether an endpoint gets the request in this parameter.  Its type may be a text, or not be imported."""
     annotation = parameter.annotation
+    if isinstance(annotation, ForwardRef):
+        annotation = annotation.__forward_arg__
     if annotation is parameter.empty:
         return parameter.name == "request"
     if isinstance(annotation, str):

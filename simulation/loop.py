@@ -21,7 +21,7 @@ import socket
 import threading
 import weakref
 from collections import defaultdict, deque
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextvars import Context
 from dataclasses import dataclass
 from itertools import count

@@ -5,7 +5,7 @@ default those are addresses in memory; here they are the order of creation.
 """
 
 import asyncio
-from collections.abc import Coroutine, Generator
+from collections.abc import Coroutine
 from contextvars import Context
 from typing import Any
 

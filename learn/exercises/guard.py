@@ -10,6 +10,7 @@ import linecache
 import os
 import sys
 import traceback
+from annotationlib import Format
 from collections.abc import Callable
 from importlib import invalidate_caches
 from pathlib import Path
@@ -155,7 +156,7 @@ def read_answer(exercise: Exercise, path: Path) -> Answer:
     function = names.get(name)
     parameters = inspect.signature(exercise.blank).parameters
     try:
-        inspect.signature(function).bind(*parameters)  # type: ignore[arg-type]
+        inspect.signature(function, annotation_format=Format.STRING).bind(*parameters)  # type: ignore[arg-type]
     except TypeError, ValueError:
         raise Mistake(
             f"{path} must have a function that begins so:\n    def {name}({', '.join(parameters)}):"

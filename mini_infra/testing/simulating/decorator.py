@@ -1,6 +1,7 @@
 """`simulated`, which turns a coroutine into a test that runs under many seeds."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from functools import wraps
 from typing import Any, NamedTuple
@@ -40,7 +41,7 @@ def simulated(
     options = Options(numbers, timeout_s, strict, long_outages)
 
     def decorate(test: Test) -> Callable[..., None]:
-        signature = inspect.signature(test)
+        signature = inspect.signature(test, annotation_format=Format.FORWARDREF)  # a type may not be imported
         if not inspect.iscoroutinefunction(test) or "sim" not in signature.parameters:
             raise TypeError(f"a simulated test has the form `async def {test.__name__}(sim)`")
 
