@@ -94,3 +94,10 @@ def test_the_dashboard_of_a_lab_that_started_on_a_full_disk_is_not_awaited(tmp_p
     result = CliRunner().invoke(main, ["dashboard", f"--data={tmp_path}"])
     assert result.exit_code == 1
     assert result.output.endswith("has no dashboard, because the disk was full at its start\n")
+
+
+def test_port_says_that_a_node_has_none(monkeypatch):
+    worker = {"name": "worker", "server": "worker", "port": 0}
+    monkeypatch.setattr("cli.up.ask_lab", lambda *_: {"servers": [worker]})
+    result = CliRunner().invoke(main, ["port", "worker"])
+    assert (result.exit_code, result.output.splitlines()[-1]) == (2, "Error: worker has no port.")
