@@ -1,5 +1,8 @@
 """One Raft server as a state machine: messages and ticks in, `Ready` out.  It has no disk, no socket, no clock.
 
+This file is the frame: terms, roles, timers, and what must be saved before what is sent.  Read election.py next for the
+votes, and replication.py for the log.
+
 The caller does the work, in this loop.  Its order makes Raft safe: no vote or acknowledgement leaves before it is durable.
 
     node.step(message), node.tick() or node.propose(command)
@@ -86,6 +89,10 @@ class Node(NodeState):
     log           the entries; `log.committed` is the commit index
     progress      on a leader: how much of its log each other member has
     successor     on a leader: the server to which it is handing the leadership over, or None
+    term_start    on a leader: the index of the first entry of its term
+    granted       on a candidate: the servers that have voted for it
+    incoming      on a follower: a snapshot that has partly arrived
+    round_due, appends_due   whether the next `ready` must send a round of heartbeats, or entries
     """
 
     def __init__(
@@ -300,7 +307,7 @@ class Node(NodeState):
         """Change roles, with no leader known yet."""
         if self.role is Role.LEADER:
             self._reset_leader_state()
-            self.reset_election_timer()  # a leader has no election timer
+            self.reset_election_timer()  # a leader has used this timer for `_check_quorum`
         self.role = role
         self.leader = None
         self.granted = set()

@@ -101,6 +101,7 @@ class Overwrite(Write):
         else:
             reply = partial(_on_repeated, self.on_result)
             self.on_result = None
+            self.has_responded = True  # the repetition does it for us
             preference = self.coordinator.preference(self.key, self.quorum)
             write = Write(self.coordinator, self.key, self.quorum, preference, reply, self.deadline)
             self.coordinator.begin_write(write, self._repetition)

@@ -11,6 +11,9 @@ A *leg* is one TCP connection; legs/leg.py has the copying.  A *dispatch* is the
 
 The bytes are not understood, so any protocol passes.  For the same reason nothing can be repeated once the tunnel is open:
 only a failed connect is tried again on another backend.
+
+A backend whose connects fail is *ejected*: it gets no connections for a while (a passive health check).  But a connect also
+times out if the backend is only busy.  So before it ejects one, the base class asks `has_served_since`.
 """
 
 from math import inf
@@ -103,7 +106,7 @@ class TcpDispatch(Dispatch[Leg]):
         """Join the client's connection and the backend's into a tunnel."""
         assert self.backend is not None
 
-        # Layer 4 sees no responses.  So the connect counts as the backend's response, and ends its failures in a row.
+        # Layer 4 sees no responses.  So the connect's time is the backend's latency, and the connect ends its failures in a row.
         self.answered(now)
         self.backend.ejection.failures = 0
 
@@ -114,7 +117,8 @@ class TcpDispatch(Dispatch[Leg]):
     def has_served_since(self, backend: Backend, moment: float) -> bool:
         """Return whether `backend` has ended a connection after `moment`, or has sent bytes on one that is newer.
 
-        A connect alone does not count here, since the kernel of a frozen backend accepts until its listen queue is full.
+        If so, it is busy and not dead.  A connect alone proves less, since the kernel of a frozen backend accepts
+        until its listen queue is full.
         """
         if backend.ejection.closed_at > moment:
             return True

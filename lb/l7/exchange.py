@@ -11,6 +11,14 @@ A request passes through a chain of *steps*, from the client (*downstream*) to a
 
 A *head* is a message without its body, and *fields* are its headers.  A head comes with its `body` if all of that has
 arrived.  If `body` is None, the message is streamed: `*_data` and `*_end` follow, or else `*_abort`.
+
+An exchange ends in one of these ways:
+
+    response_head, response_end   the backend's response is complete
+    respond                       the balancer answers by itself, as with a redirect
+    response_abort                a step refuses or fails: the client gets an error, or a broken response if one has begun
+    refuse                        the same for a bad request body, so the later steps must be stopped first
+    request_abort                 the client has left, and gets nothing
 """
 
 from ..cache.bypass import use_or_bypass_cache
@@ -36,7 +44,7 @@ class Exchange(BaseExchange):
     """One request and its response.  The base class holds the state:
 
     head, body    the request as the backend is to get it; `original_head` is as the client has sent it
-    frontend      the listener at which it has arrived, with its `settings`
+    frontend      the listener at which it has arrived, with its `settings`; its `config` is that of the whole balancer
     handling      the settings of its route, such as the pool; without a route, those of the listener
     caller        the peer of the connection: the client, or a proxy in front of us
     _downstream   the client's connection

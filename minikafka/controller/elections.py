@@ -8,8 +8,9 @@ The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the contro
     3. neither: the last known leader                  what its disk kept                      RECOVERING
     4. if unclean.leader.election.enable: any replica  whatever it has                         RECOVERING
 
-Among several candidates, the first in the list of replicas wins.  A candidate must be active (neither fenced nor
-stopping), and its log directory must work.  If there is no candidate, the partition has no leader (-1) and waits.
+A leader that can still lead stays, except in a *preferred* election.  Otherwise the first candidate in the list of replicas
+wins.  A candidate must be active (neither fenced nor stopping), and its log directory must work.  If there is no candidate,
+the partition has no leader (-1) and waits.
 As a last resort, an unclean election takes a replica whose log is gone (`partitions.empty_replica`).
 RECOVERING marks a leader that may lack acknowledged records.
 
@@ -70,10 +71,11 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
         if replica != NO_LEADER and is_safe(replica):
             return Elected(replica, from_elr=not partition.isr)
 
-    # Any other choice may lose committed records.  Despite its name, `last_known_elr` holds the last leader.
-    if not partition.isr and not partition.elr and len(partition.last_known_elr) == 1:
-        (last_leader,) = partition.last_known_elr
-        if may_lead(last_leader):
+    # Any other choice may lose committed records.  If no replica is known to be complete, waiting for one is in vain.
+    # So the last leader is taken even without unclean elections, because its log was the longest.
+    if not partition.isr and not partition.elr:
+        last_leader = _last_leader(partition)
+        if last_leader != NO_LEADER and may_lead(last_leader):
             return Elected(last_leader, unclean=True)
     if election is Election.UNCLEAN:
         # A replica that a reassignment is adding may have nothing yet, so it comes last.
@@ -81,6 +83,11 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
             if may_lead(replica):
                 return Elected(replica, unclean=True)
     return Elected(NO_LEADER)
+
+
+def _last_leader(partition: PartitionRegistration) -> int:
+    """Return the last leader of a partition that has none.  Kafka stores it as the only member of `last_known_elr`."""
+    return partition.last_known_elr[0] if len(partition.last_known_elr) == 1 else NO_LEADER
 
 
 def can_lead(

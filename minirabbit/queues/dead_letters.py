@@ -12,12 +12,11 @@ The dead letter has the same body, and these new headers:
     x-first-death-queue, -reason, -exchange     of the very first death
     x-last-death-queue, -reason, -exchange      of this one
 
+`message.header` is AMQP's content header: all properties in encoded form.  One of them is the table of those `headers`.
+
 Applications read `count` to decide when they give up.  Some publish a message again with its headers, and expect the
 count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7.
-
-RabbitMQ 4 delivers such a history, but replaces it at the next death.  So the broker must know which entries are its own,
-also after a restart and on another node.  It marks them by the order of their fields, which means nothing to a client:
-`count` comes first only in an entry that the broker has written.
+RabbitMQ 4 replaces such a history at the next death; the last section is about that.
 
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
@@ -63,7 +62,7 @@ def dead_letter_of(
     routing_key    x-dead-letter-routing-key, or None to keep the message's own keys, with those of CC and BCC
     version        the version of RabbitMQ whose rules hold
     """
-    properties = properties_of(message.header)  # `header` is the encoded form of all properties, the headers among them
+    properties = properties_of(message.header)
 
     # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
@@ -72,7 +71,7 @@ def dead_letter_of(
     earlier_death = _find_death(deaths, queue, reason)
     if earlier_death is None:
         death: dict[str, Any] = {
-            "count": 1,
+            "count": 1,  # as the first field, it marks the entry as the broker's own
             "reason": reason,
             "queue": queue,
             "time": Timestamp(now_ms // 1000),
@@ -100,10 +99,10 @@ def dead_letter_of(
         changes |= {"CC": None, "BCC": None}  # the new key replaces all keys
 
     # Remove the time to live, or the letter would expire in the dead-letter queue too.
-    new_headers = with_entries(properties.encoded_headers, changes)
-    header = changed(message.header, expiration=None, headers=new_headers)
-    _cache_history(header, history)
-    return _new_letter(message, header, exchange, routing_key)
+    encoded_headers = with_entries(properties.encoded_headers, changes)
+    encoded_properties = changed(message.header, expiration=None, headers=encoded_headers)
+    _cache_history(encoded_properties, history)
+    return _new_letter(message, encoded_properties, exchange, routing_key)
 
 
 def _new_letter(message: Message, header: bytes, exchange: str, routing_key: str | None) -> Message:
@@ -211,6 +210,10 @@ def _cache_history(header: bytes, history: list[dict[str, Any]]) -> None:
 
 
 # -- telling the broker's entries from those that a client has published -----------------------------------------------
+#
+# To act as RabbitMQ 4, the broker must know which entries are its own, also after a restart and on another node.  It marks
+# them by the order of their fields, which means nothing to a client: `count` comes first only in its own entries.
+# The handler of Basic.Publish passes each client's message through `marked_as_published`.
 
 
 def _is_written_by_broker(death: dict[str, Any]) -> bool:

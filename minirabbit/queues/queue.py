@@ -16,6 +16,9 @@ ready, and the new one goes straight through.  (The one exception: consumers wai
 A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
 log holds it.  Counters such as `published` and `acked` only serve statistics.
 
+Messages may also wait although a consumer has room, because its socket is full.  That is our own delay, so these messages
+are *spared* when the queue drops what exceeds its maximum length.  `recount_spared` keeps their number.
+
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
 The subclass in quorum_queue.py adds a delivery limit.
@@ -222,7 +225,7 @@ class Queue(limits.LimitedQueue):
             consumer.unacked += 1
             if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
                 consumer.channel_prefetch.unacked += 1
-            if self.spared is not None:  # the maximum length depends on the room of each consumer
+            if self.spared is not None:  # they are counted only once the queue has been full
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 

@@ -23,9 +23,10 @@ What `appendfsync` guarantees for a power failure (a killed process loses nothin
 The disk can fail in two ways:
 
     a write fails    The clients of that turn get no reply.  Their commands have already changed the data in memory, so the
-                     bytes stay queued, and the write is retried every second.
+                     bytes stay queued, and the write is retried every second.  Until it succeeds, `error` is set.
     an fsync fails   The kernel may have dropped the bytes, so no retry helps.  The log is repaired by a *rewrite*, which
-                     writes all the data from memory to a new file (rewriting.py).
+                     writes all the data from memory to a new file (rewriting.py).  Until then `error` is set, the
+                     file's appender is `broken`, and the log is `incomplete`.
 
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """
@@ -91,7 +92,7 @@ class Log(LogState):
         if has_bytes_to_write and (self.error is None or self._is_retry_due()):
             data = b"".join(self._queue)
             try:
-                appender.append(data)
+                appender.append(data)  # this advances `appender.written`, and with it `flushed_offset`
             except OSError as error:
                 self._keep_for_retry(data, error)
                 return
@@ -100,7 +101,7 @@ class Log(LogState):
                 self._clear_error()
 
         if sync and appender.durable < appender.written:
-            if not appender.syncing:  # otherwise the new fsync must wait for the running one
+            if not appender.syncing:  # otherwise `sync` only asks for another fsync after the running one
                 self._fsync_began_us = self.clock.monotonic_us()
             appender.sync()  # it runs in the background, and `_advance_durable` is called when it has ended
 

@@ -63,7 +63,7 @@ class Master(ReplicaSet):
         `unit` lists them, each as a database number and a command.  MULTI and EXEC make a replica apply all or none.
         """
         history = self.history
-        backlog = history.backlog  # a bytearray, which `+=` extends in place
+        backlog = history.backlog  # a bytearray that `+=` extends in place; `history.offset` is where it ends
         several = len(unit) > 1
         if several:
             backlog += MULTI
@@ -107,7 +107,9 @@ class Master(ReplicaSet):
     def _resync_partially(self, replica: ConnectedReplica, offset: int) -> None:
         """Send a replica only the bytes after `offset`, from the backlog."""
         history = self.history
-        self.engine.replication.forget_empty_start()  # this resync proves that no restart has lost the data
+        # A master that has started without data warns its replicas, so that they refuse to copy it (origin.py).
+        # A replica that can continue proves that nothing was lost, so the warning ends.
+        self.engine.replication.forget_empty_start()
         self.engine.stats.partial_resyncs += 1
         lacking = history.offset - offset
         self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
@@ -151,7 +153,10 @@ class Master(ReplicaSet):
             return
         if self._is_sync_delayed(waiting) and not engine.shutdown.is_waiting:  # more replicas may come to share it
             return
-        parts = waiting[0].parts  # usually None, for all data; who wants other parts waits for the next snapshot
+
+        # A replica wants all data, and its `parts` is None.  `redis-cli --functions-rdb` wants only the functions, and
+        # so needs a snapshot of its own.
+        parts = waiting[0].parts
         served = [replica for replica in waiting if replica.parts == parts]
 
         # The snapshot and the offset must describe the same moment.  So no command runs between these lines.

@@ -30,6 +30,6 @@ algorithms.gcra = function(key, now, cost, rate, per, capacity, options)
     store(key, expires, now + whole, spent - whole * rate)
     return admitted(cost, expired, floor(left / per), reset, 0)
   end
-  if is_new then keep(key, expires, now + whole, spent - whole * rate) end
+  if is_new then store_even_if_dry(key, expires, now + whole, spent - whole * rate) end
   return 0, max(0, floor((full - spent) / per)), ceil(-left / rate), reset, 0
 end

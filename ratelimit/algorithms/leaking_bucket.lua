@@ -31,6 +31,6 @@ algorithms.leaking_bucket = function(key, now, cost, rate, per, capacity, option
     store(key, expires, now, level)
     return admitted(cost, expired, floor((full - after) / per), reset, delay)
   end
-  if brimful and not state then keep(key, expires, now, level) end
+  if brimful and not state then store_even_if_dry(key, expires, now, level) end
   return 0, floor((full - level) / per), held + ceil((after - full) / rate), held + reset, 0
 end

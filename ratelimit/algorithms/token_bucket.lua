@@ -32,6 +32,6 @@ algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
     store(key, expires, now, credit)
     return admitted(cost, expired, floor(left / per), reset, 0)
   end
-  if empty and not state then keep(key, expires, now, credit) end
+  if empty and not state then store_even_if_dry(key, expires, now, credit) end
   return 0, floor(credit / per), held + ceil(-left / rate), held + reset, 0
 end

@@ -11,6 +11,8 @@ This is the fast version of `TokenBucket` in plain.py, and the memory store runs
 
 A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
 to fill at its first hit, and is kept for a day after it is full.
+
+A cost that is known only afterwards may take more tokens than there are.  The bucket is then in *debt* (`overdraw`).
 """
 
 from ..decision import CostTooHigh, Decision
@@ -69,12 +71,12 @@ class TokenBucket(Algorithm):
             missing = full - credit_left
             reset_ms = -(-missing // credit_per_ms)  # the wait until the bucket is full
             state = (now_ms << self._credit_bits) | credit_left
-            return state, make(Decision, (True, remaining, 0, reset_ms, 0))
+            return state, make(Decision, (True, remaining, 0, reset_ms, 0))  # the zeros: no retry, and no delay
 
-        # Deny it, and take nothing.
+        # Deny it, and take nothing.  The state stays as it was, because the next hit computes the refill again.
         remaining = credit // credit_per_token
         missing = full - credit
-        reset_ms = -(-missing // credit_per_ms)
+        reset_ms = -(-missing // credit_per_ms)  # the wait until the bucket is full
         shortfall = -credit_left
         retry_after_ms = -(-shortfall // credit_per_ms)  # the wait until the bucket has `cost` tokens
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
@@ -115,7 +117,7 @@ class TokenBucket(Algorithm):
     def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
         """Return the state with `cost` tokens taken even if they are not there, because the work is done already.
 
-        The bucket is then in *debt*, for at most one period.  That is stored as an empty bucket whose time lies ahead.
+        The debt lasts for at most one period.  It is stored as an empty bucket whose time lies ahead.
         """
         credit = self._initial_credit
         if state is not None:

@@ -25,6 +25,9 @@ default.  With it, a successor may begin while its predecessor still runs.  Thre
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
 
+Another request is one with another *fingerprint* (its method, target and body), or for another host.  A redirect to another
+host is the exception: it releases the key, so that the client can send the same request there.
+
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
 """
@@ -67,7 +70,7 @@ class Record(NamedTuple):
     """All that is stored for a key."""
 
     state: State
-    holder: bytes  # the worker that acquired it last
+    holder: bytes  # `worker@host`: the worker that acquired it last, and a digest of the request's host
     fence: int
     attempt: int
     fingerprint: bytes  # of the request: method, target, body
@@ -177,8 +180,7 @@ def _is_other_request(record: Record, claim: Claim) -> bool:
     """Return whether the key was first used with another method, target, body or host."""
     if record.fingerprint != claim.fingerprint:
         return True
-    # A redirect to another host releases the key, and the client then sends the same request there (redirects.py).
-    if record.state == State.RELEASED:
+    if record.state == State.RELEASED:  # the client may be following a redirect to another host
         return False
     first_host = _host_of(record.holder)
     return first_host not in (b"", _host_of(claim.holder))  # a record without a host is for any
@@ -187,7 +189,7 @@ def _is_other_request(record: Record, claim: Claim) -> bool:
 def _host_of(holder: bytes) -> bytes:
     """Return the digest of the host that a holder's request was for.  A holder's name has the form `worker@host`.
 
-    The fingerprint lacks the host.  If it changed, a retry across an upgrade would be refused as another request.
+    To add the host to the fingerprint would make the stored records of earlier releases match no retry.
     """
     _, _, host = holder.partition(b"@")
     return host

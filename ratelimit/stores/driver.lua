@@ -23,7 +23,7 @@ local MODE = --[[mode]]                 -- one of these four:
 --   'try'   consume nothing, but store what a denied hit would store
 --   'peek'  change nothing
 
--- In a dry run, the algorithms decide but consume nothing.
+-- In a dry run, the algorithms decide but consume nothing.  For several asks, Part 3 makes a dry run first.
 local dry = MODE == 'peek' or MODE == 'try'
 
 -- The moment of all decisions, in ms.  The clock of Redis is the default, because the callers' clocks may differ.
@@ -45,16 +45,16 @@ local function time_to_live(expires)
 end
 
 -- Store a state even in a dry run.  A denied hit needs that, to note when an empty bucket began to fill.
-local function keep(key, expires, first, second, third)
+local function store_even_if_dry(key, expires, first, second, third)
   if MODE == 'peek' then return end
   -- Lua's numbers are doubles.  %d writes all their digits, which `..` would not.
   local layout = third and '%d:%d:%d' or '%d:%d'
   call('SET', key, format(layout, first, second, third), 'PX', time_to_live(expires))
 end
 
--- Store the state after an admitted hit.
+-- Store the state after an admitted hit, unless this is a dry run.
 local function store(key, expires, first, second, third)
-  if not dry then keep(key, expires, first, second, third) end
+  if not dry then store_even_if_dry(key, expires, first, second, third) end
 end
 
 -- Return the five integers for an admitted hit.  `old_expires` belongs to the state before it, and is nil for a new key.
@@ -68,7 +68,12 @@ end
 
 
 -- Part 2: the algorithms.  The gap becomes the text of those that the call needs, such as algorithms/token_bucket.lua.
--- Each adds a function to this table, which decides one ask and returns its five integers.
+-- Each adds a function to this table, which decides one ask and returns its five integers.  The fixed window, in short:
+--
+--   read `began` and `count` from the key, or begin a new window
+--   if count + cost > capacity then return 0, capacity - count, rest_ms, rest_ms, 0 end
+--   store(key, began + per, began, count + cost)
+--   return admitted(cost, old_expires, capacity - count - cost, rest_ms, 0)
 local algorithms = {}
 
 --[[algorithms]]
