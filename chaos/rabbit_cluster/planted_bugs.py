@@ -63,7 +63,7 @@ CUT_OFF_FOLLOWER = ("split", "follower")
 BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
-        Change(Replica._apply_batch, "sequence == sender.last_sequence + 1", "sequence <= sender.last_sequence + 1"),
+        Change(Replica._apply_nodes_entry, "sequence == sender.last_sequence + 1", "sequence <= sender.last_sequence + 1"),
         verdict="delivered before", needs=under("news", "reset"), seed=5),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),

@@ -12,7 +12,8 @@ form the middle of the tree:
     4       256 in each partition   the keys of one leaf            stored, in `Tree.leaves`
 
 The whole tree is never stored, since each pair of nodes shares other partitions.  A `Tree` is the *subtree* of one
-partition, from depth 2 down, so `Tree.root` is the hash of that partition.
+partition, from depth 2 down, so `Tree.root` is the hash of that partition.  Keys with another number of replicas N have
+other owners, so a partition has a `Tree` for each N.  Those that two nodes share are XORed together.
 
 The number of a branch is the first bits of its keys' positions on the ring.  A deeper branch has more bits, so a shift to
 the right leads from a branch to its ancestors:
@@ -126,7 +127,8 @@ def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -
         stored_depth = LEAF_DEPTH
         stored = _leaves_in(trees, partitions_of(parent_depth, parents))
 
-    # XOR each stored hash into the branch that contains it.
+    # XOR each stored hash into the branch that contains it.  At depth 3, the leaf 00011 00101 0010 0111 goes into the
+    # branch 00011 00101 0010, if its parent 00011 00101 is among `parents`.
     branch_shift = _shift_between(stored_depth, depth)
     parent_shift = _shift_between(stored_depth, parent_depth)
     hashes: dict[int, int] = {}

@@ -124,7 +124,7 @@ class Read(Operation):
         for name in empty:
             self.peers.call(name, PUT, self.ring_version, (self.key, self._hinted, NO_DIGEST), self.on_reply)
 
-    def finish(self) -> None:
+    def after_last_reply(self) -> None:
         """Send the merge to every owner that has answered with something else.  This is read repair."""
         for name, copy in self._copies.items():
             # No copy is sent after the deadline, since the removal of tombstones relies on that limit to its age.

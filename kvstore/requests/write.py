@@ -45,7 +45,7 @@ class Write(Operation):
         _, copy, _ = self._arguments
         self.respond(copy)
 
-    def finish(self) -> None:
+    def after_last_reply(self) -> None:
         """Count the write for the log if fallbacks have taken it."""
         if not self.tally.given_up:
             return

@@ -106,7 +106,7 @@ class TcpDispatch(Dispatch[Leg]):
         """Join the client's connection and the backend's into a tunnel."""
         assert self.backend is not None
 
-        # Layer 4 sees no responses.  So the connect's time is the backend's latency, and the connect ends its failures in a row.
+        # Layer 4 sees no responses.  So the connect gives the backend's latency, and ends its failures in a row.
         self.answered(now)
         self.backend.ejection.failures = 0
 

@@ -46,6 +46,7 @@ class Exchange(BaseExchange):
     head, body    the request as the backend is to get it; `original_head` is as the client has sent it
     frontend      the listener at which it has arrived, with its `settings`; its `config` is that of the whole balancer
     handling      the settings of its route, such as the pool; without a route, those of the listener
+    client        the client's IP address, as a trusted proxy reports it or else as the socket has it
     caller        the peer of the connection: the client, or a proxy in front of us
     _downstream   the client's connection
     _upstream     the next step, or None before there is one and after the end
@@ -64,7 +65,7 @@ class Exchange(BaseExchange):
         frontend = self.frontend
         if not frontend.restricts:  # the listener has no list of addresses and no rate limit
             self.admitted()
-        elif not frontend.settings.admits(self.client.decode()):  # `client` is the IP address
+        elif not frontend.settings.admits(self.client.decode()):
             self.response_abort(NOT_ALLOWED)
         elif frontend.config.rules is None:  # these are the rate limits
             self.admitted()
@@ -108,8 +109,8 @@ class Exchange(BaseExchange):
         else:
             forward = self.new_forward(downstream=self)
             self._upstream = forward
-            # Time has passed since the exchange began only if it has waited for a rate limit.  This saves reading the clock.
-            now = self._began if self.rate_limit_task is None else self.frontend.now()
+            has_waited = self.rate_limit_task is not None
+            now = self.frontend.now() if has_waited else self._began  # this saves reading the clock
             forward.choose_backend(now)  # which also sends the request
 
     def new_forward(self, downstream: Downstream) -> Forward:
@@ -135,11 +136,12 @@ class Exchange(BaseExchange):
 
     def request_end(self, trailers: Fields) -> None:
         """Pass the end of the request's body on.  `trailers` are the header fields that follow the body."""
-        # A trailer must not bring in a field that the balancer checks or sets in the head, such as X-Forwarded-For.
-        if trailers:
+        if trailers:  # a trailer must not bring in a field that a route checks, or that an edit removes or sets
             trailers = allowed_request_trailers(self, trailers)
         if self._upstream is not None:
-            trailers = self.caller.without_forged(trailers)
+            trailers = self.caller.without_forged(
+                trailers
+            )  # only a trusted proxy may send X-Forwarded-For and the like
             self._upstream.request_end(trailers)
 
     def request_abort(self) -> None:

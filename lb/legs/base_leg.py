@@ -109,7 +109,7 @@ class BaseLeg(Connection):
         if self.closing:
             return
         if self.partner is not None:
-            self._check_idle_tunnel(self.partner)
+            self._arm_idle_timer(self.partner)
         elif self.now() < self.deadline:
             self.expire_at(self.deadline)
         else:
@@ -117,7 +117,7 @@ class BaseLeg(Connection):
 
     # The deadline of a tunnel
 
-    def _check_idle_tunnel(self, partner: BaseLeg) -> None:
+    def _arm_idle_timer(self, partner: BaseLeg) -> None:
         """End a tunnel that has been silent for too long, or else set the deadline for the next check."""
         # A socket is no longer read after its FIN, so nobody would notice if its peer died.  Then a shorter limit counts.
         silent_seconds_max = self._timeouts.tunnel

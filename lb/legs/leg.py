@@ -20,7 +20,8 @@ from ..config.pools import Timeouts
 from .base_leg import BaseLeg
 
 NO_CONSUMER = "nobody takes the bytes yet"
-"""A reason to pause reading.  `hold(reason, deaf=True)` pauses it, until `resume` has been called for each such reason."""
+"""A reason to pause reading.  `hold(reason, deaf=True)` leaves the bytes in the kernel, which slows the sender down.
+Reading goes on when `resume` has been called for each such reason."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 LAST_BYTES_SECONDS = 3600
@@ -41,14 +42,14 @@ class Leg(BaseLeg):
     def data_received(self, data: bytes) -> None:
         """Take bytes from the socket.  In a tunnel they go straight to the partner."""
         if self.partner is None:
-            self.received(data)
+            self.received(data)  # the hook at the end of this class
         else:
             self.relayed += len(data)
             self._active_at = self.now()
             self._send_to_partner(data)
 
     plain_received = data_received
-    """Take bytes that need no decryption.  A subclass that overrides `data_received` for TLS passes its result here."""
+    """The same function under a second name.  A leg with TLS overrides `data_received` to decrypt, and then calls this."""
 
     def sender(self) -> Callable[[bytes], None]:
         """Return the function with which the partner sends bytes to this leg's peer.  A leg with TLS overrides this."""
@@ -64,7 +65,7 @@ class Leg(BaseLeg):
             leg._timeouts = timeouts
             leg._active_at = self.now()
             leg._send_to_partner = partner.sender()
-        self._check_idle_tunnel(other)  # this starts the idle timer
+        self._arm_idle_timer(other)  # a tunnel is idle if both legs are
 
         # Pass on the bytes that have come early, and read on unless the partner cannot take more.
         for leg, partner in both_directions:
@@ -97,7 +98,7 @@ class Leg(BaseLeg):
         else:
             partner.write_eof()
             self._active_at = self.now()
-            self._check_idle_tunnel(partner)  # a half-closed tunnel has a shorter idle timeout
+            self._arm_idle_timer(partner)  # a half-closed tunnel has a shorter idle timeout
 
     def lost(self, why: Exception | str | None) -> None:
         """Stop the timer of a socket that has closed, and reset the other leg of its tunnel if that is still open."""

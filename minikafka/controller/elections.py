@@ -11,7 +11,6 @@ The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the contro
 A leader that can still lead stays, except in a *preferred* election.  Otherwise the first candidate in the list of replicas
 wins.  A candidate must be active (neither fenced nor stopping), and its log directory must work.  If there is no candidate,
 the partition has no leader (-1) and waits.
-As a last resort, an unclean election takes a replica whose log is gone (`partitions.empty_replica`).
 RECOVERING marks a leader that may lack acknowledged records.
 
 With the **ELR** (KIP-966), a partition can lose its in-sync replicas one by one and still lose no record.  While the
@@ -19,7 +18,8 @@ ISR is smaller than `min.insync.replicas`, the high watermark does not move.  So
 still holds every acknowledged record, and the ELR remembers it.  The ELR is cleared when the ISR is large enough again.
 A broker that returns from an unclean stop leaves the ELR at once, because it may have lost its page cache.
 
-A *reassignment* takes a partition to other brokers (reassignments.py).
+partition_changes.py calls these functions in this order: `eligible_after` for the new ELR, `elect`, `with_leader`, and
+`last_known_after`.  A *reassignment* takes a partition to other brokers (reassignments.py).
 
 Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  brokers.py, isr.py and elect_leaders.py decide when to elect.
 Next: partition_changes.py turns the result into a record of the metadata log.
@@ -41,7 +41,7 @@ class Election(IntEnum):
     """The kinds of election.  The first two have the numbers that ElectLeaders uses."""
 
     PREFERRED = 0  # elect the first replica if it can lead
-    UNCLEAN = 1  # accept a loss of records to get a leader
+    UNCLEAN = 1  # accept a loss of records to get a leader; asked for by an operator, or by the setting in row 4
     ONLINE = 2  # keep a leader that can lead, else take the first that can
 
 
@@ -51,7 +51,7 @@ class Elected:
 
     leader: int
     from_elr: bool = False
-    unclean: bool = False  # records may be lost
+    unclean: bool = False  # the leader may lack committed records: rows 3 and 4 of the table above
 
 
 def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], election: Election) -> Elected:

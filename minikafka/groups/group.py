@@ -145,7 +145,7 @@ class Group:
     awaiting_join           how many members have a waiting JoinGroup
     supporters              protocol -> how many members know it
     pending_members         member ids that were given out but have not been used to join yet
-    pending_sync            members of this generation that have not asked for their assignment
+    missing_syncs            members of this generation that have not asked for their assignment
     is_storing_assignments  the leader's assignments are on their way into the log
     new_member_added        a member has joined since the initial delay was last extended
     state_since_ms          wall time; -1: not known (records of old brokers)
@@ -168,7 +168,7 @@ class Group:
         self.awaiting_join = 0
         self.static_members: dict[str, str] = {}  # instance id -> member id
         self.pending_members: dict[str, None] = {}
-        self.pending_sync: dict[str, None] = {}
+        self.missing_syncs: dict[str, None] = {}
         self.is_storing_assignments = False
         self.new_member_added = False
         self.subscribed_topics: frozenset[str] | None = None
@@ -210,7 +210,7 @@ class Group:
         if self.leader == member_id:
             self.leader = next(iter(self.members), None)
         self.pending_members.pop(member_id, None)
-        self.pending_sync.pop(member_id, None)
+        self.missing_syncs.pop(member_id, None)
         return member
 
     def rename(self, old_id: str, new_id: str) -> Member:
@@ -224,9 +224,9 @@ class Group:
         self.static_members[member.group_instance_id] = new_id
         if self.leader == old_id:
             self.leader = new_id
-        if old_id in self.pending_sync:
-            del self.pending_sync[old_id]
-            self.pending_sync[new_id] = None
+        if old_id in self.missing_syncs:
+            del self.missing_syncs[old_id]
+            self.missing_syncs[new_id] = None
         return member
 
     def validate_member(self, member_id: str, group_instance_id: str | None) -> Member:
@@ -330,7 +330,7 @@ class Group:
         self.generation += 1
         self.protocol_name = self.select_protocol() if self.members else None
         self.learn_subscribed_topics()
-        self.pending_sync.clear()
+        self.missing_syncs.clear()
         self.become(COMPLETING if self.members else EMPTY, wall_ms)
 
     def learn_subscribed_topics(self) -> None:

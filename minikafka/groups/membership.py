@@ -18,6 +18,9 @@ A group is PREPARING in step 1, COMPLETING in step 3, then STABLE, and EMPTY wit
 `group_instance_id`, under which it keeps its partitions through a restart.  This is the *classic* protocol; in the newer
 one (consumer_protocol/), the coordinator assigns the partitions itself.
 
+A client joins in two steps, so that a repeated request creates no second member.  Its first JoinGroup only gets a member id,
+and it is then *pending*.  It joins with that id, and is a *new* member until that request is answered.
+
 joining.py handles JoinGroup.  It adds the member to its group, and calls `rebalance`, with which step 1 begins here.  The
 request waits meanwhile: `member.join_reply` is the callback that will answer it, as `member.sync_reply` is for SyncGroup.
 leaving.py handles LeaveGroup, and group.py has the classes Group and Member.
@@ -86,7 +89,8 @@ class Membership(GroupRegistry):
 
     def complete_if_all_joined(self, group: Group) -> None:
         """Complete the rebalance if nobody is missing.  A group that was empty waits for its initial delay anyway."""
-        if group.state is PREPARING and group.previous_state is not EMPTY and group.all_joined:
+        is_in_initial_delay = group.previous_state is EMPTY
+        if group.state is PREPARING and not is_in_initial_delay and group.all_joined:
             self.complete(group)
 
     # -- 2 complete ---------------------------------------------------------------------------------------------------
@@ -124,7 +128,7 @@ class Membership(GroupRegistry):
             group.answer_join(member, join_response(group, member))
             self.keep_alive(group, member)
             member.is_new = False  # its first JoinGroup is answered
-            group.pending_sync[member.member_id] = None  # an ordered set of those whose SyncGroup is still missing
+            group.missing_syncs[member.member_id] = None  # the dict serves as an ordered set
         generation = group.generation
         self.timers.set(
             ("sync", group.group_id),
@@ -144,8 +148,8 @@ class Membership(GroupRegistry):
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
 
-        group.pending_sync.pop(member.member_id, None)
-        if not group.pending_sync:
+        group.missing_syncs.pop(member.member_id, None)
+        if not group.missing_syncs:
             self.timers.cancel(("sync", group.group_id))
         if group.state is STABLE:  # the assignments were committed before this request came
             reply(sync_response(group, member))
@@ -191,9 +195,9 @@ class Membership(GroupRegistry):
 
     def _expire_pending_syncs(self, group: Group, generation: int) -> None:
         """Remove the members that joined but sent no SyncGroup in time, and rebalance."""
-        if group.generation != generation or group.state not in (COMPLETING, STABLE) or not group.pending_sync:
+        if group.generation != generation or group.state not in (COMPLETING, STABLE) or not group.missing_syncs:
             return
-        for member_id in list(group.pending_sync):
+        for member_id in list(group.missing_syncs):
             self.remove_member(group, member_id)
         self.prepare(group)
 
@@ -227,8 +231,7 @@ class Membership(GroupRegistry):
     def _expire_member(self, group: Group, member_id: str) -> None:
         """Remove a member whose session has timed out.
 
-        A member that waits for a response cannot send heartbeats, so it is spared, and the response restarts its session.
-        A new member waits too, but is not spared: it had the long NEW_MEMBER_JOIN_TIMEOUT_MS, and its client may be gone.
+        A member that waits for a response cannot send heartbeats, so it stays, and the response restarts its session.
         """
         if group.state is DEAD:
             return
@@ -236,7 +239,12 @@ class Membership(GroupRegistry):
         if member is None:  # the id was given out, but its client has not joined with it
             group.pending_members.pop(member_id, None)
             self.complete_if_all_joined(group)
-        elif member.is_new or not member.is_awaiting_response:
+            return
+        is_silent = not member.is_awaiting_response
+        has_waited_too_long = (
+            member.is_new
+        )  # its timer was the long NEW_MEMBER_JOIN_TIMEOUT_MS, so its client may be gone
+        if is_silent or has_waited_too_long:
             text = "Member %.100r of group %.100r is removed, because its session has expired"
             logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
             self.remove_member(group, member_id)

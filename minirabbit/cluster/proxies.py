@@ -34,7 +34,7 @@ LOG = 0
 class Delivery(Entry):
     """An unacknowledged delivery on the client's node.  `channel` and `number` name it at its queue server."""
 
-    __slots__ = ("channel",)
+    __slots__ = ("channel", "number")
 
     def __init__(self, message: Message, queue: Queue, channel: int, number: int) -> None:
         """Set only what a channel reads.  The real queue has the rest of an entry, and the message's content."""

@@ -5,7 +5,12 @@
 
 Subscriptions and acknowledgements take the same way.  Each is a *command* (commands.py), and an entry has a batch of them:
 
-    entry    the log's time u64 | node u8 | incarnation u64 | sequence u64 | a batch of commands
+    entry          the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
+
+    kind           node     sequence               content
+    a join         1, 2 ..  0                      the node's settings, and its *definitions*, such as the default user
+    a batch        1, 2 ..  1, 2, 3 ...            commands
+    the leader's   0        the kind of decision   such as the node that it declares down
 
 Each start of a node is a new *incarnation*, whose entries have the *sequence numbers* 0, 1, 2, ...  A leader may lose an
 entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an entry twice, or too
@@ -40,10 +45,9 @@ from minirabbit.cluster.queue_server import Origin, QueueServer
 TIME = struct.Struct(">Q")
 """The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the sequence number."""
 LEADER = 0
-"""The node of an entry that the leader makes itself.  Its field `sequence` says which kind of decision it is."""
+"""The node of an entry that the leader makes itself."""
 JOIN = 0
-"""The sequence number of an incarnation's first entry.  It joins the cluster.  In place of commands, it has the node's
-settings and its *definitions*, such as the default user."""
+"""The sequence number of an incarnation's first entry."""
 
 
 class Sender(Origin):
@@ -74,9 +78,9 @@ class StateMachine(QueueServer, ABC):
         if node == LEADER:
             self._apply_leaders_entry(kind=sequence, content=content)
         else:
-            self._apply_batch(node, incarnation, sequence, content)
+            self._apply_nodes_entry(node, incarnation, sequence, content)
 
-    def _apply_batch(self, node: int, incarnation: int, sequence: int, content: Any) -> None:
+    def _apply_nodes_entry(self, node: int, incarnation: int, sequence: int, content: Any) -> None:
         """Run an entry's commands if it is the next one of its node.  Ignore it if it is repeated, early or stale."""
         sender = self.incarnations.get(node)
         if sender is not None and sender.id == incarnation:
@@ -85,10 +89,10 @@ class StateMachine(QueueServer, ABC):
                 sender.last_sequence = sequence
                 self.run(sender, content)
         elif sequence == JOIN:
-            # Incarnations have no order, so even the late join of an earlier one replaces the present one.
-            # The node then closes its clients, and joins again (member.py).
-            settings, definitions = content
-            self._join(incarnation, settings, definitions)
+            # Incarnation ids are random, so a late join of an earlier run replaces the present one too.  That acts like a
+            # crash: the node's deliveries are requeued.  It sees this entry, closes its clients, and joins again.
+            settings, first_changes = content  # the changes create its definitions
+            self._join(incarnation, settings, first_changes)
 
     # -- what replica.py adds ---------------------------------------------------------------------------------------
 

@@ -23,7 +23,7 @@ class Entry:
     message         what was published; a quorum queue replaces it by a copy with `x-delivery-count`
     queue           the queue that holds it
     consumer        the consumer that holds it; None while it waits, and for one that Basic.Get took
-    number          its number in the message log, if this queue asked the log to keep it; else 0
+    log_number      its number in the message log, if this queue asked the log to keep it; else 0
     priority        0 in a queue without priorities
     position        its order among the messages of its priority, given at the first delivery; 0 before that
     expires_at_ms   when its time to live ends; 0 if it has none
@@ -39,8 +39,8 @@ class Entry:
         "expires_at_ms",
         "is_paged_out",
         "large_header",
+        "log_number",
         "message",
-        "number",
         "position",
         "priority",
         "queue",
@@ -51,7 +51,7 @@ class Entry:
         self.message = message
         self.queue = queue
         self.consumer: Consumer | None = None
-        self.number = 0
+        self.log_number = 0
         self.priority = priority
         self.position = 0
         self.expires_at_ms = expires_at_ms

@@ -101,6 +101,6 @@ def _log_unacked_again(queue: Queue) -> None:
         entry.message = Message(old.address, old.header, old.body, old.persistent)
         entry.message.dead_letter = old.dead_letter
         queue.log(entry)
-        queue.logged_unacked[entry.number] = entry
+        queue.logged_unacked[entry.log_number] = entry
         if entry.delivery_count:
-            queue.store.note_delivery(entry.number, queue.number, entry.delivery_count)
+            queue.store.note_delivery(entry.log_number, queue.number, entry.delivery_count)

@@ -45,7 +45,7 @@ def recover(queue: Queue, recovered: Recovered) -> None:
 def read_back(queue: Queue, message: Message, expires_at_ms: int, delivery_count: int, priority: int) -> Entry:
     """Return the entry for a ready message that was read back from the log."""
     entry = Entry(message, queue, expires_at_ms, priority)
-    entry.number = message.number
+    entry.log_number = message.number
     entry.delivery_count = delivery_count
     if len(message.header) > SMALL_HEADER_BYTES:
         queue.large_headers.add(entry)
@@ -129,7 +129,7 @@ def read_paged_out(entry: Entry) -> Message | None:
     queue = entry.queue
     store: Store = queue.store
     try:
-        [(message, _, _)] = store.read([entry.number], queue.number)
+        [(message, _, _)] = store.read([entry.log_number], queue.number)
     except OSError as error:
         report(f"Cannot read a message of queue '{queue.name}' to dead-letter it, so it is requeued", error)
         return None

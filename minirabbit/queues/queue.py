@@ -17,7 +17,8 @@ A message that must survive a restart is also *logged* on the disk.  If memory i
 log holds it.  Counters such as `published` and `acked` only serve statistics.
 
 Messages may also wait although a consumer has room, because its socket is full.  That is our own delay, so these messages
-are *spared* when the queue drops what exceeds its maximum length.  `recount_spared` keeps their number.
+are *spared* when the queue drops what exceeds its maximum length.  `spared` counts them, up to the room
+of all consumers.  A delivery or an ack changes that room, and so calls `recount_spared` (limits.py).
 
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
@@ -57,8 +58,10 @@ class Queue(limits.LimitedQueue):
     ready        the messages that wait for a consumer, in the order in which they leave
     unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers
-    store        the message log on the disk.  It knows this queue by `self.number`, and a message by `entry.number`
-    rules        the limits and the dead-letter exchange, from the queue's arguments and its policy
+    store        the message log on the disk.  It knows this queue by `self.number`.
+                 `entry.log_number` is a message's number in the log, or 0 if it is not logged
+    rules        the limits and the dead-letter exchange, from the queue's arguments and its policy.
+                 `has_message_limits` says that there is a maximum length or a time to live
 
     The base classes have the declaration, the counters, and the test `accepts` for the maximum length.
     """
@@ -152,7 +155,7 @@ class Queue(limits.LimitedQueue):
             if self.store.refusing is not None and not message.dead_letter:
                 return None
             self.log(entry)
-            if entry.number:  # 0 in a broker that has no log
+            if entry.log_number:  # 0 in a broker that has no log
                 self.persistent_count += 1
 
         if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
@@ -164,9 +167,9 @@ class Queue(limits.LimitedQueue):
         return min(priority, self.max_priority)
 
     def log(self, entry: Entry) -> None:
-        """Write a message to the log for this queue.  From then on, `entry.number` is its number there, and not 0."""
+        """Write a message to the log for this queue.  From then on, `entry.log_number` is its number there, and not 0."""
         self.store.keep(entry.message, self.number, entry.expires_at_ms, entry.priority)
-        entry.number = entry.message.number
+        entry.log_number = entry.message.number
 
     def _append(self, entry: Entry) -> None:
         """Let a message wait behind all others."""
@@ -209,8 +212,8 @@ class Queue(limits.LimitedQueue):
         """Deliver a message and track it as unacknowledged.  `consumer` is None for Basic.Get."""
         self.unacked += 1
         self.unacked_bytes += len(entry.message.body)
-        if entry.number:  # the message is logged
-            self.logged_unacked[entry.number] = entry
+        if entry.log_number:
+            self.logged_unacked[entry.log_number] = entry
 
         # The first delivery sets the message's position in the queue.  A requeue puts the message back there.
         if not entry.position:
@@ -272,15 +275,15 @@ class Queue(limits.LimitedQueue):
                 self.recount_spared(consumer)
         if entry.is_paged_out:
             self.paged_unacked.remove(entry)
-        elif entry.number:  # the message is logged
-            del self.logged_unacked[entry.number]
+        elif entry.log_number:
+            del self.logged_unacked[entry.log_number]
 
     def _forget(self, entry: Entry) -> None:
         """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
         if entry.large_header is not None:
             self.large_headers.remove(entry)
-        if entry.number and not self.deleted:
-            self.store.settle(entry.number, self.number)
+        if entry.log_number and not self.deleted:
+            self.store.settle(entry.log_number, self.number)
             # This count is for statistics.  It leaves out transient messages, which are logged only to free memory.
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
@@ -350,8 +353,8 @@ class Queue(limits.LimitedQueue):
         """Mark a message as redelivered, and count its failed delivery.  The log records that too."""
         entry.redelivered = True
         entry.delivery_count += 1
-        if entry.number:  # the message is logged
-            self.store.note_delivery(entry.number, self.number, entry.delivery_count)
+        if entry.log_number:
+            self.store.note_delivery(entry.log_number, self.number, entry.delivery_count)
 
     # -- consumers come and go ----------------------------------------------------------------------------------------
 

@@ -138,15 +138,15 @@ class ReadyMessages:
         checks_memory = is_long or resident % ASK_EVERY == ASK_EVERY - 1
         if paged_out.count or entry.is_paged_out or (checks_memory and queue.host.memory_is_short):
             # Once messages wait in `paged_out`, every later one must go there too, or it would overtake them.
-            if not entry.number:
+            if not entry.log_number:
                 queue.log(entry)
         elif not is_long:
             self.resident.append(entry)
             return
 
         # Only a message that the log holds can leave memory.
-        if entry.number:
-            paged_out.append(entry.number)
+        if entry.log_number:
+            paged_out.append(entry.log_number)
             queue.paged_out_bytes += len(entry.message.body)
             if entry.large_header is not None:
                 queue.large_headers.remove(entry)
@@ -156,7 +156,7 @@ class ReadyMessages:
     def put_back(self, entry: Entry) -> None:
         """Put a message that was delivered before at its old position."""
         if entry.is_paged_out:
-            heappush(self.returned_paged_out, (entry.position, entry.number))
+            heappush(self.returned_paged_out, (entry.position, entry.log_number))
             self._queue.paged_out_bytes += len(entry.message.body)
         else:
             heappush(self.returned, entry)
@@ -228,18 +228,18 @@ class ReadyMessages:
         if not entries:
             return None
         entry = entries[-1]
-        if not entry.number:
+        if not entry.log_number:
             queue.log(entry)
-            if not entry.number:  # the broker has no log
+            if not entry.log_number:  # the broker has no log
                 return None
             if entry.delivery_count:
-                queue.host.store.note_delivery(entry.number, queue.number, entry.delivery_count)
+                queue.host.store.note_delivery(entry.log_number, queue.number, entry.delivery_count)
 
         entries.pop()
         if entries is self.resident:
-            self.paged_out.prepend(entry.number)
+            self.paged_out.prepend(entry.log_number)
         else:
-            heappush(self.returned_paged_out, (entry.position, entry.number))
+            heappush(self.returned_paged_out, (entry.position, entry.log_number))
         queue.paged_out_bytes += len(entry.message.body)
         if entry.large_header is not None:
             queue.large_headers.remove(entry)

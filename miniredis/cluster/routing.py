@@ -4,6 +4,7 @@ Each key hashes to one of 16,384 *slots*, and each slot belongs to one master, i
 
     MOVED 12182 127.0.0.1:7002    the slot belongs to that node; the client remembers this
     ASK 12182 127.0.0.1:7002      the slot is moving there, and this key is not here; the client says ASKING there, once
+    TRYAGAIN                      the slot is moving, and the request's keys may be split between the two nodes
 
 While a slot moves, each of its keys is on one of two nodes.  The client always asks the old owner first, and the new one
 accepts the request only after ASKING.  So no client creates a key there that still exists on the old owner.
@@ -66,15 +67,18 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
 
     # The slot is moving, so it matters which of the keys are here.
     target = view.migrating.get(slot) if owner is view.myself else None
-    if target is not None or slot in view.importing:
+    if target is not None or slot in view.importing:  # this node is the slot's old owner, or else its new one
         missing = [] if is_channel else [key for key in keys if not _is_here(client, key)]
         if command.name == "migrate":  # it moves the keys, so it runs wherever it is sent
             return None
-        if target is not None and missing:  # this is the old owner
+        if target is not None and missing:  # the old owner runs the request only if it still has all keys
             if len(missing) < len(keys):
                 return TRYAGAIN
             return f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
-        if target is None and (client.asking or command.flags & Flag.ASKING):  # this is the new owner
+        was_redirected = (
+            client.asking or command.flags & Flag.ASKING
+        )  # RESTORE-ASKING has the flag, and needs no ASKING
+        if target is None and was_redirected:  # without that, the new owner sends the client to the old one, below
             has_several_keys = len(set(keys)) > 1
             return TRYAGAIN if missing and has_several_keys else None
 

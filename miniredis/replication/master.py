@@ -12,6 +12,9 @@ The master replies to a write without waiting for any replica.  It learns how fa
 and only WAIT, `min-replicas-to-write` and a shutdown use that knowledge.  With fewer live replicas than that setting
 demands, writes are refused.  `update_refusals` decides this again whenever their number may have changed.
 
+A master that has restarted empty would wipe its replicas with a full resync.  So it tells them of its *empty start*, and
+those that have data refuse (origin.py).
+
 A replica can have replicas of its own.  It serves them with this same class, and passes its master's bytes on unchanged.
 
 Source: Redis 7.2 `replication.c`, syncCommand and replicationCron.  Next: replica.py is the other end.
@@ -98,7 +101,7 @@ class Master(ReplicaSet):
 
     def attach(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
         """Serve a replica that has the stream `replication_id` up to `offset`: the arguments of its PSYNC."""
-        self._add(replica)
+        self._add(replica)  # it begins as WAITING
         if self.history.can_continue(replication_id, offset):  # it is our stream, and the backlog has the rest
             self._resync_partially(replica, offset)
         else:
@@ -107,9 +110,7 @@ class Master(ReplicaSet):
     def _resync_partially(self, replica: ConnectedReplica, offset: int) -> None:
         """Send a replica only the bytes after `offset`, from the backlog."""
         history = self.history
-        # A master that has started without data warns its replicas, so that they refuse to copy it (origin.py).
-        # A replica that can continue proves that nothing was lost, so the warning ends.
-        self.engine.replication.forget_empty_start()
+        self.engine.replication.forget_empty_start()  # if a replica can continue, this server has lost nothing
         self.engine.stats.partial_resyncs += 1
         lacking = history.offset - offset
         self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
@@ -226,7 +227,9 @@ class Master(ReplicaSet):
         """Reply to the waiting clients that have their acknowledgements, and forget those that wait no longer."""
         blocked_clients = self.engine.blocked_clients
         for session, (wait, is_over) in list(self._waits.items()):
-            if session not in blocked_clients.sessions or is_over():
+            if session not in blocked_clients.sessions:  # it has timed out, or has left
+                del self._waits[session]
+            elif is_over():
                 del self._waits[session]
                 blocked_clients.fulfil(session, wait)
 

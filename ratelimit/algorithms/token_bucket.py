@@ -12,7 +12,8 @@ This is the fast version of `TokenBucket` in plain.py, and the memory store runs
 A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
 to fill at its first hit, and is kept for a day after it is full.
 
-A cost that is known only afterwards may take more tokens than there are.  The bucket is then in *debt* (`overdraw`).
+A cost that is known only afterwards may take more tokens than there are.  The bucket is then in *debt* (`overdraw`),
+which is stored as an empty bucket whose time lies in the future.
 """
 
 from ..decision import CostTooHigh, Decision
@@ -28,7 +29,7 @@ class TokenBucket(Algorithm):
     keeps_denied = True  # the store must keep the state of a denied hit too, since that may start an empty bucket
 
     def __init__(self, limit: Limit) -> None:
-        rate, period_ms = limit.reduced_rate
+        rate, period_ms = limit.reduced_rate  # as configured; only huge numbers are divided by a common factor
         self.limit = limit
         self.capacity = limit.capacity  # the burst, in tokens
         self._period_ms = period_ms
@@ -64,7 +65,7 @@ class TokenBucket(Algorithm):
             elif now_ms < last_ms:
                 return self._take_before_last_hit(state, last_ms, now_ms, cost)
 
-        # Admit the hit if the credit suffices.  Each `-(-a // b)` is `_ms_to_gain`, written out to save the call.
+        # Admit the hit if the credit suffices.  Each `-(-a // b)` is `a / b` rounded up, without a float.
         credit_left = credit - cost * credit_per_token
         if credit_left >= 0:
             remaining = credit_left // credit_per_token
@@ -76,7 +77,7 @@ class TokenBucket(Algorithm):
         # Deny it, and take nothing.  The state stays as it was, because the next hit computes the refill again.
         remaining = credit // credit_per_token
         missing = full - credit
-        reset_ms = -(-missing // credit_per_ms)  # the wait until the bucket is full
+        reset_ms = -(-missing // credit_per_ms)
         shortfall = -credit_left
         retry_after_ms = -(-shortfall // credit_per_ms)  # the wait until the bucket has `cost` tokens
         return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
@@ -117,7 +118,7 @@ class TokenBucket(Algorithm):
     def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
         """Return the state with `cost` tokens taken even if they are not there, because the work is done already.
 
-        The debt lasts for at most one period.  It is stored as an empty bucket whose time lies ahead.
+        The debt lasts for at most one period.
         """
         credit = self._initial_credit
         if state is not None:

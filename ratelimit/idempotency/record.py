@@ -7,6 +7,8 @@
                               │  ▼ release
                              RELEASED
 
+If the lease of an ACQUIRED key runs out, the state stays, and `begin` decides what that means.
+
 What `begin` answers for a key that has a record:
 
     the key was used for another request         MISMATCH
@@ -26,7 +28,8 @@ default.  With it, a successor may begin while its predecessor still runs.  Thre
                               least the store's clock, so that it grows even across a store that lost its memory.
 
 Another request is one with another *fingerprint* (its method, target and body), or for another host.  A redirect to another
-host is the exception: it releases the key, so that the client can send the same request there.
+host is the exception: it releases the key, so that the client can send the same request there.  A redirect to another path
+is stored like any other response.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -70,7 +73,7 @@ class Record(NamedTuple):
     """All that is stored for a key."""
 
     state: State
-    holder: bytes  # `worker@host`: the worker that acquired it last, and a digest of the request's host
+    holder: bytes  # `worker@digest`: the worker that acquired it last, and a digest of the request's Host field
     fence: int
     attempt: int
     fingerprint: bytes  # of the request: method, target, body
@@ -80,7 +83,7 @@ class Record(NamedTuple):
 
 
 class Claim(NamedTuple):
-    """A worker's hold on a key, as `begin` granted it; fence and attempt are 0 while that is not known."""
+    """A worker's claim to a key.  It passes one to `begin`, and then fills in the fence and the attempt of the outcome."""
 
     holder: bytes
     fingerprint: bytes
@@ -187,7 +190,7 @@ def _is_other_request(record: Record, claim: Claim) -> bool:
 
 
 def _host_of(holder: bytes) -> bytes:
-    """Return the digest of the host that a holder's request was for.  A holder's name has the form `worker@host`.
+    """Return the digest of the host that a holder's request was for.  A holder's name has the form `worker@digest`.
 
     To add the host to the fingerprint would make the stored records of earlier releases match no retry.
     """

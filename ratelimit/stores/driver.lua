@@ -20,8 +20,9 @@ local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty 
 local MODE = --[[mode]]                 -- one of these four:
 --   'hit'   consume from all asks, or from none
 --   'each'  decide and consume each ask by itself
---   'try'   consume nothing, but store what a denied hit would store
+--   'try'   consume nothing.  In a Redis Cluster, a request's keys need several calls, and all are tried before any hit
 --   'peek'  change nothing
+-- A denied hit stores nothing, except that it starts a bucket which begins empty.  Only 'peek' does not even do that.
 
 -- In a dry run, the algorithms decide but consume nothing.  For several asks, Part 3 makes a dry run first.
 local dry = MODE == 'peek' or MODE == 'try'
@@ -83,7 +84,7 @@ local algorithms = {}
 
 local GROUP_SIZE = 6
 local has_single_group = #ARGV == 1 + GROUP_SIZE
-local algorithm, cost, rate, per, capacity, options  -- the group that was read last
+local algorithm, cost, rate, per, capacity, options  -- the group that was read last; a single one is read once, at ask 1
 
 -- Decide ask number `ask`, counted from 1, and return its five integers.
 local function decide(ask)

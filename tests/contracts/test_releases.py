@@ -4,6 +4,7 @@ The quick tests compare the kinds of log entry and peer message with those that 
 tests run mixed clusters.  releases/NAME.py has the cases of a server, with the classes of releases/cases.py.
 """
 
+import re
 from fnmatch import fnmatchcase
 from types import SimpleNamespace
 
@@ -54,8 +55,23 @@ def test_a_server_has_histories_kinds_and_a_planted_bug_or_a_reason_why_not(row)
 # The kinds
 
 
+RENAMED = {
+    "value Greeting": {"news": "cluster_state"},
+    "snapshot OF_THE_QUEUE": {"ready": "ready_count"},
+    "snapshot OF_AN_ENTRY": {"deliveries": "delivery_count", "place": "position"},
+    "snapshot timer": {"expire": "delete_if_unused"},
+}
+"""Python names that differ from those of the release.  Only their positions are sent or stored, and those must stay."""
+
+
+def with_todays_names(kind, details):
+    names = RENAMED.get(kind, {})
+    return {re.sub(r"\w+", lambda word: names.get(word[0], word[0]), detail) for detail in details}
+
+
 def check_kinds(part, guards):
-    today, then = kinds.of_today(part), kinds.recorded(part, COMMIT)
+    today = kinds.of_today(part)
+    then = {kind: with_todays_names(kind, details) for kind, details in kinds.recorded(part, COMMIT).items()}
     patterns = [pattern for guard in guards for pattern in guard.kinds]
     new, gone = kinds.lacking(today, then), kinds.lacking(then, today)
     faults = [f"{LAST_RELEASE} does not know `{kind}`" for kind in new if not matches(kind, patterns)]

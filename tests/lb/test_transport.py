@@ -379,7 +379,7 @@ async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(rea
     client.join(backend, Mock(tunnel=10))
     legs[reader].is_delivering = lambda: True
     client.now = lambda: 110.0
-    client._check_idle_tunnel(backend)
+    client._arm_idle_timer(backend)
     assert (client.deadline, client.abort.called) == (120, False)
 
 
