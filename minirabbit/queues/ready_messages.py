@@ -298,7 +298,7 @@ class ReadyMessages:
 
     def clear(self) -> array[int]:
         """Remove all messages.  Return the numbers of those that the log holds."""
-        in_memory = map(attrgetter("number"), self.in_memory())
+        in_memory = map(attrgetter("log_number"), self.in_memory())
         numbers = array("Q", filter(None, in_memory))  # the number is 0 unless the log holds the message
         numbers.extend(number for _, number in self.returned_paged_out)
         self.paged_out.move_into(numbers)
