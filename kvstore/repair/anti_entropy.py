@@ -25,7 +25,7 @@ from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
-from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, ROOT, Range, Tree, hashes_at, partitions_of
+from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, TOP, Range, Tree, hashes_at, partitions_of
 from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
@@ -70,8 +70,8 @@ class AntiEntropy:
 
     def root(self, name: str) -> int:
         """Return the hash of all that this node shares with the node `name`."""
-        hashes = self._hashes(name, depth=0, parents=[ROOT])
-        return hashes.get(ROOT, 0)
+        hashes = self._hashes(name, depth=0, parents=[TOP])
+        return hashes.get(TOP, 0)
 
     async def round(self) -> dict[str, int]:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
@@ -113,7 +113,7 @@ class AntiEntropy:
 
     # The descent
 
-    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (ROOT,)) -> int:
+    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (TOP,)) -> int:
         """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError.
 
         version    the version of the ring; the exchange fails if the other node knows a newer one

@@ -43,7 +43,7 @@ LEAVES = 1 << (BITS[LEAF_DEPTH] - PARTITION_BITS)
 """The number of leaves in one partition."""
 LEAF_SHIFT = POSITION_BITS - BITS[LEAF_DEPTH]
 """A key's position, shifted to the right by this much, is the number of its leaf."""
-ROOT = 0
+TOP = 0
 """The number of the only branch at depth 0, the top of the whole tree.  It counts as its own parent."""
 
 Range = tuple[int, int]
@@ -92,15 +92,14 @@ class Tree:
         self.root = reduce(xor, self.leaves)
 
 
-def _shift_between(depth: int, ancestor_depth: int) -> int:
-    """Return the shift that turns the number of a branch at `depth` into that of its ancestor at `ancestor_depth`."""
-    return BITS[depth] - BITS[ancestor_depth]
+def _ancestor(branch: int, depth: int, ancestor_depth: int) -> int:
+    """Return the number of the branch at `ancestor_depth` that contains `branch`, which is at `depth`."""
+    return branch >> (BITS[depth] - BITS[ancestor_depth])
 
 
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
     """Return the partitions that hold `branches`, which are at PARTITION_DEPTH or deeper."""
-    shift = _shift_between(depth, PARTITION_DEPTH)
-    return {branch >> shift for branch in branches}
+    return {_ancestor(branch, depth, PARTITION_DEPTH) for branch in branches}
 
 
 def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -> dict[int, int]:
@@ -108,38 +107,31 @@ def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -
 
     This is one step of the descent.  In short, two nodes do this with the subtrees that they share:
 
-        differing = [ROOT]
+        differing = [TOP]
         for depth in range(LEAF_DEPTH + 1):
             ours = hashes_at(our_trees, depth, parents=differing)
             theirs = hashes_at(their_trees, depth, parents=differing)
             differing = [branch for branch in ours | theirs if ours.get(branch) != theirs.get(branch)]
-
-    At depth 3, for example, the parents are partitions (depth 2), and each hash is the XOR of 16 stored leaves (depth 4).
     """
     parents = set(parents)
     parent_depth = max(depth - 1, 0)
+    stored_depth, stored = _stored_hashes(trees, depth, parents)
 
-    # Only two depths are stored.  Take the nearest one at or below `depth`.
-    if depth <= PARTITION_DEPTH:
-        stored_depth = PARTITION_DEPTH
-        stored = [(partition, tree.root) for (partition, _), tree in trees.items()]
-    else:
-        stored_depth = LEAF_DEPTH
-        stored = _leaves_in(trees, partitions_of(parent_depth, parents))
-
-    # XOR each stored hash into the branch that contains it.  At depth 3, the leaf 00011 00101 0010 0111 goes into the
-    # branch 00011 00101 0010, if its parent 00011 00101 is among `parents`.
-    branch_shift = _shift_between(stored_depth, depth)
-    parent_shift = _shift_between(stored_depth, parent_depth)
+    # XOR each stored hash into its ancestor at `depth`, if that is a child of one of `parents`.
     hashes: dict[int, int] = {}
     for number, stored_hash in stored:
-        if not stored_hash:  # it has no keys
-            continue
-        parent = number >> parent_shift
-        if parent in parents:
-            branch = number >> branch_shift
+        is_empty = stored_hash == 0
+        if not is_empty and _ancestor(number, stored_depth, parent_depth) in parents:
+            branch = _ancestor(number, stored_depth, depth)
             hashes[branch] = hashes.get(branch, 0) ^ stored_hash
     return hashes
+
+
+def _stored_hashes(trees: Mapping[Range, Tree], depth: int, parents: set[int]) -> tuple[int, list[tuple[int, int]]]:
+    """Return the nearest stored depth at or below `depth`, and the number and the hash of its branches."""
+    if depth <= PARTITION_DEPTH:
+        return PARTITION_DEPTH, [(partition, tree.root) for (partition, _), tree in trees.items()]
+    return LEAF_DEPTH, _leaves_in(trees, partitions_of(depth - 1, parents))
 
 
 def _leaves_in(trees: Mapping[Range, Tree], partitions: set[int]) -> list[tuple[int, int]]:

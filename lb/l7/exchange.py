@@ -43,14 +43,17 @@ from .interfaces import Downstream, Failure
 class Exchange(BaseExchange):
     """One request and its response.  The base class holds the state:
 
-    head, body    the request as the backend is to get it; `original_head` is as the client has sent it
-    frontend      the listener at which it has arrived, with its `settings`; its `config` is that of the whole balancer
-    handling      the settings of its route, such as the pool; without a route, those of the listener
-    client        the client's IP address, as a trusted proxy reports it or else as the socket has it
-    caller        the peer of the connection: the client, or a proxy in front of us
-    _downstream   the client's connection
-    _upstream     the next step, or None before there is one and after the end
-    _forward      the last step, or None if no backend is involved
+    head, body        the request as the backend is to get it; `original_head` is as the client has sent it
+    frontend          the listener at which it has arrived, with its `settings`; `config` is the whole balancer's
+    handling          the settings of its route, such as the pool; without a route, those of the listener
+    client            the client's IP address, as a trusted proxy reports it or else as the socket has it
+    caller            the peer of the connection: the client, or a proxy in front of us
+    body_bytes_left   how much more of its body the limit allows, or None without a limit
+    rate_limit_task   the wait for a rate limit's answer, as from Redis, or None if there was no such wait
+    _began            the time of its arrival
+    _downstream       the client's connection
+    _upstream         the next step, or None before there is one and after the end
+    _forward          the last step, or None if no backend is involved
 
     `_finish(error)` logs the exchange with `_status` and `_sent_bytes`, and drops the steps.  It is called *before* the last
     send, because the client's connection may start its next request inside that send, and the log must stay in order.
@@ -58,7 +61,11 @@ class Exchange(BaseExchange):
 
     __slots__ = ()
 
-    # The request: `start`, then `admitted`, then `_send_upstream`
+    # The request goes through three methods, each of which calls the next:
+    #
+    #     start            may the client ask at all?    Only a rate limit in Redis makes it wait before the next.
+    #     admitted         which route is it for?
+    #     _send_upstream   which step gets it?           That step is `_upstream` from then on.
 
     def start(self) -> None:
         """Check the client's address and the rate limits.  They come first, so that a refused request costs little."""

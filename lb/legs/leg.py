@@ -9,7 +9,14 @@
     is reset              is reset, so that it does not take a broken stream for a whole one
 
 A tunnel is all that a proxy needs at layer 4.  A leg that carries HTTP has no partner, and overrides the hooks at the end.
-The base class (base_leg.py) has the socket, the backpressure, and the timer that ends an idle tunnel.
+
+The base class (base_leg.py) has the socket, and reacts to it:
+
+    64 KB of our output wait    the leg `is_crowded`, and holds its partner with the reason PARTNER_CROWDED
+    that output has left        it resumes the partner
+    the peer sends its FIN      it sets `peer_ended`, and calls `half_closed`
+    the socket has closed       it calls `lost`
+    the idle timer fires        it ends the tunnel, unless one of the two legs has been active since (`_active_at`)
 """
 
 from collections.abc import Callable, Container

@@ -8,9 +8,11 @@ Subscriptions and acknowledgements take the same way.  Each is a *command* (comm
     entry          the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
 
     kind           node     sequence               content
-    a join         1, 2 ..  0                      the node's settings, and its *definitions*, such as the default user
+    a join         1, 2 ..  0                      the node's settings, and its *first changes*
     a batch        1, 2 ..  1, 2, 3 ...            commands
     the leader's   0        the kind of decision   such as the node that it declares down
+
+The first changes create what the node's configuration asks for, such as the default user, on all nodes alike.
 
 Each start of a node is a new *incarnation*, whose entries have the *sequence numbers* 0, 1, 2, ...  A leader may lose an
 entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an entry twice, or too
@@ -88,10 +90,8 @@ class StateMachine(QueueServer, ABC):
                 self.check_commands_are_known(content)  # raises if a later release has written them
                 sender.last_sequence = sequence
                 self.run(sender, content)
-        elif sequence == JOIN:
-            # Incarnation ids are random, so a late join of an earlier run replaces the present one too.  That acts like a
-            # crash: the node's deliveries are requeued.  It sees this entry, closes its clients, and joins again.
-            settings, first_changes = content  # the changes create its definitions
+        elif sequence == JOIN:  # the node has started again, so this incarnation replaces its earlier one
+            settings, first_changes = content
             self._join(incarnation, settings, first_changes)
 
     # -- what replica.py adds ---------------------------------------------------------------------------------------
@@ -102,7 +102,11 @@ class StateMachine(QueueServer, ABC):
 
     @abstractmethod
     def _join(self, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
-        """End the proposer's earlier incarnation, enter this one in `incarnations`, and apply its definitions."""
+        """Requeue the deliveries of the proposer's earlier incarnation, enter this one, and apply its first changes.
+
+        Ids have no order, so a very late join of an earlier start replaces the present one too.  That acts like a crash:
+        the node sees the entry, closes its clients, and joins again.
+        """
 
     @abstractmethod
     def _apply_leaders_entry(self, kind: int, content: Any) -> None:

@@ -16,10 +16,6 @@ ready, and the new one goes straight through.  (The one exception: consumers wai
 A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
 log holds it.  Counters such as `published` and `acked` only serve statistics.
 
-Messages may also wait although a consumer has room, because its socket is full.  That is our own delay, so these messages
-are *spared* when the queue drops what exceeds its maximum length.  `spared` counts them, up to the room
-of all consumers.  A delivery or an ack changes that room, and so calls `recount_spared` (limits.py).
-
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
 The subclass in quorum_queue.py adds a delivery limit.
@@ -63,7 +59,8 @@ class Queue(limits.LimitedQueue):
     rules        the limits and the dead-letter exchange, from the queue's arguments and its policy.
                  `has_message_limits` says that there is a maximum length or a time to live
 
-    The base classes have the declaration, the counters, and the test `accepts` for the maximum length.
+    The base classes have the declaration, the counters, and the maximum length: `accepts` tests it for a new message.
+    A full queue drops no message that a consumer has room for, so `recount_spared` tells it of each change of that room.
     """
 
     __slots__ = (
@@ -105,7 +102,7 @@ class Queue(limits.LimitedQueue):
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
 
         # The limits.
-        self.spared = None  # once the queue is full: the messages that only wait for a consumer's socket (sparing.py)
+        self.spared = None  # only for a queue that has reached its maximum length: see sparing.py
         self.may_expire = False  # whether a ready message may have a time to live
         self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
         self.held_letters = None  # dead letters that a quorum queue keeps until they have arrived
@@ -228,7 +225,7 @@ class Queue(limits.LimitedQueue):
             consumer.unacked += 1
             if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
                 consumer.channel_prefetch.unacked += 1
-            if self.spared is not None:  # they are counted only once the queue has been full
+            if self.spared is not None:  # a full queue must know how much room its consumers have
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 

@@ -65,22 +65,21 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
         if client.flags_of(command) & Flag.WRITE:
             return ONLY_READS
 
-    # The slot is moving, so it matters which of the keys are here.
+    # The slot is moving.  MIGRATE moves the keys, so it runs at either end.
     target = view.migrating.get(slot) if owner is view.myself else None
-    if target is not None or slot in view.importing:  # this node is the slot's old owner, or else its new one
+    is_old_owner = target is not None
+    is_new_owner = not is_old_owner and slot in view.importing
+    if is_old_owner or is_new_owner:
         missing = [] if is_channel else [key for key in keys if not _is_here(client, key)]
-        if command.name == "migrate":  # it moves the keys, so it runs wherever it is sent
+        if command.name == "migrate":
             return None
-        if target is not None and missing:  # the old owner runs the request only if it still has all keys
-            if len(missing) < len(keys):
-                return TRYAGAIN
-            return f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
-        was_redirected = (
-            client.asking or command.flags & Flag.ASKING
-        )  # RESTORE-ASKING has the flag, and needs no ASKING
-        if target is None and was_redirected:  # without that, the new owner sends the client to the old one, below
-            has_several_keys = len(set(keys)) > 1
-            return TRYAGAIN if missing and has_several_keys else None
+        if target is not None:
+            return _refusal_of_old_owner(
+                keys, missing, ask=f"ASK {slot} {cluster.endpoint(target) or ''}:{target.port}"
+            )
+        # Without ASKING, the new owner is like any other node that does not own the slot.  RESTORE-ASKING implies it.
+        if client.asking or command.flags & Flag.ASKING:
+            return _refusal_of_new_owner(keys, missing)
 
     # The usual case: the owner runs the request.  Its replica may serve reads to a client that has said READONLY.
     if owner is view.myself:
@@ -89,6 +88,19 @@ def refusal(cluster: Cluster, client: Session, command: Command, keys: Sequence[
     if may_use_replica and not client.flags_of(command) & Flag.WRITE:
         return None
     return f"MOVED {slot} {cluster.endpoint(owner) or ''}:{owner.port}"
+
+
+def _refusal_of_old_owner(keys: Sequence[bytes], missing: list[bytes], ask: str) -> str | None:
+    """The old owner runs a request if it still has all keys, and sends the client on if it has none."""
+    if not missing:
+        return None
+    return ask if len(missing) == len(keys) else TRYAGAIN
+
+
+def _refusal_of_new_owner(keys: Sequence[bytes], missing: list[bytes]) -> str | None:
+    """The new owner runs a request after ASKING, unless it has several keys and one of them may not have arrived yet."""
+    has_several_keys = len(set(keys)) > 1
+    return TRYAGAIN if missing and has_several_keys else None
 
 
 def _is_here(client: Session, key: bytes) -> bool:

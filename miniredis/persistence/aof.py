@@ -20,13 +20,13 @@ What `appendfsync` guarantees for a power failure (a killed process loses nothin
                The changes since the start of the last completed fsync are lost: about a second plus one fsync.
     no         The changes that the kernel has not yet put on the disk are lost, about 30 s of them.
 
-The disk can fail in two ways:
+The disk can fail in two ways.  Both set `error`, which tells the server that the log does not work.
 
     a write fails    The clients of that turn get no reply.  Their commands have already changed the data in memory, so the
-                     bytes stay queued, and the write is retried every second.  Until it succeeds, `error` is set.
-    an fsync fails   The kernel may have dropped the bytes, so no retry helps.  The log is repaired by a *rewrite*, which
-                     writes all the data from memory to a new file (rewriting.py).  Until then `error` is set, the
-                     file's appender is `broken`, and the log is `incomplete`.
+                     bytes stay queued, and the write is retried every second.  A good write clears the error.
+    an fsync fails   The kernel may have dropped the bytes, so no retry helps.  That file is `broken`, and takes no more
+                     bytes.  The log is `incomplete` until a *rewrite* has written all data from memory to a new file
+                     (rewriting.py).  Only that clears the error.
 
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """
@@ -88,8 +88,8 @@ class Log(LogState):
         if appender is None:  # no file is open
             return
 
-        has_bytes_to_write = self._queue and not appender.broken  # a failed fsync breaks the appender for good
-        if has_bytes_to_write and (self.error is None or self._is_retry_due()):
+        may_write = self.error is None or self._is_retry_due()
+        if self._queue and may_write and not appender.broken:
             data = b"".join(self._queue)
             try:
                 appender.append(data)  # this advances `appender.written`, and with it `flushed_offset`
@@ -97,7 +97,7 @@ class Log(LogState):
                 self._keep_for_retry(data, error)
                 return
             self._queue.clear()
-            if not self.incomplete:  # a good write ends the error of a failed write, but not that of a failed fsync
+            if not self.incomplete:  # the error, if there is one, was only a failed write
                 self._clear_error()
 
         if sync and appender.durable < appender.written:

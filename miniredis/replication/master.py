@@ -8,6 +8,11 @@ A replica begins as a normal client, and sends PSYNC with its id and offset.  Th
     PSYNC ──▶ WAITING ──▶ SAVING ──▶ SENDING ──▶ ONLINE     a full resync: a forked child writes a snapshot, which is sent
       └────────────────────────────────────────▶ ONLINE     a partial resync: the backlog has all that the replica lacks
 
+    _resync_fully          the replica is WAITING for the next snapshot
+    _begin_snapshot        SAVING: the child is forked, and the backlog keeps all changes from that moment on
+    _on_snapshot_written   SENDING: snapshot_sending.py sends the file, chunk by chunk
+    _go_online             ONLINE: `flush` sends it the changes since the fork, and all later ones
+
 The master replies to a write without waiting for any replica.  It learns how far they are from their acknowledgements,
 and only WAIT, `min-replicas-to-write` and a shutdown use that knowledge.  With fewer live replicas than that setting
 demands, writes are refused.  `update_refusals` decides this again whenever their number may have changed.
@@ -149,16 +154,9 @@ class Master(ReplicaSet):
         """Fork a child that writes one snapshot for all waiting replicas.  If that must wait, `tick` tries again."""
         engine = self.engine
         history = self.history
-        waiting = [replica for replica in self.replicas if replica.state == WAITING]
-        if not waiting or engine.persistence.state.child is not None:  # only one child runs at a time
+        served = self._replicas_for_next_snapshot()
+        if not served:
             return
-        if self._is_sync_delayed(waiting) and not engine.shutdown.is_waiting:  # more replicas may come to share it
-            return
-
-        # A replica wants all data, and its `parts` is None.  `redis-cli --functions-rdb` wants only the functions, and
-        # so needs a snapshot of its own.
-        parts = waiting[0].parts
-        served = [replica for replica in waiting if replica.parts == parts]
 
         # The snapshot and the offset must describe the same moment.  So no command runs between these lines.
         engine.end_unit()  # changes that are already in the data must be in the stream too
@@ -169,8 +167,19 @@ class Master(ReplicaSet):
             replica.sent_offset = history.offset
             if not replica.is_pre_psync:  # the old command SYNC gets no such reply
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
-        if not engine.persistence.begin_snapshot(self._on_snapshot_written, parts):
+        if not engine.persistence.begin_snapshot(self._on_snapshot_written, served[0].parts):
             self._on_snapshot_written(None)  # the child could not start
+
+    def _replicas_for_next_snapshot(self) -> list[ConnectedReplica]:
+        """Return the WAITING replicas that can share a snapshot now, or none if it is too early for one."""
+        engine = self.engine
+        waiting = [replica for replica in self.replicas if replica.state == WAITING]
+        if not waiting or engine.persistence.state.child is not None:  # only one child runs at a time
+            return []
+        if self._is_sync_delayed(waiting) and not engine.shutdown.is_waiting:  # more replicas may come to share it
+            return []
+        # `parts` is None for all data.  `redis-cli --functions-rdb` wants less, and so needs a snapshot of its own.
+        return [replica for replica in waiting if replica.parts == waiting[0].parts]
 
     def _on_snapshot_written(self, open_snapshot: Callable[[], File] | None) -> None:
         """Begin to send the snapshot to the replicas for which it was written.  None means that writing has failed."""

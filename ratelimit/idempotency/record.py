@@ -27,9 +27,7 @@ default.  With it, a successor may begin while its predecessor still runs.  Thre
                               has seen can refuse the writes of a predecessor.  It is one more than the last, and at
                               least the store's clock, so that it grows even across a store that lost its memory.
 
-Another request is one with another *fingerprint* (its method, target and body), or for another host.  A redirect to another
-host is the exception: it releases the key, so that the client can send the same request there.  A redirect to another path
-is stored like any other response.
+Another request is one with another *fingerprint* (its method, target and body), or for another host.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -103,7 +101,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if _is_other_request(record, claim):
-        # The handler needs the stored response: if that is a redirect, this request may be following it (redirects.py).
+        # The response is passed along, so that the handler can tell whether the client is following a redirect.
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
         return record, Outcome(Verdict.CONSUMED, answer=record.answer)
@@ -180,10 +178,14 @@ def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome
 
 
 def _is_other_request(record: Record, claim: Claim) -> bool:
-    """Return whether the key was first used with another method, target, body or host."""
+    """Return whether the key was first used with another method, target, body or host.
+
+    The host counts only while the key is held or consumed.  A released key has executed nothing, so the client may take
+    the same request to another host, as after a redirect.
+    """
     if record.fingerprint != claim.fingerprint:
         return True
-    if record.state == State.RELEASED:  # the client may be following a redirect to another host
+    if record.state == State.RELEASED:
         return False
     first_host = _host_of(record.holder)
     return first_host not in (b"", _host_of(claim.holder))  # a record without a host is for any

@@ -18,13 +18,14 @@ local match, format, find, call, tonumber = string.match, string.format, string.
 local TTL_SLACK_MS = --[[slack]]        -- is added to each TTL, so that no key expires too early
 local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty is kept after it is full
 local MODE = --[[mode]]                 -- one of these four:
---   'hit'   consume from all asks, or from none
---   'each'  decide and consume each ask by itself
+--
+--   'hit'   the usual call: consume from all asks, or from none
+--   'each'  a batch of unrelated requests: decide and consume each ask by itself
+--   'peek'  only report, and write nothing
 --   'try'   consume nothing.  In a Redis Cluster, a request's keys need several calls, and all are tried before any hit
---   'peek'  change nothing
--- A denied hit stores nothing, except that it starts a bucket which begins empty.  Only 'peek' does not even do that.
 
--- In a dry run, the algorithms decide but consume nothing.  For several asks, Part 3 makes a dry run first.
+-- In a *dry run*, the algorithms decide but consume nothing.  'peek' and 'try' are dry runs.  'hit' makes one first if it has
+-- several asks, to learn whether all of them are allowed.
 local dry = MODE == 'peek' or MODE == 'try'
 
 -- The moment of all decisions, in ms.  The clock of Redis is the default, because the callers' clocks may differ.
@@ -45,7 +46,8 @@ local function time_to_live(expires)
   return expires - asked_at + TTL_SLACK_MS
 end
 
--- Store a state even in a dry run.  A denied hit needs that, to note when an empty bucket began to fill.
+-- Store a state even in a dry run.  A bucket may be set to start empty.  Its first hit is then denied, and must still store
+-- the time, or the bucket would never begin to fill.
 local function store_even_if_dry(key, expires, first, second, third)
   if MODE == 'peek' then return end
   -- Lua's numbers are doubles.  %d writes all their digits, which `..` would not.

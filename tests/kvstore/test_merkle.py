@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from kvstore.keys import PARTITION_BITS, POSITION_BITS
-from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, ROOT, Tree, hashes_at
+from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, TOP, Tree, hashes_at
 
 RANDOM = Random(1)
 COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
@@ -68,7 +68,7 @@ def test_two_levels_of_32_branches_lead_to_a_partition_and_two_of_16_to_a_leaf()
 
 def test_the_descent_ends_at_the_leaf_of_the_only_key_that_differs():
     (position, _), *others = COPIES
-    differing = [ROOT]
+    differing = [TOP]
     for depth in range(LEAF_DEPTH + 1):
         ours = hashes_at(trees_of(COPIES), depth, differing)
         theirs = hashes_at(trees_of(others), depth, differing)

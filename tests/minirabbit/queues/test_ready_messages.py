@@ -96,7 +96,7 @@ def test_purging_a_long_queue_tells_the_log_about_every_message(host):
     purged = queue.purge()
     remains = list(host.store.held)
     publish(queue, "new", persistent=True)
-    assert (purged, remains, drain(queue)) == (29, [(queue.number, held.number)], ["new"])
+    assert (purged, remains, drain(queue)) == (29, [(queue.number, held.log_number)], ["new"])
 
 
 def test_paged_out_messages_expire_too(host):
