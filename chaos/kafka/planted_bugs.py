@@ -383,7 +383,7 @@ BUGS = [
         Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),
         verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=5),
     Bug("session-never-expires", "A member that sends no more heartbeats stays in its group, and keeps its partitions.",
-        Change(Membership._expire_member, "member.is_new or not member.is_awaiting_response:", "False:"),
+        Change(Membership._expire_member, "is_silent or has_waited_too_long:", "False:"),
         verdict="to commit where partitions end", needs=without_transactions(static_members), seed=2),
     Bug("generation-forgotten", "A new coordinator counts a group's generations from 0 again.",
         Change(group_records.group_from, "= value.generation", "= 0"),
