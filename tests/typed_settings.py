@@ -99,6 +99,7 @@ def text_of(file: str) -> str:
     head = HEAD + "".join(f"    {line}\n" for line in imports)
     if not imports:
         head = HEAD.replace("from typing import TYPE_CHECKING\n\n", "").removesuffix("\nif TYPE_CHECKING:\n")
+        head = head.replace("from __future__ import annotations\n\n", "")
     text = head + classes
     for step in (["check", "--select", "I", "--fix", "--quiet"], ["format"]):
         command = [sys.executable, "-m", "ruff", *step, "--stdin-filename", file]

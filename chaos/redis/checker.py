@@ -218,6 +218,8 @@ class History:
                 seen = Moment(session.seen_at, f"the keys {session.prefix.decode()}* are read back, and are right")
                 self._report_after([seen], text, stories.CHANGED_KEY, session.difference(read, session.seen))
             return
+
+        # Find the numbers of writes that explain the read.  If there is none, say what went wrong.
         units = [unit for unit in session.units if not unit.refused]
         minimum = max(
             (count for count, unit in enumerate(units, 1) if self.must_stand(unit.acknowledged_at)),

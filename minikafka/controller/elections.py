@@ -71,7 +71,7 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
         if replica != NO_LEADER and is_safe(replica):
             return Elected(replica, from_elr=not partition.isr)
 
-    # Any other choice may lose committed records.  If no replica is known to be complete, waiting for one is in vain.
+    # Any other choice may lose committed records.  If no replica is known to be complete, waiting for one would not help.
     # So the last leader is taken even without unclean elections, because its log was the longest.
     if not partition.isr and not partition.elr:
         last_leader = _last_leader(partition)

@@ -62,7 +62,7 @@ BUGS = [
                "if message.term < self.term and not isinstance(message, VoteReply):"),
         verdict="both lead term", needs=explorer, seed=473),
     Bug("vote-not-in-ready", "A node hands out its term to be saved, but not its vote.",
-        Change(Node.ready, "hard_state=hard_state if", "hard_state=hard_state._replace(vote=None) if"),
+        Change(Node.ready, "hard_state=hard_state if", "hard_state=type(hard_state)(self.term, None, log.committed) if"),
         verdict="restarted with vote None", needs=explorer, seed=0),
     Bug("same-timeout", "All nodes have the same election timeout, so the votes are split again and again ([R] §5.2).",
         Change(Node.reset_election_timer, "self.random.randrange(shortest, 2 * shortest)", "shortest"),
