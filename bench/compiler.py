@@ -27,11 +27,11 @@ def compiled(source: Path, *headers: Path) -> Path:
     if program.exists():
         return program
     if (compiler := shutil.which("cc") or shutil.which("gcc")) is None:
-        raise PeerMissing("the load generator needs a C compiler: apt-get install gcc libc6-dev")
+        raise PeerMissing("the load generator needs a C compiler that knows C23, such as GCC 16")
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache) as folder:
         built = Path(folder) / source.stem
-        output_of([compiler, "-O2", "-Wall", "-o", built, source], None)
+        output_of([compiler, "-std=gnu23", "-O2", "-Wall", "-o", built, source], None)
         os.replace(built, program)
     return program
 

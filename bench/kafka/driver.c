@@ -38,8 +38,8 @@
 #include "wire.h"
 
 enum { BROKERS_MAX = 64, FRAMES_A_WRITE = 64, ERRORS_MAX = 200, RECEIVE_SIZE = 1 << 16, FRAME_MAX = 1 << 30 };
-static const int64_t SECOND = 1000000000;
-static const int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last responses */
+constexpr int64_t SECOND = 1000000000;
+constexpr int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last responses */
 
 static struct {
     const char *bootstrap, *topic, *configs[16];
@@ -48,7 +48,8 @@ static struct {
     int connections; /* per broker; for `crowd`, the total */
     int in_flight;
     int rate; /* a crowd's produces per second */
-    int fetch_size, once, idempotent;
+    int fetch_size;
+    bool once, idempotent;
     double seconds;
     int64_t messages_max;
 } options = {.partitions = 1, .replicas = 1, .acks = -1, .records = 1, .size = 1024, .version = 9,
@@ -108,7 +109,7 @@ static struct {
     size_t latency_count, latency_capacity;
 } measured;
 
-static int stopping, follow; /* follow: wait at the end of a partition instead of starting over */
+static bool stopping, follow; /* follow: wait at the end of a partition instead of starting over */
 
 static int64_t now_ns(void) {
     struct timespec now;
@@ -175,7 +176,7 @@ static Cursor ask(int fd, Buffer *frame) {
 static void create_topic(void) {
     Buffer frame = {0};
     int fd = dial_bootstrap();
-    begin_request(&frame, CREATE_TOPICS, 4, 0);
+    begin_request(&frame, CREATE_TOPICS, 4, false);
     put32(&frame, 1);
     put_string(&frame, options.topic);
     put32(&frame, options.partitions);
@@ -205,7 +206,7 @@ static void create_topic(void) {
 static void delete_topic(void) {
     Buffer frame = {0};
     int fd = dial_bootstrap();
-    begin_request(&frame, DELETE_TOPICS, 1, 0);
+    begin_request(&frame, DELETE_TOPICS, 1, false);
     put32(&frame, 1);
     put_string(&frame, options.topic);
     put32(&frame, 60000);
@@ -257,7 +258,7 @@ static int read_metadata(Cursor response) {
 }
 
 /* Return whether all leaders respond to ListOffsets.  Metadata may name a leader before that broker knows it. */
-static int leaders_serve(void) {
+static bool leaders_serve(void) {
     Buffer frame = {0};
     int refused = 0;
     for (Broker *broker = brokers; broker < brokers + broker_count; broker++) {
@@ -265,7 +266,7 @@ static int leaders_serve(void) {
         for (int index = 0; index < options.partitions; index++) led += partitions[index].leader == broker->id;
         if (!led) continue;
         fd = dial(broker->host, broker->port);
-        begin_request(&frame, LIST_OFFSETS, 1, 0);
+        begin_request(&frame, LIST_OFFSETS, 1, false);
         put32(&frame, -1);
         put32(&frame, 1);
         put_string(&frame, options.topic);
@@ -294,7 +295,7 @@ static void find_leaders(int wanted) { /* wanted: the expected number of partiti
     int fd = dial_bootstrap(), led;
     int64_t deadline = now_ns() + PATIENCE_S * SECOND;
     for (;;) {
-        begin_request(&frame, METADATA, 4, 0);
+        begin_request(&frame, METADATA, 4, false);
         put32(&frame, 1);
         put_string(&frame, options.topic);
         put8(&frame, 0); /* do not create it */
@@ -313,7 +314,7 @@ static int64_t new_producer_id(void) {
     int fd = dial_bootstrap(), code;
     int64_t id, deadline = now_ns() + PATIENCE_S * SECOND;
     do {
-        begin_request(&frame, INIT_PRODUCER_ID, 0, 0);
+        begin_request(&frame, INIT_PRODUCER_ID, 0, false);
         put_string(&frame, NULL);
         put32(&frame, 60000);
         Cursor response = ask(fd, &frame);
@@ -340,7 +341,7 @@ static void open_connection(Connection *connection, Broker *broker, Role role, i
     connection->sequences = calloc((size_t)options.partitions, sizeof(int32_t));
     int led = 0;
     for (int index = 0; index < options.partitions; index++) led += partitions[index].leader == broker->id;
-    int shared = role == STEADY || of > led; /* readers share the partitions out; producers take turns over all */
+    bool shared = role == STEADY || of > led; /* readers share the partitions out; producers take turns over all */
     for (int index = 0, position = 0; index < options.partitions; index++)
         if (partitions[index].leader == broker->id) {
             if (role == STEADY || (shared ? position == number % led : position % of == number))
@@ -351,7 +352,7 @@ static void open_connection(Connection *connection, Broker *broker, Role role, i
 
 static void encode_produce_head(Partition *partition) {
     Buffer *head = &partition->head;
-    begin_request(head, PRODUCE, options.version, 1);
+    begin_request(head, PRODUCE, options.version, true);
     put8(head, 0); /* no transactional id */
     put16(head, options.acks);
     put32(head, 30000);
@@ -365,7 +366,7 @@ static void encode_produce_head(Partition *partition) {
 }
 
 static void encode_fetch(Connection *connection, Buffer *frame) {
-    begin_request(frame, FETCH, 12, 1);
+    begin_request(frame, FETCH, 12, true);
     put32(frame, -1);  /* a client, not a replica */
     put32(frame, 500); /* wait at most, ms */
     put32(frame, 1);   /* for at least, bytes */
@@ -419,7 +420,7 @@ static void launch(Connection *connection, int64_t now) {
         if (connection->producer_id >= 0)
             number_records(connection, position, flight->head.data + flight->head.size - BATCH_HEADER);
         measured.sent_messages += options.records;
-        if (options.messages_max && measured.sent_messages >= options.messages_max) stopping = 1;
+        if (options.messages_max && measured.sent_messages >= options.messages_max) stopping = true;
     }
     store(flight->head.data + CORRELATION_ID_AT, (uint64_t)connection->next_id++, 4);
     connection->flying++;
@@ -486,7 +487,7 @@ static void flush(int events, Connection *connection) {
 
 /* ---- responses ---- */
 
-static void read_produce_response(Cursor response, Partition *partition, int steady) {
+static void read_produce_response(Cursor response, Partition *partition, bool steady) {
     skip_tags(&response);
     if (take_compact_count(&response) != 1) die("a produce got a response for another number of topics");
     skip_compact(&response);
@@ -582,20 +583,20 @@ static void receive(Connection *connection) {
     memmove(in->data, in->data + position, in->size -= position);
 }
 
-static int wants_more(Connection *connection) {
+static bool wants_more(Connection *connection) {
     if (stopping || connection->role == PACED || connection->flying == connection->capacity || !connection->mine_count)
-        return 0;
+        return false;
     if (connection->role == READER && options.once) {
         int behind = 0;
         for (int number = 0; number < connection->mine_count; number++)
             behind += connection->mine[number]->high < 0 || connection->mine[number]->position < connection->mine[number]->high;
         return behind > 0;
     }
-    return 1;
+    return true;
 }
 
 /* Keep everything in flight until the time is up, then wait for the last responses. */
-static void run(Connection *connections, int count, int paced) {
+static void run(Connection *connections, int count, bool paced) {
     int events = epoll_create1(0), flying;
     for (int number = 0; number < count; number++) {
         connections[number].watching_writes = -1;
@@ -628,7 +629,7 @@ static void run(Connection *connections, int count, int paced) {
             while (pacer->role != PACED);
             if (!pacer->flying) launch(pacer, now), flush(events, pacer);
         }
-        if (!options.once && now > deadline) stopping = 1;
+        if (!options.once && now > deadline) stopping = true;
         if (now > deadline + PATIENCE_S * SECOND) die("responses are still missing after %ld s", (long)PATIENCE_S);
         flying = 0;
         for (int number = 0; number < count && !flying; number++) flying = connections[number].flying;
@@ -677,7 +678,7 @@ static void measure_alike(Role role) {
             open_connection(&connections[count], &brokers[position], role, number, options.connections);
             count += connections[count].mine_count > 0;
         }
-    run(connections, count, 0);
+    run(connections, count, false);
 }
 
 /* Measure one steady producer.  Half of the other connections produce at `options.rate` in total, and half fetch. */
@@ -685,13 +686,13 @@ static void measure_crowd(void) {
     int readers = options.connections / 2, writers = options.connections - readers;
     Connection *connections = calloc((size_t)options.connections + 1, sizeof *connections);
     options.in_flight = 1;
-    follow = 1;
+    follow = true;
     open_connection(&connections[0], &brokers[0], STEADY, 0, 1);
     for (int number = 0; number < readers; number++)
         open_connection(&connections[1 + number], &brokers[number % broker_count], READER, number, readers);
     for (int number = 0; number < writers; number++)
         open_connection(&connections[1 + readers + number], &brokers[number % broker_count], PACED, number, writers);
-    run(connections, options.connections + 1, 1);
+    run(connections, options.connections + 1, true);
 }
 
 static void read_options(int count, char **arguments) {
@@ -714,8 +715,8 @@ static void read_options(int count, char **arguments) {
         case 'k': options.in_flight = atoi(optarg); break;
         case 'R': options.rate = atoi(optarg); break;
         case 'f': options.fetch_size = atoi(optarg); break;
-        case 'o': options.once = 1; break;
-        case 'i': options.idempotent = 1; break;
+        case 'o': options.once = true; break;
+        case 'i': options.idempotent = true; break;
         case 'S': options.seconds = atof(optarg); break;
         case 'm': options.messages_max = atoll(optarg); break;
         case 'C':

@@ -12,10 +12,10 @@
 #include <string.h>
 #include <time.h>
 
-static void die(const char *format, ...) __attribute__((format(printf, 1, 2), noreturn));
+[[noreturn, gnu::format(printf, 1, 2)]]
 static void die(const char *format, ...) {
     va_list arguments;
-    va_start(arguments, format);
+    va_start(arguments);
     fputs("kafka_driver: ", stderr);
     vfprintf(stderr, format, arguments);
     fputc('\n', stderr);
@@ -134,7 +134,7 @@ static uint64_t take_compact_count(Cursor *cursor) { /* of an array; null counts
 enum { PRODUCE = 0, FETCH = 1, LIST_OFFSETS = 2, METADATA = 3, CREATE_TOPICS = 19, DELETE_TOPICS = 20, INIT_PRODUCER_ID = 22 };
 enum { CORRELATION_ID_AT = 8 }; /* in a frame, its length included */
 
-static void begin_request(Buffer *frame, int api_key, int version, int flexible) {
+static void begin_request(Buffer *frame, int api_key, int version, bool flexible) {
     frame->size = 0;
     put32(frame, 0); /* the length, known when the request is whole */
     put16(frame, api_key);
@@ -150,7 +150,7 @@ static void end_request(Buffer *frame, size_t more) { /* `more` bytes follow fro
 
 /* ---- record batches ---- */
 
-static const uint32_t CASTAGNOLI = 0x82F63B78u;
+constexpr uint32_t CASTAGNOLI = 0x82F63B78u;
 
 static uint32_t crc32c(const uint8_t *data, size_t size) {
     static uint32_t table[256];

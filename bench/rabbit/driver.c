@@ -42,11 +42,12 @@
 #include <unistd.h>
 
 enum { CONNECTIONS_MAX = 64, READ_SIZE = 1 << 18, WRITE_SIZE = 1 << 16, FRAME_MAX = 131072, TAGS = 1 << 20 };
-static const int64_t SECOND = 1000000000;
-static const int64_t TIMEOUT = 20 * SECOND; /* for what is still on its way when the time is over */
+constexpr int64_t SECOND = 1000000000;
+constexpr int64_t TIMEOUT = 20 * SECOND; /* for what is still on its way when the time is over */
 
 static struct {
-    int port, publishers, consumers, queues, fan, keys, size, persistent, window, prefetch, ack;
+    int port, publishers, consumers, queues, fan, keys, size, window, prefetch;
+    bool persistent, ack;
     int64_t flight, count;
     double seconds, rate;
     const char *exchange, *key;
@@ -54,17 +55,18 @@ static struct {
              .seconds = 3, .exchange = "", .key = "q0"};
 
 typedef struct {
-    int fd, publishes;
+    int fd;
+    bool publishes;
     uint8_t *in;
     size_t held, in_capacity;
     uint8_t *out;
     size_t begun, filled, out_capacity;
     uint64_t body_left;      /* of the content that is coming in */
-    int is_delivery;         /* the method before it */
+    bool is_delivery;        /* the method before it */
     uint64_t delivery_tag;
     uint64_t published, lowest; /* tags given; the lowest tag that is not confirmed */
     int64_t unconfirmed;
-    uint8_t *settled;        /* a ring: whether a tag was confirmed before a lower one */
+    bool *settled;           /* a ring: whether a tag was confirmed before a lower one */
     int64_t next_at;
 } Connection;
 
@@ -77,9 +79,9 @@ static int64_t asked_at, last_at; /* when the first Basic.Consume was sent; when
 static float *latencies_us;
 static size_t latency_count, latency_capacity;
 
-static void die(const char *text, ...) {
+[[noreturn]] static void die(const char *text, ...) {
     va_list values;
-    va_start(values, text);
+    va_start(values);
     vfprintf(stderr, text, values);
     fputc('\n', stderr);
     exit(1);
@@ -225,7 +227,7 @@ static void flush(Connection *connection) {
     }
 }
 
-static int may_publish(const Connection *connection) {
+static bool may_publish(const Connection *connection) {
     return (!options.count || published < options.count) && (!options.window || connection->unconfirmed < options.window) &&
            (!options.consumers || published * options.fan - delivered < options.flight);
 }
@@ -249,17 +251,17 @@ static void publish(Connection *connection, int64_t now) {
     flush(connection);
 }
 
-static void count_confirm(Connection *connection, uint64_t tag, int multiple, int64_t *kind) {
+static void count_confirm(Connection *connection, uint64_t tag, bool multiple, int64_t *kind) {
     if (tag > connection->published) die("a confirm for %llu, which was not published", (unsigned long long)tag);
     for (uint64_t each = multiple ? connection->lowest : tag; each <= tag; each++) {
-        uint8_t *settled = connection->settled + each % TAGS;
+        bool *settled = connection->settled + each % TAGS;
         if (*settled) continue;
-        *settled = 1;
+        *settled = true;
         connection->unconfirmed--;
         ++*kind;
     }
     while (connection->lowest <= connection->published && connection->settled[connection->lowest % TAGS])
-        connection->settled[connection->lowest++ % TAGS] = 0;
+        connection->settled[connection->lowest++ % TAGS] = false;
 }
 
 static void count_delivery(Connection *connection, int64_t now) {
@@ -284,7 +286,7 @@ static void take_frame(Connection *connection, const uint8_t *frame, size_t size
     if (frame[0] == 1) {
         int method = (int)get(payload, 4);
         if (method == (60 << 16 | 60)) {
-            connection->is_delivery = 1;
+            connection->is_delivery = true;
             connection->delivery_tag = get(payload + 5 + payload[4], 8);
         } else if (method == (60 << 16 | 80)) {
             count_confirm(connection, get(payload + 4, 8), payload[12] & 1, &confirmed);
@@ -331,7 +333,7 @@ static void open_connections(void) {
         int fd = connection->fd = dial();
         connection->publishes = i < options.publishers;
         connection->lowest = 1;
-        connection->settled = calloc(TAGS, 1);
+        connection->settled = calloc(TAGS, sizeof(bool));
         if (connection->publishes && options.window) {
             send_all(fd, out, end_frame(out, put(begin_method(out, 1, 85, 10), 0, 1)) - out);
             expect(fd, 85, 11);
@@ -353,12 +355,12 @@ static void open_connections(void) {
     }
 }
 
-static int is_complete(void) {
+static bool is_complete(void) {
     for (int i = 0; i < connection_count; i++)
-        if (connections[i].begun < connections[i].filled) return 0;
-    if (options.publishers && options.window && confirmed + refused < published) return 0;
+        if (connections[i].begun < connections[i].filled) return false;
+    if (options.publishers && options.window && confirmed + refused < published) return false;
     if (options.consumers && options.publishers) return delivered >= published * options.fan;
-    return options.consumers ? delivered >= options.count : 1;
+    return !options.consumers || delivered >= options.count;
 }
 
 static int compare(const void *a, const void *b) {
@@ -369,8 +371,8 @@ static int compare(const void *a, const void *b) {
 static double quantile(double share) { return latency_count ? latencies_us[(size_t)(share * (latency_count - 1))] : 0; }
 
 /* A run lasts until it has counted something, so a stall at its start gives a low rate instead of zero. */
-static int has_a_sample(void) {
-    if (options.publishers && !(options.window ? confirmed + refused : published)) return 0;
+static bool has_a_sample(void) {
+    if (options.publishers && !(options.window ? confirmed + refused : published)) return false;
     return !options.consumers || delivered;
 }
 
@@ -383,8 +385,8 @@ static void flow(void) {
     for (int i = 0; i < connection_count; i++) connections[i].next_at = started + i * SECOND / 1000;
     for (;;) {
         now = now_ns();
-        int is_over = now >= over && has_a_sample();
-        int sending = options.publishers && !is_over && (!options.count || published < options.count);
+        bool is_over = now >= over && has_a_sample();
+        bool sending = options.publishers && !is_over && (!options.count || published < options.count);
         if (!ended && (is_over || (!sending && is_complete()))) {
             ended = now;
             counted_published = published, counted_confirmed = confirmed, counted_delivered = delivered;
@@ -401,8 +403,8 @@ static void flow(void) {
         for (int i = 0; i < connection_count; i++) {
             Connection *connection = &connections[i];
             /* `publish` stops after WRITE_SIZE.  If the limits allow more, it goes on as soon as the socket has room. */
-            int has_room = sending && connection->publishes && !options.rate && may_publish(connection);
-            int more = has_room || connection->begun < connection->filled;
+            bool has_room = sending && connection->publishes && !options.rate && may_publish(connection);
+            bool more = has_room || connection->begun < connection->filled;
             polled[i] = (struct pollfd){connection->fd, POLLIN | (more ? POLLOUT : 0), 0};
             if (sending && connection->publishes && options.rate > 0 && connection->next_at - now < wait)
                 wait = connection->next_at > now ? connection->next_at - now : 0;
@@ -466,10 +468,10 @@ int main(int count, char **words) {
         case 'f': options.fan = atoi(optarg); break;
         case 'k': options.keys = atoi(optarg); break;
         case 's': options.size = atoi(optarg); break;
-        case 'd': options.persistent = 1; break;
+        case 'd': options.persistent = true; break;
         case 'w': options.window = atoi(optarg); break;
         case 'F': options.prefetch = atoi(optarg); break;
-        case 'a': options.ack = 1; break;
+        case 'a': options.ack = true; break;
         case 'l': options.flight = atoll(optarg); break;
         case 'n': options.count = atoll(optarg); break;
         case 't': options.seconds = atof(optarg); break;

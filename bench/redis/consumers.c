@@ -14,14 +14,15 @@
 #include <time.h>
 #include <unistd.h>
 
-#define ENTRY_LINES 17 /* in the reply to XREADGROUP */
+constexpr int ENTRY_LINES = 17; /* in the reply to XREADGROUP */
 
 struct consumer {
-    int socket, received, acknowledging;
+    int socket, received;
+    bool acknowledging;
     char reply[512];
 };
 
-static void require(int condition, const char *otherwise) {
+static void require(bool condition, const char *otherwise) {
     if (condition) return;
     fprintf(stderr, "redis_consumers: %s\n", otherwise);
     exit(1);
@@ -39,7 +40,7 @@ static void ask(struct consumer *consumer, const char *id) {
 }
 
 /* Read what has arrived, and return whether the reply is complete.  An error or nil has one line. */
-static int receive(struct consumer *consumer) {
+static bool receive(struct consumer *consumer) {
     int size = read(consumer->socket, consumer->reply + consumer->received, sizeof consumer->reply - 1 - consumer->received);
     require(size > 0, "the connection has ended");
     consumer->received += size;
