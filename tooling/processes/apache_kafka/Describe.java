@@ -10,7 +10,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.jar.JarFile;
-import java.util.stream.Collectors;
 
 import org.apache.kafka.common.config.ConfigDef;
 import org.apache.kafka.common.message.ApiMessageType;
@@ -96,8 +95,8 @@ public class Describe {
     static String fields(Schema schema, String indent) {
         StringBuilder text = new StringBuilder();
         for (BoundField bound : schema.fields()) {
-            if (bound.def.type instanceof TaggedFields) {
-                new TreeMap<>(((TaggedFields) bound.def.type).fields()).forEach((tag, field) ->
+            if (bound.def.type instanceof TaggedFields tagged) {
+                new TreeMap<>(tagged.fields()).forEach((tag, field) ->
                     text.append(indent).append("tag ").append(tag).append(' ').append(field(field, indent)));
             } else {
                 text.append(indent).append(field(bound.def, indent));
@@ -111,8 +110,8 @@ public class Describe {
     }
 
     static String type(Type type, String indent) {
-        if (type instanceof Schema) {
-            return (type.isNullable() ? "nullable_struct {\n" : "struct {\n") + fields((Schema) type, indent + "  ") + indent + "}";
+        if (type instanceof Schema schema) {
+            return (type.isNullable() ? "nullable_struct {\n" : "struct {\n") + fields(schema, indent + "  ") + indent + "}";
         }
         if (type.isArray()) {
             Type item = type.arrayElementType().get();
@@ -177,7 +176,7 @@ public class Describe {
                 .filter(name -> name.endsWith(".class") && !name.contains("$"))
                 .map(name -> name.replace('/', '.').substring(0, name.length() - 6))
                 .filter(name -> !name.endsWith("Data") && !name.contains("Json") && name.startsWith("org.apache.kafka."))
-                .collect(Collectors.toList());
+                .toList();
             for (String name : names) {
                 try {
                     Class<?> each = Class.forName(name);
@@ -185,7 +184,7 @@ public class Describe {
                             && !Modifier.isAbstract(each.getModifiers()) && !each.isInterface()) {
                         found.add(each);
                     }
-                } catch (ClassNotFoundException | NoClassDefFoundError absent) {
+                } catch (ClassNotFoundException | NoClassDefFoundError _) {
                     continue;
                 }
             }
@@ -209,8 +208,8 @@ public class Describe {
         out.println("name\ttype\tdefault\tvalid\timportance");
         new TreeMap<>(definitions.configKeys()).forEach((name, key) -> {
             Object value = key.hasDefault() ? key.defaultValue : "required";
-            if (value instanceof String) {
-                value = ((String) value).replace(System.getProperty("java.io.tmpdir"), "(temporary folder)");
+            if (value instanceof String text) {
+                value = text.replace(System.getProperty("java.io.tmpdir"), "(temporary folder)");
             }
             out.printf("%s\t%s\t%s\t%s\t%s%n", name, key.type, value, key.validator == null ? "" : key.validator, key.importance);
         });
