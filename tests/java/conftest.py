@@ -65,5 +65,5 @@ def group() -> str:
 def node() -> str:
     """The path of Node.js, for kafkajs."""
     found = shutil.which("node")
-    assert found, "kafkajs needs Node.js: apt-get install nodejs npm"
+    assert found, "kafkajs needs Node.js 26 on the PATH"
     return found

@@ -107,7 +107,7 @@ def java() -> str:
     """Return the path of the JVM.  Raises PeerMissing."""
     if found := shutil.which("java"):
         return found
-    raise PeerMissing("java is not here; Apache Kafka needs version 17: apt-get install openjdk-17-jre-headless")
+    raise PeerMissing("java is not here; Apache Kafka needs JDK 25 on the PATH")
 
 
 def java_command(main: str, *arguments: str, jvm: Sequence[str] = RECORDING, log_level: str = "WARN") -> list[str]:

@@ -37,7 +37,7 @@ func TestRedisKeepsAValue(t *testing.T) {
 }
 
 func TestEachBrokerAnswersApiVersions(t *testing.T) {
-	for _, broker := range strings.Split(os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ",") {
+	for broker := range strings.SplitSeq(os.Getenv("KAFKA_BOOTSTRAP_SERVERS"), ",") {
 		expect(t, broker, "\x00\x00\x00\x0a\x00\x12\x00\x00\x00\x00\x00\x07\xff\xff", 4, "\x00\x00\x00\x07\x00\x00")
 	}
 }
