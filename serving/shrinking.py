@@ -15,9 +15,11 @@ CHECKED_LENGTHS = frozenset(2**exponent for exponent in range(3, 40))
 """Code that removes single entries calls `shrink` only at these lengths, because a call for each would slow it down."""
 
 
-def shrink(table: dict[Any, Any], entry_bytes_max: int = ENTRY_BYTES_MAX) -> None:
-    """Rebuild `table` in place, if it is far larger than its entries need."""
-    if table.__sizeof__() > entry_bytes_max * (len(table) + 1):
+def shrink(table: dict[Any, Any], entry_bytes_max: int = ENTRY_BYTES_MAX) -> bool:
+    """Rebuild `table` in place, if it is far larger than its entries need.  Return whether it was."""
+    is_too_large = table.__sizeof__() > entry_bytes_max * (len(table) + 1)
+    if is_too_large:
         entries = dict(table)
         table.clear()
         table.update(entries)
+    return is_too_large

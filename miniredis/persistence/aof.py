@@ -35,6 +35,8 @@ from durable.appender import Appender
 from miniredis.persistence.aof_encoding import EXEC, MULTI, Unit, encode, select
 from miniredis.persistence.aof_state import LogState
 
+__all__ = ["Log", "encode"]  # the manual offers `encode` from this module
+
 SYNC_EVERY_US = 1_000_000
 RETRY_EVERY_US = 1_000_000
 SLOW_FSYNC_US = 2_000_000

@@ -102,14 +102,23 @@ class Group:
         if delivery is None:
             return False
         if len(self.pending) in CHECKED_LENGTHS:
-            shrink(self.pending)
-            shrink(self._unsorted)
+            self._shrink(delivery.consumer)
         try:
             del self._unsorted[entry_id]
         except KeyError:
             self._sorted.remove(entry_id)
             delivery.consumer.sorted_ids.remove(entry_id)
         return True
+
+    def _shrink(self, consumer: Consumer) -> None:
+        """Give the memory of acknowledged entries back, if most are gone."""
+        shrink(self._unsorted)
+        if shrink(self.pending):
+            # A list keeps its capacity too, if its items are deleted one by one.
+            for sorted_ids in self._sorted, consumer.sorted_ids:
+                ids = list(sorted_ids)
+                sorted_ids.clear()
+                sorted_ids.update(ids)
 
     def add_consumer(self, consumer: Consumer) -> None:
         """Add a consumer whose name is new."""
