@@ -19,7 +19,7 @@ PAGES = {
     "redis.md": (
         ["redis-server"],
         ("-P 1, persistence off", "SET, by CPU time"),
-        ("A start from the snapshot", "100,000 stream entries with four fields"),
+        ("The worst exceptions", "RESTORE stream, large, by CPU time"),
     ),
     "kafka.md": (["kafka"], ("With one broker", "1 KB, produced and consumed by librdkafka"), ("a flood", "p50")),
     "rabbit.md": (["RabbitMQ"], ("Messages", "a work queue with pika, 1 KB"), ("a flood", "p50")),
