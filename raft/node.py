@@ -93,6 +93,9 @@ class Node(NodeState):
     granted       on a candidate: the servers that have voted for it
     incoming      on a follower: a snapshot that has partly arrived
     round_due, appends_due   whether the next `ready` must send a round of heartbeats, or entries
+    _durable_term            the term that is on the disk.  `term_is_durable` says whether that is the current one
+    _ready_number            counts the Readys.  The log notes which entries each one takes to the disk, and `advance`
+                             tells it by that number which are saved
     """
 
     def __init__(

@@ -26,7 +26,7 @@ class Deliveries:
         self._replica = replica
         self._completed: dict[Range, Delivery] = {}
 
-    def describe(self, ranges: list[Range], receivers: Names) -> dict[Range, Delivery]:
+    def plan(self, ranges: list[Range], receivers: Names) -> dict[Range, Delivery]:
         """Return the delivery of each range, as it is now, to `receivers`."""
         return {key_range: Delivery(receivers, self._replica.trees[key_range].root) for key_range in ranges}
 

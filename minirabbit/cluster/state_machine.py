@@ -5,26 +5,26 @@
 
 Subscriptions and acknowledgements take the same way.  Each is a *command* (commands.py), and an entry has a batch of them:
 
-    entry          the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
+    the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
 
-    kind           node     sequence               content
-    a join         1, 2 ..  0                      the node's settings, and its *first changes*
-    a batch        1, 2 ..  1, 2, 3 ...            commands
-    the leader's   0        the kind of decision   such as the node that it declares down
+Nodes are numbered from 1.  Each start of a node is a new *incarnation*, with a random id.  Its entries have the *sequence
+numbers* 0, 1, 2, ...  Number 0 is its *join*, which has no commands.  It brings the node's settings, and its *first changes*:
+what its configuration asks for, such as the default user.
 
-The first changes create what the node's configuration asks for, such as the default user, on all nodes alike.
+A leader may lose an entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an
+entry twice, or too early.  One rule keeps the order and removes the duplicates: only the next entry in the sequence counts.
 
-Each start of a node is a new *incarnation*, whose entries have the *sequence numbers* 0, 1, 2, ...  A leader may lose an
-entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an entry twice, or too
-early.  One rule keeps the order and removes the duplicates: only the next entry in the sequence counts.
+    node  incarnation  sequence  content      what every node does                   and then
+    1     71           0         join         notes that node 1 has joined
+    1     71           1         publish "a"  appends "a" to its copy of the queue   node 1 confirms to the publisher
+    1     71           1         publish "a"  nothing, since this is a duplicate
+    2     38           0         join         notes that node 2 has joined
+    2     38           1         consume      gives "a" to the new consumer          node 2 writes "a" to its socket
+    2     95           0         join         requeues "a": node 2 has restarted
+    2     38           2         settle "a"   nothing, since incarnation 38 is over
 
-    node  sequence  commands     what every node does                    and then
-    1     0                      notes that node 1 has joined
-    1     1         publish "a"  appends "a" to its copy of the queue    node 1 confirms to the publisher
-    1     1         publish "a"  nothing, since this is a duplicate
-    2     0                      notes that node 2 has joined
-    2     1         consume      gives "a" to the new consumer           node 2 writes "a" to that consumer's socket
-    2     2         settle       removes "a", which is acknowledged
+The leader also makes entries of its own, such as "node 2 is down".  Their node is 0.  They have no sequence number, and use that
+field for the kind of decision.
 
 So every node knows which consumer holds which message, and a new leader has nothing to recover.  For that, `apply_entry`
 must be deterministic: it uses the time in the entry, and no clock, random number or setting of its own node.
@@ -67,7 +67,7 @@ class StateMachine(QueueServer, ABC):
 
     # The subclass in replica.py initializes these.
     incarnations: Mapping[int, Sender]  # for each node, the incarnation with which it has last joined
-    proposer: int  # the node whose entry is being applied; only the subclass reads it
+    proposer: int  # the node whose entry is being applied; some commands need it, as to own an exclusive queue
 
     def apply_entry(self, data: bytes) -> None:
         """Decode a committed entry, and carry it out.  Each node does this for each entry, in the order of the log."""
@@ -92,7 +92,7 @@ class StateMachine(QueueServer, ABC):
                 self.run(sender, content)
         elif sequence == JOIN:  # the node has started again, so this incarnation replaces its earlier one
             settings, first_changes = content
-            self._join(incarnation, settings, first_changes)
+            self._join(node, incarnation, settings, first_changes)
 
     # -- what replica.py adds ---------------------------------------------------------------------------------------
 
@@ -101,8 +101,8 @@ class StateMachine(QueueServer, ABC):
         """Run the timers of the queues that are due at this time, such as the expiry of messages."""
 
     @abstractmethod
-    def _join(self, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
-        """Requeue the deliveries of the proposer's earlier incarnation, enter this one, and apply its first changes.
+    def _join(self, node: int, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
+        """Requeue the deliveries of the node's earlier incarnation, enter this one, and apply its first changes.
 
         Ids have no order, so a very late join of an earlier start replaces the present one too.  That acts like a crash:
         the node sees the entry, closes its clients, and joins again.

@@ -8,10 +8,10 @@
 
 A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows.  The consumers take turns.
 `subscribers.next()` uses up one turn and returns its consumer, or None if nobody has room.  It marks those that it finds
-without room as *stalled*: they get no further turn until `wake` finds that they have room again.
+without room as *stalled*: they get no further turn until `wake` or a requeue gives them room again.
 
-After each call, no message is ready or no consumer has room.  So if a consumer has room for a new message, no older one is
-ready, and the new one goes straight through.  (The one exception: consumers wait while limits.py drops a large backlog.)
+The rule: a message waits only while no consumer has room.  So each step that makes room ends with `deliver_ready`; after
+acknowledgements and rejections, the caller does that by `wake`.  A new message goes straight through if none is ready.
 
 A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
 log holds it.  Counters such as `published` and `acked` only serve statistics.
@@ -60,7 +60,8 @@ class Queue(limits.LimitedQueue):
                  `has_message_limits` says that there is a maximum length or a time to live
 
     The base classes have the declaration, the counters, and the maximum length: `accepts` tests it for a new message.
-    A full queue drops no message that a consumer has room for, so `recount_spared` tells it of each change of that room.
+    That length *spares* the messages for which a paused consumer has room.  If a consumer with a full socket has room
+    for 5, a queue with a maximum length of 10 keeps 15.  `recount_spared` updates that number; only a full queue has it.
     """
 
     __slots__ = (
@@ -109,7 +110,7 @@ class Queue(limits.LimitedQueue):
 
         # A queue with `x-expires` is deleted if nobody uses it for that long.  It is new, so this only sets the timer.
         self.used_at = host.now_ms
-        self.delete_if_unused()
+        self.delete_if_unused()  # lifecycle.py has this method
 
     # -- a message is published ---------------------------------------------------------------------------------------
 
@@ -418,7 +419,8 @@ class Queue(limits.LimitedQueue):
         """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
         message = read_paged_out(entry)
         if message is None:
-            Queue._put_back(self, entry, channel_closed=False)  # a quorum queue's own method could drop it again
+            # Not `self._put_back`: a quorum queue's drops a message that was delivered too often, and would come here again.
+            Queue._put_back(self, entry, channel_closed=False)
         else:
             self._dead_letter(message, reason)
             self._forget(entry)

@@ -6,6 +6,7 @@ to live, and removes the expired ones.  It continues while more than a tenth of 
 uses at most a quarter of a core.  It also stops after KEYS_MAX keys, because in simulation computing takes no time.
 
 The same cycle removes the expired fields of hashes.  They need no search, because their deadlines are kept in order.
+They may use another quarter of a core.
 
 Source: Redis 7.2 `expire.c`, activeExpireCycle.
 """

@@ -17,8 +17,8 @@ The master replies to a write without waiting for any replica.  It learns how fa
 and only WAIT, `min-replicas-to-write` and a shutdown use that knowledge.  With fewer live replicas than that setting
 demands, writes are refused.  `update_refusals` decides this again whenever their number may have changed.
 
-A master that has restarted empty would wipe its replicas with a full resync.  So it tells them of its *empty start*, and
-those that have data refuse (origin.py).
+A master that has restarted empty would wipe its replicas with a full resync.  So its snapshots have a field that tells of
+the *empty start*, and a replica that has data refuses them.  origin.py has that rule.
 
 A replica can have replicas of its own.  It serves them with this same class, and passes its master's bytes on unchanged.
 
@@ -44,7 +44,11 @@ if TYPE_CHECKING:
 
 
 class Master(ReplicaSet):
-    """Feeds the replicas of one server.  The base class (replica_set.py) has the list `replicas`, and their timeouts."""
+    """Feeds the replicas of one server.
+
+    The base class (replica_set.py) has the list `replicas`, and all methods that this file calls but does not define.
+    They add a replica, tell which ones lag, keep the timeouts, and put a PING or a GETACK into the stream.
+    """
 
     def __init__(self, engine: Engine, history: History) -> None:
         super().__init__(
@@ -164,7 +168,7 @@ class Master(ReplicaSet):
             history.database = NO_DATABASE  # so the stream after the snapshot begins with a SELECT
         for replica in served:
             replica.state = SAVING
-            replica.sent_offset = history.offset
+            replica.sent_offset = history.offset  # the snapshot has all before it, and `flush` keeps all after it
             if not replica.is_pre_psync:  # the old command SYNC gets no such reply
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
         if not engine.persistence.begin_snapshot(self._on_snapshot_written, served[0].parts):

@@ -13,7 +13,8 @@ A bucket that starts empty (`start_full=False`) makes a new key wait, so that no
 to fill at its first hit, and is kept for a day after it is full.
 
 A cost that is known only afterwards may take more tokens than there are.  The bucket is then in *debt* (`overdraw`),
-which is stored as an empty bucket whose time lies in the future.
+which is stored as an empty bucket whose time lies in the future.  With 5 tokens in 1,000 ms, a debt of 2 tokens is
+"empty, 400 ms from now".  To `take`, this looks like a clock that has gone back by 400 ms, and it treats both alike.
 """
 
 from ..decision import CostTooHigh, Decision
@@ -40,7 +41,7 @@ class TokenBucket(Algorithm):
         self._credit_bits = self._full_credit.bit_length()
         self._credit_mask = (1 << self._credit_bits) - 1
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS  # how long a full bucket is kept
-        self.horizon_ms = self._ms_to_gain(self._full_credit) + self.remembered_ms  # the longest life of a state
+        self.horizon_ms = self._ms_to_gain(self._full_credit) + self.remembered_ms  # a state's life without debt
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
@@ -74,7 +75,7 @@ class TokenBucket(Algorithm):
             state = (now_ms << self._credit_bits) | credit_left
             return state, make(Decision, (True, remaining, 0, reset_ms, 0))  # the zeros: no retry, and no delay
 
-        # Deny it, and take nothing.  The state stays as it was, because the next hit computes the refill again.
+        # Deny it, and take nothing.  The refill need not be stored, because the next hit computes it again.
         remaining = credit // credit_per_token
         missing = full - credit
         reset_ms = -(-missing // credit_per_ms)
@@ -110,7 +111,7 @@ class TokenBucket(Algorithm):
         return new_state, Decision(False, decision.remaining, retry_after_ms, reset_ms)
 
     def give_back(self, state: int, cost: int) -> int:
-        """Return the state with `cost` tokens put back, as far as they fit."""
+        """Return the state with `cost` tokens put back, as far as they fit.  They can be used at once, even in a debt."""
         credit = state & self._credit_mask
         new_credit = min(self._full_credit, credit + cost * self._credit_per_token)
         return state - credit + new_credit  # the time in the high bits stays
@@ -124,7 +125,7 @@ class TokenBucket(Algorithm):
         if state is not None:
             last_ms = state >> self._credit_bits
             if last_ms - now_ms <= self._period_ms:  # otherwise the clock has jumped, and the key counts as new
-                refill = (now_ms - last_ms) * self._credit_per_ms  # negative during a debt
+                refill = (now_ms - last_ms) * self._credit_per_ms  # during a debt this is negative: the credit owed
                 credit = min(self._full_credit, (state & self._credit_mask) + refill)
         credit -= cost * self._credit_per_token
         if credit >= 0:

@@ -9,7 +9,8 @@
 --          options; or a single group, if it is the same for all
 --   reply  five integers for each ask: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
 --
--- This file is a template.  Its gaps are names in double brackets, and `script` in redis_script.py fills them.
+-- This file is a template.  A gap looks like a block comment with one word, and `script` in redis_script.py replaces it:
+-- the three below by two numbers and a string, and the one in part 2 by the algorithms.
 
 -- Lua finds a local name faster than a global one.  The algorithms use these names too.
 local floor, ceil, min, max = math.floor, math.ceil, math.min, math.max
@@ -19,10 +20,11 @@ local TTL_SLACK_MS = --[[slack]]        -- is added to each TTL, so that no key 
 local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty is kept after it is full
 local MODE = --[[mode]]                 -- one of these four:
 --
---   'hit'   the usual call: consume from all asks, or from none
---   'each'  a batch of unrelated requests: decide and consume each ask by itself
---   'peek'  only report, and write nothing
---   'try'   consume nothing.  In a Redis Cluster, a request's keys need several calls, and all are tried before any hit
+--   mode    it consumes             it starts an empty bucket   it is for
+--   'hit'   from all asks or none   yes                         the usual request
+--   'each'  from each allowed ask   yes                         a batch of unrelated requests
+--   'try'   nothing                 yes                         keys on several nodes of a cluster, before their 'hit'
+--   'peek'  nothing                 no                          a report
 
 -- In a *dry run*, the algorithms decide but consume nothing.  'peek' and 'try' are dry runs.  'hit' makes one first if it has
 -- several asks, to learn whether all of them are allowed.
@@ -86,7 +88,9 @@ local algorithms = {}
 
 local GROUP_SIZE = 6
 local has_single_group = #ARGV == 1 + GROUP_SIZE
-local algorithm, cost, rate, per, capacity, options  -- the group that was read last; a single one is read once, at ask 1
+
+-- The group that was read last.  It is kept between the calls of `decide`, so that a single group is parsed only at ask 1.
+local algorithm, cost, rate, per, capacity, options
 
 -- Decide ask number `ask`, counted from 1, and return its five integers.
 local function decide(ask)
