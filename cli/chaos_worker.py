@@ -103,9 +103,8 @@ def explore(
     chaos = Chaos(command_for=lambda trial: f"{mini()} chaos explore {shlex.join([*typed, '--trial', trial])}")
     with ExitStack() as stack, closing(chaos):
         try:
-            urls = (
-                _start(chaos, stack, classes, services, workers) | services
-            )  # the test's commands need no relay there
+            # The test's commands need no relay there.
+            urls = _start(chaos, stack, classes, services, workers) | services
             verdict = chaos.explore(
                 send=lambda job: _run("--send", send, {**urls, "JOB_ID": str(job)}, COMMAND_S, OSError),
                 done=lambda: _words_printed_by(done, urls),

@@ -80,9 +80,8 @@ def quick_produce(
     # The response must be ready right after the append: acks=1, or acks=all with nothing to wait for.
     if partition is None or not (acks == 1 or (acks == -1 and commits_at_once(partition))):
         return None
-    if (
-        partition.settings.flush_messages != FOREVER and partition.acks_one_awaits_flush
-    ):  # it may have to wait for an fsync
+    # Such a produce may have to wait for an fsync.
+    if partition.settings.flush_messages != FOREVER and partition.acks_one_awaits_flush:
         return None
 
     error = 0

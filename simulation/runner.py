@@ -46,9 +46,8 @@ class SeedResult:
     virtual_s: float
     trace_hash: str
     met: Met = field(default_factory=dict, compare=False)
-    story: tuple[str, ...] = field(
-        default=(), compare=False, repr=False
-    )  # the failure in sentences, if its error has any
+    # The failure in sentences, if its error has any.
+    story: tuple[str, ...] = field(default=(), compare=False, repr=False)
 
 
 @dataclass

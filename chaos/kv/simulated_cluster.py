@@ -108,9 +108,8 @@ class SimulatedCluster(Harness):
     async def act(self, action: str, name: str) -> None:
         if action == "change_n_val":
             return await self._set_properties({"n_val": int(name)})
-        if (
-            action == "set_properties"
-        ):  # one that changes how reads count, and one that shows whether the change is kept
+        # One property changes how reads count, and the other shows whether the change is kept.
+        if action == "set_properties":
             mark = f"changed at {self.world.loop.now}"
             return await self._set_properties({"notfound_ok": self._random.random() < 0.5, mark: True})
         world = self.world

@@ -223,9 +223,8 @@ class History:
             if again and (direct or self.outlasts(again[-1].at, again[-1].reader.incarnation, incarnation)):
                 raise Contradicted("it was delivered before, and does not say `redelivered`", again[-1])
             entered = message.incarnation if direct else self._rejected_in(message, incarnation)
-            is_known = (
-                delivery.death in ("", "rejected") and not queue.at_least_once
-            )  # is the time of its arrival known?
+            # Is the time of its arrival known?
+            is_known = delivery.death in ("", "rejected") and not queue.at_least_once
             if entered is not None and self.surely_unclean(entered, incarnation) and is_known:
                 raise Violated("it was recovered after a crash, and does not say `redelivered`")
             return

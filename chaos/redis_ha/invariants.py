@@ -79,9 +79,8 @@ class Servers:
         self.holders: dict[tuple[int, bytes], set[str]] = defaultdict(set)  # the servers that have ever held it
         self.lists: dict[str, list[tuple[bytes, ...]]] = {}  # of each server, at the last look
         self.masters: set[str] = set()  # the servers that were masters at the last look
-        self.acknowledged_as_master: dict[str, list[Write]] = defaultdict(
-            list
-        )  # acknowledged since the server became a master
+        # The writes that each server has acknowledged since it became a master.
+        self.acknowledged_as_master: dict[str, list[Write]] = defaultdict(list)
         self.newest: dict[str, Server] = {}  # the process that was started last on each host
 
     def watch(self, name: str, server: Server) -> None:

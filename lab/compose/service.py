@@ -52,9 +52,8 @@ class Service:
     mounts: Mounts
     settings: list[Given] = field(default_factory=list)
     listens: dict[str, int] = field(default_factory=dict)  # the container's ports, by their keys in mini.toml
-    also_listens: dict[int, str] = field(
-        default_factory=dict
-    )  # further ports, each with the key of one that is like it
+    # Further ports, each with the key of one that is like it.
+    also_listens: dict[int, str] = field(default_factory=dict)
     nodes: dict[int, str] = field(default_factory=dict)  # if the container has several servers, their names by port
     ignored: list[str] = field(default_factory=list)  # what has no effect here
     notes: list[str] = field(default_factory=list)

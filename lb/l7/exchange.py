@@ -146,9 +146,8 @@ class Exchange(BaseExchange):
         if trailers:  # a trailer must not bring in a field that a route checks, or that an edit removes or sets
             trailers = allowed_request_trailers(self, trailers)
         if self._upstream is not None:
-            trailers = self.caller.without_forged(
-                trailers
-            )  # only a trusted proxy may send X-Forwarded-For and the like
+            # Only a trusted proxy may send X-Forwarded-For and the like.
+            trailers = self.caller.without_forged(trailers)
             self._upstream.request_end(trailers)
 
     def request_abort(self) -> None:

@@ -127,9 +127,8 @@ class IdempotentRequest:
     async def _execute(self, execution: Execution) -> None:
         """Forward the request whose key has been acquired, and store its outcome."""
         exchange = self._exchange
-        downstream = (
-            Bypass(exchange, self, None) if exchange.frontend.caches else self
-        )  # a write invalidates cached pages
+        # A write invalidates cached pages.
+        downstream = Bypass(exchange, self, None) if exchange.frontend.caches else self
         forward = exchange.new_forward(downstream)
         self._forward = forward
         forward.choose_backend(exchange.frontend.now())

@@ -241,9 +241,8 @@ class Membership(GroupRegistry):
             self.complete_if_all_joined(group)
             return
         is_silent = not member.is_awaiting_response
-        has_waited_too_long = (
-            member.is_new
-        )  # its timer was the long NEW_MEMBER_JOIN_TIMEOUT_MS, so its client may be gone
+        # A new member's timer was the long NEW_MEMBER_JOIN_TIMEOUT_MS, so its client may be gone.
+        has_waited_too_long = member.is_new
         if is_silent or has_waited_too_long:
             text = "Member %.100r of group %.100r is removed, because its session has expired"
             logger.info(text, member_id, group.group_id, extra={"event": "session expired"})

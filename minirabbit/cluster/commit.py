@@ -52,9 +52,8 @@ def commit_steps(node: Forwarder, transaction: Transaction) -> Steps:
     linked_homes = [outbox for outbox in homes if channel in outbox.channels]
 
     are_accepted = yield from _publish(node, channel, publications)
-    has_lost_deliveries = any(
-        channel not in outbox.channels for outbox in linked_homes
-    )  # their home went down meanwhile
+    # Deliveries are lost if their home went down meanwhile.
+    has_lost_deliveries = any(channel not in outbox.channels for outbox in linked_homes)
     if not are_accepted or has_lost_deliveries:
         for settlement in settlements:  # the end of the channel requeues them
             channel.take_back(settlement.entries)

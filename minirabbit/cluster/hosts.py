@@ -123,9 +123,8 @@ class ReplicatedQueue(QuorumQueue):
     def bytes_without(self, spared: int) -> int:
         if self.host.log_format >= SIZES_FORMAT:
             return super().bytes_without(spared)
-        return (
-            self.ready_bytes * (self.ready_count - spared) // self.ready_count
-        )  # each message counts at the average size
+        # Each message counts at the average size.
+        return self.ready_bytes * (self.ready_count - spared) // self.ready_count
 
 
 class QuorumHost(VirtualHost):

@@ -23,8 +23,8 @@ entry twice, or too early.  One rule keeps the order and removes the duplicates:
     2     95           0         join         requeues "a": node 2 has restarted
     2     38           2         settle "a"   nothing, since incarnation 38 is over
 
-The leader also makes entries of its own, such as "node 2 is down".  Their node is 0.  They have no sequence number, and use that
-field for the kind of decision.
+The leader also makes entries of its own, such as "node 2 is down".  Their node is 0.  They have no sequence number,
+and use that field for the kind of decision.
 
 So every node knows which consumer holds which message, and a new leader has nothing to recover.  For that, `apply_entry`
 must be deterministic: it uses the time in the entry, and no clock, random number or setting of its own node.

@@ -132,9 +132,8 @@ class Failover:
     step_since: int
     forced: bool  # by SENTINEL FAILOVER, without an election
     chosen: Instance | None = None
-    reconf_sent_at: dict[Instance, int] = field(
-        default_factory=dict
-    )  # the replicas that were told to follow the new master
+    # The replicas that were told to follow the new master.
+    reconf_sent_at: dict[Instance, int] = field(default_factory=dict)
     reconf_done: set[Instance] = field(default_factory=set)  # those of them that are no longer waited for
 
 

@@ -183,9 +183,8 @@ class Block:
         """Compress the entries, unless they are compressed already or too large."""
         if not isinstance(self._content, bytes) and self.size <= PACKED_MAX:
             ids, entries = self._content
-            steps = list(
-                map(sub, ids, [0, *ids], strict=False)
-            )  # the differences between ids compress far better than the ids
+            # The differences between ids compress far better than the ids.
+            steps = list(map(sub, ids, [0, *ids], strict=False))
             serialized = marshal.dumps((steps, entries), MARSHAL_VERSION)
             self._content = bytes(lz4.compress_block(serialized))
             self.size = BLOCK_BYTES + len(self._content) + sum(map(len, self.names))

@@ -58,9 +58,8 @@ class SlidingWindowLog(Algorithm):
         if log and log[0] <= window_start:
             expired = bisect_right(log, window_start)
             free += expired
-            if expired > EXPIRED_KEPT_MAX and 2 * expired > len(
-                log
-            ):  # cutting moves the other entries, so it is done rarely
+            # Cutting moves the other entries, so it is done rarely.
+            if expired > EXPIRED_KEPT_MAX and 2 * expired > len(log):
                 del log[:expired]
 
         if cost <= free:

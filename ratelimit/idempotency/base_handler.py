@@ -40,9 +40,8 @@ class BaseHandler:
     async def _send_claim(self, execution: Execution, claim: Claim) -> Outcome:
         """Ask the store for the key, and return the outcome.  Raises StoreUnavailable."""
         answers_before = self.outage.answers  # how many calls the store has answered so far
-        self.in_flight.add(
-            execution
-        )  # a shutdown waits for the reply; `_note_running` takes over if the key is granted
+        # A shutdown waits for the reply; `_note_running` takes over if the key is granted.
+        self.in_flight.add(execution)
         try:
             outcome = await self.store.begin(execution.name, claim, self.policy.takeover)
             if outcome.verdict == Verdict.MISMATCH:

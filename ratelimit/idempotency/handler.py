@@ -143,9 +143,8 @@ class Handler(BaseHandler):
             kind = problems.FAILED if response.status >= 500 else problems.NOT_KEPT
             return self.problem(kind, detail=kind.detail.format(status=response.status))
         self.counts["replayed"] += 1
-        return response.replayed(
-            self.policy.replay_status
-        )  # adds REPLAYED, and sets the status if the policy names one
+        # This adds REPLAYED, and sets the status if the policy names one.
+        return response.replayed(self.policy.replay_status)
 
     def too_large(self) -> Answer:
         """Return the response to a request that has a key and more than `request_bytes`."""

@@ -27,9 +27,8 @@ class Channel:
     is_transactional: bool = False
     publish: Request | None = None
     missing_bytes: int = 0  # of the message that is being published
-    pending_queues: deque[str] = field(
-        default_factory=deque
-    )  # the queue of each consume or get that awaits its response
+    # The queue of each consume or get that awaits its response.
+    pending_queues: deque[str] = field(default_factory=deque)
     queues: dict[str | int, str] = field(default_factory=dict)  # by consumer tag, and by delivery tag
 
     def write(self, when: When, request: Request | None) -> list[Event]:
