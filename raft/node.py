@@ -93,9 +93,13 @@ class Node(NodeState):
     granted       on a candidate: the servers that have voted for it
     incoming      on a follower: a snapshot that has partly arrived
     round_due, appends_due   whether the next `ready` must send a round of heartbeats, or entries
+    _at_once, _after_save    the messages of the next Ready: those that may leave at once, and those that wait for its save
+    _last_hard_state         that of the last Ready, since a Ready has only what has changed
     _durable_term            the term that is on the disk.  `term_is_durable` says whether that is the current one
-    _ready_number            counts the Readys.  The log notes which entries each one takes to the disk, and `advance`
-                             tells it by that number which are saved
+
+    An entry passes through two Readys.  `log.take` puts it into one, and remembers that Ready's number.  The caller saves
+    it, and `advance` tells the log that this number `was_saved`.  When a majority has the entry, `log.hand_out_committed`
+    puts it into a Ready again, and the caller applies it.
     """
 
     def __init__(
@@ -303,7 +307,8 @@ class Node(NodeState):
         assert term > self.term
         self.term = term
         self.vote = None
-        if not self.may_vote:  # its lost disk may have held a vote of this term, so the vote counts as used
+        # A server that has lost its disk may have voted in this term already.  A vote for itself keeps it from voting twice.
+        if not self.may_vote:
             self.vote = self.id
 
     def become(self, role: Role) -> None:

@@ -8,6 +8,8 @@
     half-closes (FIN)     sees that direction end, and may still send
     is reset              is reset, so that it does not take a broken stream for a whole one
 
+A byte takes this way:  socket ──▶ data_received ──▶ _send_to_partner, which is the partner's `write` ──▶ its socket
+
 A tunnel is all that a proxy needs at layer 4.  A leg that carries HTTP has no partner, and overrides the hooks at the end.
 
 The base class (base_leg.py) has the socket, and reacts to it:
@@ -27,8 +29,8 @@ from ..config.pools import Timeouts
 from .base_leg import BaseLeg
 
 NO_CONSUMER = "nobody takes the bytes yet"
-"""A reason to pause reading.  `hold(reason, deaf=True)` leaves the bytes in the kernel, which slows the sender down.
-Reading goes on when `resume` has been called for each such reason."""
+"""A reason to pause reading.  `hold(reason)` only puts off the next request.  With `deaf=True` it also leaves the bytes in
+the kernel, which slows the sender down.  Reading goes on when `resume` has been called for each such reason."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 LAST_BYTES_SECONDS = 3600
@@ -72,7 +74,7 @@ class Leg(BaseLeg):
             leg._timeouts = timeouts
             leg._active_at = self.now()
             leg._send_to_partner = partner.sender()
-        self._arm_idle_timer(other)  # a tunnel is idle if both legs are
+        self._arm_idle_timer(other)  # this leg's timer watches both legs
 
         # Pass on the bytes that have come early, and read on unless the partner cannot take more.
         for leg, partner in both_directions:

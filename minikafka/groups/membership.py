@@ -3,20 +3,20 @@
 The consumers of a *group* share the partitions of their topics.  One broker, the *coordinator*, knows the members.  One
 member, the group's *leader*, decides who reads which partitions.  A *rebalance* makes that decision again:
 
-    1  prepare      The members get REBALANCE_IN_PROGRESS for their heartbeats and send JoinGroup.  These requests wait
-                    until all members have joined or the longest rebalance timeout has passed.
-    2  complete     Members that have not joined are removed, and the generation grows by one.  All requests are answered
-                    at once, and the leader gets the metadata of all members.
-    3  sync         All members send SyncGroup and wait.  The leader's request has the assignments, which go into the log.
-    4  stable       When the assignments are committed, each member gets its own.
+    step         state
+    1  prepare   PREPARING    The members get REBALANCE_IN_PROGRESS for their heartbeats and send JoinGroup.  These requests
+                              wait until all members have joined or the longest rebalance timeout has passed.
+    2  complete  (a moment)   Members that have not joined are removed, and the generation grows by one.  All requests are
+                              answered at once, and the leader gets the metadata of all members.
+    3  sync      COMPLETING   All members send SyncGroup and wait.  The leader's has the assignments, which go into the log.
+    4  stable    STABLE       When the assignments are committed, each member gets its own.
 
 If a member's session expires, or it leaves or joins at any step, the rebalance returns to step 1.
 A *generation* is one such round.  Every heartbeat and commit carries its number, so a member that missed a round cannot
 commit for partitions it has lost.
 
-A group is PREPARING in step 1, COMPLETING in step 3, then STABLE, and EMPTY without members.  A *static* member has a
-`group_instance_id`, under which it keeps its partitions through a restart.  This is the *classic* protocol; in the newer
-one (consumer_protocol/), the coordinator assigns the partitions itself.
+A group without members is EMPTY.  A *static* member has a `group_instance_id`, under which it keeps its partitions through
+a restart.  This is the *classic* protocol; in the newer one (consumer_protocol/), the coordinator assigns the partitions.
 
 A client joins in two steps, so that a repeated request creates no second member.  Its first JoinGroup only gets a member id,
 and it is then *pending*.  It joins with that id, and is a *new* member until that request is answered.
@@ -89,7 +89,7 @@ class Membership(GroupRegistry):
 
     def complete_if_all_joined(self, group: Group) -> None:
         """Complete the rebalance if nobody is missing.  A group that was empty waits for its initial delay anyway."""
-        is_in_initial_delay = group.previous_state is EMPTY
+        is_in_initial_delay = group.previous_state is EMPTY  # then `prepare` has begun the delay, and its end completes
         if group.state is PREPARING and not is_in_initial_delay and group.all_joined:
             self.complete(group)
 

@@ -93,7 +93,7 @@ class QueueProxy(Queue):
         if self.local is not None:
             self.local.use_policy(definition)
 
-    def delete_if_unused(self) -> None:
+    def delete_when_unused(self) -> None:
         """Do nothing: only the real queue knows whether it is used."""
 
     def delete(self) -> int:

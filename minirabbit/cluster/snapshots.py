@@ -52,7 +52,7 @@ OF_A_PROXY = ("name", "number", "home", "durable", "auto_delete")
 OF_A_CONSUMER = ("no_ack", "exclusive", "priority", "prefetch", "credit", "paused", "unacked", "stalled")
 OF_AN_ENTRY = ("message", "expires_at_ms", "delivery_count", "position")
 """The attributes that are stored of each kind of object, in this order."""
-TIMERS = (limits.on_expiry, limits.catch_up, Queue.delete_if_unused, HeldLetters.forward_soon)
+TIMERS = (limits.on_expiry, limits.catch_up, Queue.delete_when_unused, HeldLetters.forward_soon)
 """What a timer may call.  A snapshot has the position in this list."""
 
 SHARED_BYTES = 1024

@@ -29,10 +29,10 @@ def use_policy(queue: Queue, definition: Mapping[str, Any]) -> None:
     if queue.rules.expires != old_rules.expires:
         queue.touch()
     limits.catch_up(queue)  # drops the messages that the new limits do not allow
-    queue.delete_if_unused()
+    queue.delete_when_unused()
 
 
-def delete_if_unused(queue: Queue) -> None:
+def delete_when_unused(queue: Queue) -> None:
     """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""
     if queue.rules.expires is None or queue.consumers or queue.deleted:
         return
@@ -40,7 +40,7 @@ def delete_if_unused(queue: Queue) -> None:
     if due_at <= queue.host.now_ms:
         queue.host.remove_queue(queue, "expired")
     else:
-        queue.timers.at(due_at, queue, delete_if_unused)
+        queue.timers.at(due_at, queue, delete_when_unused)
 
 
 def delete(queue: Queue) -> int:
@@ -52,7 +52,7 @@ def delete(queue: Queue) -> int:
     queue.ready_bytes = 0
     queue.store.drop_queue(queue.number)
 
-    for callback in (limits.on_expiry, limits.catch_up, delete_if_unused):
+    for callback in (limits.on_expiry, limits.catch_up, delete_when_unused):
         queue.timers.cancel(queue, callback)
     if queue.held_letters is not None:
         queue.held_letters.delete()

@@ -15,7 +15,8 @@ Source: https://www.rabbitmq.com/docs/maxlength and https://www.rabbitmq.com/doc
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
 
 from minirabbit.queues.arguments import CLASSIC
 from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
@@ -46,15 +47,28 @@ altogether: the pile may come from another queue, and may never end."""
 class LimitedQueue(DeclaredQueue):
     """The part of `Queue` that says which messages count against its length limit."""
 
-    __slots__ = ()
+    __slots__ = ("expiry_at_ms", "held_letters", "may_expire", "spared")
 
     # `Queue` sets these.
     host: QueueHost
     ready: ReadyMessages | PriorityMessages | WeightedMessages
     ready_count: int
     ready_bytes: int
-    held_letters: HeldLetters | None
-    spared: Room | None
+
+    def __init__(
+        self,
+        name: str,
+        durable: bool,
+        owner: object | None,
+        auto_delete: bool,
+        arguments: Mapping[str, Any],
+        number: int,
+    ) -> None:
+        super().__init__(name, durable, owner, auto_delete, arguments, number)
+        self.spared: Room | None = None  # only for a queue that has reached its maximum length: see sparing.py
+        self.may_expire = False  # whether a ready message may have a time to live
+        self.expiry_at_ms = 0  # the moment for which the timer `on_expiry` is set
+        self.held_letters: HeldLetters | None = None  # dead letters that a quorum queue keeps until they have arrived
 
     def accepts(self, message: Message) -> bool:
         """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""

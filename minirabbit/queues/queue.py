@@ -6,9 +6,12 @@
                 │ expired, or too many                    ▼
                 └─────────────────────────────────────▶ dropped, perhaps as a dead letter
 
-A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows.  The consumers take turns.
-`subscribers.next()` uses up one turn and returns its consumer, or None if nobody has room.  It marks those that it finds
-without room as *stalled*: they get no further turn until `wake` or a requeue gives them room again.
+A delivery stays in the queue as an `Entry`.  The client's channel files it under a delivery tag, and hands it back to
+`acknowledge`, `reject` or `requeue`.  If the channel closes first, all its deliveries are requeued, so none is lost.
+
+A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows, and reads its socket.
+The consumers take turns: `subscribers.next()` returns the next one with room, or None.  It marks those that it skips as
+*stalled*, and they get no further turn until `wake` or a requeue gives them room again.
 
 The rule: a message waits only while no consumer has room.  So each step that makes room ends with `deliver_ready`; after
 acknowledgements and rejections, the caller does that by `wake`.  A new message goes straight through if none is ready.
@@ -59,15 +62,15 @@ class Queue(limits.LimitedQueue):
     rules        the limits and the dead-letter exchange, from the queue's arguments and its policy.
                  `has_message_limits` says that there is a maximum length or a time to live
 
-    The base classes have the declaration, the counters, and the maximum length: `accepts` tests it for a new message.
-    That length *spares* the messages for which a paused consumer has room.  If a consumer with a full socket has room
-    for 5, a queue with a maximum length of 10 keeps 15.  `recount_spared` updates that number; only a full queue has it.
+    The base classes have the declaration, the counters, and the limits.  `may_expire` says that a ready message may have a
+    time to live, and `accepts` tests the maximum length for a new message.
+    A message that waits only because a consumer's socket is full is *spared*: it does not count for that length.  How many
+    these are depends on the consumers' free prefetch, so `recount_spared` follows each change of it.
     """
 
     __slots__ = (
-        "_last_position", "expiry_at_ms", "held_letters", "host", "large_headers", "logged_unacked", "may_expire",
-        "paged_out_bytes", "paged_unacked", "ready", "ready_bytes", "ready_count", "spared", "store", "subscribers",
-        "timers", "unacked", "unacked_bytes", "used_at",
+        "_last_position", "host", "large_headers", "logged_unacked", "paged_out_bytes", "paged_unacked", "ready",
+        "ready_bytes", "ready_count", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at",
     )  # fmt: skip
 
     def __init__(
@@ -102,15 +105,8 @@ class Queue(limits.LimitedQueue):
         self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
 
-        # The limits.
-        self.spared = None  # only for a queue that has reached its maximum length: see sparing.py
-        self.may_expire = False  # whether a ready message may have a time to live
-        self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
-        self.held_letters = None  # dead letters that a quorum queue keeps until they have arrived
-
-        # A queue with `x-expires` is deleted if nobody uses it for that long.  It is new, so this only sets the timer.
         self.used_at = host.now_ms
-        self.delete_if_unused()  # lifecycle.py has this method
+        self.delete_when_unused()  # sets a timer, if the queue has the argument `x-expires`
 
     # -- a message is published ---------------------------------------------------------------------------------------
 
@@ -226,7 +222,7 @@ class Queue(limits.LimitedQueue):
             consumer.unacked += 1
             if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
                 consumer.channel_prefetch.unacked += 1
-            if self.spared is not None:  # a full queue must know how much room its consumers have
+            if self.spared is not None:  # it is None unless the queue has reached its maximum length
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 
@@ -379,7 +375,7 @@ class Queue(limits.LimitedQueue):
             if self.auto_delete:
                 self.host.remove_queue(self, "auto_delete")
             else:
-                self.delete_if_unused()
+                self.delete_when_unused()
 
     @property
     def consumers(self) -> list[Consumer]:
@@ -402,7 +398,7 @@ class Queue(limits.LimitedQueue):
     use_policy = lifecycle.use_policy
     purge = lifecycle.purge
     delete = lifecycle.delete
-    delete_if_unused = lifecycle.delete_if_unused
+    delete_when_unused = lifecycle.delete_when_unused
     recover = paged_out.recover
     read_back = paged_out.read_back
     memory_bytes = property(paged_out.memory_bytes)

@@ -25,7 +25,7 @@ WORK_FOR_CLIENTS = TURN_WORK // 2
 class Timers:
     """A heap of timers.  An owner has at most one timer for each callback.
 
-    A callback is a plain function that is called with its owner, such as `Queue.delete_if_unused`, so that no closure is
+    A callback is a plain function that is called with its owner, such as `Queue.delete_when_unused`, so that no closure is
     needed.  A cancelled or moved timer stays in the heap until it reaches the top, or until most entries are stale.
 
     work_left          what is left of TURN_WORK in this turn.  The broker sets it, and the queues reduce it

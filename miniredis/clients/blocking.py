@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any
@@ -117,6 +117,7 @@ class BlockedClients:
         self.by_slot: SlotIndex[Session] = SlotIndex()  # only in a cluster, where the keys of a command share a slot
         self.needed_keys: Counter[tuple[Database, bytes]] = Counter()  # how many wait for each with `needs_keys`
         self.serving = False
+        self._conditions: dict[Session, tuple[Wait, Callable[[], bool]]] = {}
 
     def block(self, session: Session, command: Command, request: Request, wait: Wait) -> None:
         """Let `session` wait; it runs no further request until it is served, has timed out or is unblocked."""
@@ -182,6 +183,19 @@ class BlockedClients:
         if blocked is not None and blocked.wait is wait:
             self.leave(session)
             self._end(session, blocked, wait.final_reply())
+
+    def add_condition(self, session: Session, wait: Wait, is_met: Callable[[], bool]) -> None:
+        """Let `check_conditions` end a wait as soon as `is_met()`.  WAIT uses this for the acknowledgements of replicas."""
+        self._conditions[session] = wait, is_met
+
+    def check_conditions(self) -> None:
+        """Reply to the clients whose condition is met, and forget those that wait no longer."""
+        for session, (wait, is_met) in list(self._conditions.items()):
+            if session not in self.sessions:  # it has timed out, or has left
+                del self._conditions[session]
+            elif is_met():
+                del self._conditions[session]
+                self.fulfil(session, wait)
 
     def serve_ready(self) -> None:
         """Run the blocked commands whose keys have appeared, until no further key appears."""

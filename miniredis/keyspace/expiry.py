@@ -3,7 +3,8 @@
 Lazy expiry (`Database._has_expired`) removes an expired key when a command looks it up.  A key that is never looked up
 again would stay in memory.  So `hz` times a second (ten by default), a cursor moves through the keys that have a time
 to live, and removes the expired ones.  It continues while more than a tenth of the keys that it sees have expired, but
-uses at most a quarter of a core.  It also stops after KEYS_MAX keys, because in simulation computing takes no time.
+by default uses at most a quarter of a core.  It also stops after KEYS_MAX keys, because in simulation
+computing takes no time.
 
 The same cycle removes the expired fields of hashes.  They need no search, because their deadlines are kept in order.
 They may use another quarter of a core.

@@ -31,13 +31,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from durable.disk import File
-from miniredis.clients.blocking import Wait
 from miniredis.persistence.aof_encoding import EXEC, MULTI, NO_DATABASE, Unit, encode, select
 from miniredis.replication.connected_replica import ONLINE, SAVING, SENDING, WAITING, ConnectedReplica
 from miniredis.replication.history import History
 from miniredis.replication.replica_set import NO_HISTORY, ReplicaSet
 from miniredis.replication.snapshot_sending import SnapshotSender
-from miniredis.session import Session
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -55,11 +53,10 @@ class Master(ReplicaSet):
             engine.settings,
             history,
             now_s=lambda: engine.clock.monotonic_us() / 1e6,
-            running_s=lambda: engine.replication.running_s(),
+            running_s=lambda: engine.replication.running_s(),  # a clock without this server's own pauses
         )
         self.engine = engine
         self._flushed_offset = 0  # the offset at the last `flush`
-        self._waits: dict[Session, tuple[Wait, Callable[[], bool]]] = {}  # the clients in WAIT or WAITAOF
         self._sender = SnapshotSender(
             call_later=lambda delay_s, callback: engine.call_later(delay_s, callback),
             on_progress=self._record_contact,
@@ -119,7 +116,7 @@ class Master(ReplicaSet):
     def _resync_partially(self, replica: ConnectedReplica, offset: int) -> None:
         """Send a replica only the bytes after `offset`, from the backlog."""
         history = self.history
-        self.engine.replication.forget_empty_start()  # if a replica can continue, this server has lost nothing
+        self.engine.replication.forget_empty_start()  # a replica can continue, so this server has lost no data (origin.py)
         self.engine.stats.partial_resyncs += 1
         lacking = history.offset - offset
         self._log_event("partial-copy", "sends replica %s the %d bytes that it has missed", replica.name, lacking)
@@ -157,22 +154,30 @@ class Master(ReplicaSet):
     def _begin_snapshot(self) -> None:
         """Fork a child that writes one snapshot for all waiting replicas.  If that must wait, `tick` tries again."""
         engine = self.engine
-        history = self.history
         served = self._replicas_for_next_snapshot()
         if not served:
             return
 
         # The snapshot and the offset must describe the same moment.  So no command runs between these lines.
         engine.end_unit()  # changes that are already in the data must be in the stream too
-        if engine.replication.is_master:  # a replica passes its master's stream on, and may add nothing
-            history.database = NO_DATABASE  # so the stream after the snapshot begins with a SELECT
         for replica in served:
             replica.state = SAVING
-            replica.sent_offset = history.offset  # the snapshot has all before it, and `flush` keeps all after it
+            replica.sent_offset = self.history.offset  # the snapshot has all before it, and `flush` keeps all after it
+        self._announce_snapshot(served)
+        has_forked = engine.persistence.begin_snapshot(self._on_snapshot_written, served[0].parts)
+        if not has_forked:
+            self._on_snapshot_written(None)
+
+    def _announce_snapshot(self, served: list[ConnectedReplica]) -> None:
+        """Tell the replicas the id and the offset at which their stream will begin."""
+        history = self.history
+        for replica in served:
             if not replica.is_pre_psync:  # the old command SYNC gets no such reply
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
-        if not engine.persistence.begin_snapshot(self._on_snapshot_written, served[0].parts):
-            self._on_snapshot_written(None)  # the child could not start
+
+        # They have missed the stream's last SELECT, so `feed` must repeat it.  Only a true master may add to a stream.
+        if self.engine.replication.is_master:
+            history.database = NO_DATABASE
 
     def _replicas_for_next_snapshot(self) -> list[ConnectedReplica]:
         """Return the WAITING replicas that can share a snapshot now, or none if it is too early for one."""
@@ -222,29 +227,13 @@ class Master(ReplicaSet):
         replica.fsynced_offset = max(replica.fsynced_offset, fsynced_offset)
         self.record_keepalive(replica)
         self.engine.replication.update_refusals()
-        self.end_waits()
-
-    def wait(self, session: Session, wait: Wait, is_over: Callable[[], bool]) -> Wait:
-        """Register a client of WAIT or WAITAOF, and return the `wait` that blocks it.  It ends as soon as `is_over()`."""
-        self._waits[session] = wait, is_over
-        self.ask_for_acknowledgements()
-        return wait
+        self.engine.blocked_clients.check_conditions()  # those of WAIT and WAITAOF
 
     def ask_for_acknowledgements(self) -> None:
         """Ask all replicas to acknowledge at once.  The request is part of the stream, so only a true master can add it."""
         if self.replicas and self.engine.replication.is_master:
             self._feed_control_message(b"REPLCONF", b"GETACK", b"*")
             self.flush()
-
-    def end_waits(self) -> None:
-        """Reply to the waiting clients that have their acknowledgements, and forget those that wait no longer."""
-        blocked_clients = self.engine.blocked_clients
-        for session, (wait, is_over) in list(self._waits.items()):
-            if session not in blocked_clients.sessions:  # it has timed out, or has left
-                del self._waits[session]
-            elif is_over():
-                del self._waits[session]
-                blocked_clients.fulfil(session, wait)
 
     # -- the regular work -----------------------------------------------------------------------------------------
 
@@ -272,4 +261,4 @@ class Master(ReplicaSet):
         self._begin_snapshot()
         self.flush()
         self.engine.replication.update_refusals()
-        self.end_waits()
+        self.engine.blocked_clients.check_conditions()  # those of WAIT and WAITAOF

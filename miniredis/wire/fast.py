@@ -28,7 +28,10 @@ class FastReader(RequestReader):
         if not self.authenticated or self.error is not None:
             return super().receive(data)
         if self._pieces:  # bytes are left from earlier reads
-            data = self._join_pieces(data)
+            self._add_piece(data)
+            if self._missing:
+                return []
+            data = self._take_pieces()
         if self._arguments_left:  # the plain reader finishes its request, and keeps the bytes after it for us
             finished = self._read(data, 0, [], only_one=True)
             return finished + self.receive(b"") if finished else []

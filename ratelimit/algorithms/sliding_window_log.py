@@ -4,7 +4,7 @@ This is the fast version of `SlidingWindowLog` in plain.py, and the memory store
 The limit is R hits in a period of P milliseconds.
 
 Only this algorithm is exact: it never admits more than R in any window of P, wherever that begins.  The price is R
-timestamps per key, 8 bytes each, and up to as many old ones that are not cut off yet.
+timestamps per key, 8 bytes each, and some old ones that are not cut off yet.
 
 The algorithm has two variants.  By default a denied hit is not logged, so the guarantee is R per P, and a
 caller who waits gets through.  With `log_denied=True` it is logged, and a caller who keeps trying is locked out until

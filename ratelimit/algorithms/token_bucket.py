@@ -11,10 +11,6 @@ This is the fast version of `TokenBucket` in plain.py, and the memory store runs
 
 A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
 to fill at its first hit, and is kept for a day after it is full.
-
-A cost that is known only afterwards may take more tokens than there are.  The bucket is then in *debt* (`overdraw`),
-which is stored as an empty bucket whose time lies in the future.  With 5 tokens in 1,000 ms, a debt of 2 tokens is
-"empty, 400 ms from now".  To `take`, this looks like a clock that has gone back by 400 ms, and it treats both alike.
 """
 
 from ..decision import CostTooHigh, Decision
@@ -27,10 +23,10 @@ make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_af
 class TokenBucket(Algorithm):
     """One limit, for any number of keys.  The caller keeps their states, and passes None for a new key."""
 
-    keeps_denied = True  # the store must keep the state of a denied hit too, since that may start an empty bucket
+    keeps_denied = True  # a new key gets a state even if its first hit is denied
 
     def __init__(self, limit: Limit) -> None:
-        rate, period_ms = limit.reduced_rate  # as configured; only huge numbers are divided by a common factor
+        rate, period_ms = limit.reduced_rate  # such as 5 and 1,000
         self.limit = limit
         self.capacity = limit.capacity  # the burst, in tokens
         self._period_ms = period_ms
@@ -41,7 +37,8 @@ class TokenBucket(Algorithm):
         self._credit_bits = self._full_credit.bit_length()
         self._credit_mask = (1 << self._credit_bits) - 1
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS  # how long a full bucket is kept
-        self.horizon_ms = self._ms_to_gain(self._full_credit) + self.remembered_ms  # a state's life without debt
+        fill_ms = self._ms_to_gain(self._full_credit)
+        self.horizon_ms = fill_ms + self.remembered_ms  # how long an empty bucket's state is kept
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
@@ -51,20 +48,18 @@ class TokenBucket(Algorithm):
         credit_per_token = self._credit_per_token
         full = self._full_credit
 
+        if state is None:  # a new key's bucket begins now
+            state = (now_ms << self._credit_bits) | self._initial_credit
+        credit = state & self._credit_mask
+        last_ms = state >> self._credit_bits
+
         # Refill.
-        if state is None:
-            credit = self._initial_credit
-            if not credit:
-                state = now_ms << self._credit_bits  # an empty bucket begins to fill now, although this hit is denied
-        else:
-            credit = state & self._credit_mask
-            last_ms = state >> self._credit_bits
-            if now_ms > last_ms:
-                credit += (now_ms - last_ms) * credit_per_ms
-                if credit > full:
-                    credit = full
-            elif now_ms < last_ms:
-                return self._take_before_last_hit(state, last_ms, now_ms, cost)
+        if now_ms > last_ms:
+            credit += (now_ms - last_ms) * credit_per_ms
+            if credit > full:
+                credit = full
+        elif now_ms < last_ms:  # this is rare
+            return self._take_before_last_hit(state, last_ms, now_ms, cost)
 
         # Admit the hit if the credit suffices.  Each `-(-a // b)` is `a / b` rounded up, without a float.
         credit_left = credit - cost * credit_per_token
@@ -75,7 +70,7 @@ class TokenBucket(Algorithm):
             state = (now_ms << self._credit_bits) | credit_left
             return state, make(Decision, (True, remaining, 0, reset_ms, 0))  # the zeros: no retry, and no delay
 
-        # Deny it, and take nothing.  The refill need not be stored, because the next hit computes it again.
+        # Deny it, and take nothing.  The state keeps its old time, so the next hit computes the whole refill from there.
         remaining = credit // credit_per_token
         missing = full - credit
         reset_ms = -(-missing // credit_per_ms)
@@ -94,7 +89,11 @@ class TokenBucket(Algorithm):
         fill_ms = -(-missing // self._credit_per_ms)
         return last_ms + fill_ms + self.remembered_ms
 
-    # Rare cases
+    # Rare cases: a state whose time lies ahead of now
+    #
+    # That happens if the clock goes back, and in a *debt*.  A cost that is known only afterwards may take more tokens than
+    # there are (`overdraw`).  With a token every 200 ms, a debt of 2 tokens is stored as "empty at now + 400 ms".
+    # One rule serves both cases: the bucket gains nothing until the clock has reached the state's time.
 
     def _take_before_last_hit(self, state: int, last_ms: int, now_ms: int, cost: int) -> tuple[int | None, Decision]:
         """Decide a hit on a state whose time lies ahead, because the clock went back or the bucket is in debt."""

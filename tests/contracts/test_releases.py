@@ -59,7 +59,7 @@ RENAMED = {
     "value Greeting": {"news": "cluster_state"},
     "snapshot OF_THE_QUEUE": {"ready": "ready_count"},
     "snapshot OF_AN_ENTRY": {"deliveries": "delivery_count", "place": "position"},
-    "snapshot timer": {"expire": "delete_if_unused"},
+    "snapshot timer": {"expire": "delete_when_unused"},
 }
 """Python names that differ from those of the release.  Only their positions are sent or stored, and those must stay."""
 

@@ -160,7 +160,7 @@ def test_a_failure_at_the_deadline_ends_the_request_and_asks_no_fallback():
 def test_a_request_that_begins_again_keeps_its_deadline():
     harness = Harness()
     harness.peers.now = lambda: TIMEOUT_S - 1
-    harness.coordinator.view.ring.version = 2
+    harness.coordinator.view.version = 2
     harness.read.on_reply("a", StaleRing("the ring has changed"))
     [again] = harness.coordinator.operations
     assert again.deadline == TIMEOUT_S
@@ -169,7 +169,7 @@ def test_a_request_that_begins_again_keeps_its_deadline():
 @pytest.mark.parametrize(("version", "asked"), [(1, "abcd"), (2, "abcabc")])
 def test_a_refused_request_begins_again_only_under_a_newer_ring(version, asked):
     harness = Harness()
-    harness.coordinator.view.ring.version = version
+    harness.coordinator.view.version = version
     harness.read.on_reply("a", StaleRing("the ring has changed"))
     assert (harness.asked(), len(harness.coordinator.operations)) == (asked, 1)
 

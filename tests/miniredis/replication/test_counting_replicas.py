@@ -111,7 +111,7 @@ def test_a_wait_that_has_timed_out_is_forgotten_and_does_not_end_the_clients_nex
     assert harness.heard(harness.client) == 0
     harness.ask("BLPOP list 0")
     harness.acknowledge(replica, WRITTEN)
-    assert (harness.heard(harness.client), harness.master._waits) == (NOTHING, {})
+    assert (harness.heard(harness.client), harness.engine.blocked_clients._conditions) == (NOTHING, {})
 
 
 def test_the_wait_of_a_client_that_has_left_is_forgotten():
@@ -119,7 +119,7 @@ def test_the_wait_of_a_client_that_has_left_is_forgotten():
     harness.ask("WAIT 1 0")
     harness.client.end()
     harness.tick()
-    assert harness.master._waits == {}
+    assert harness.engine.blocked_clients._conditions == {}
 
 
 def test_a_wait_without_replicas_adds_nothing_to_the_stream():
