@@ -1,8 +1,9 @@
 """Leader election: timeouts, pre-votes and votes.
 
     follower ──timeout──► pre-candidate ──a majority would──► candidate ──a majority does──► leader
-        ▲                      │  ▲ timeout                      │  ▲ timeout                  │
-        └──────────────────────┴──┴── a leader, a higher term ───┴──┴──────────────────────────┘
+        ▲                      │     ▲                          │  │                           │
+        │                      │     └───────── timeout ────────┘  │                           │
+        └──────────────────────┴───── a leader, a higher term ─────┴───────────────────────────┘
 
 Every election raises the term.  A partitioned server would return with a high term and depose a working leader.
 So a server first asks who would vote for it in its term + 1.  This pre-vote changes nothing on any server.

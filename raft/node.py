@@ -88,18 +88,6 @@ class Node(NodeState):
     term, vote    the current term, and the server that has our vote in it
     log           the entries; `log.committed` is the commit index
     progress      on a leader: how much of its log each other member has
-    successor     on a leader: the server to which it is handing the leadership over, or None
-    term_start    on a leader: the index of the first entry of its term
-    granted       on a candidate: the servers that have voted for it
-    incoming      on a follower: a snapshot that has partly arrived
-    round_due, appends_due   whether the next `ready` must send a round of heartbeats, or entries
-    _at_once, _after_save    the messages of the next Ready: those that may leave at once, and those that wait for its save
-    _last_hard_state         that of the last Ready, since a Ready has only what has changed
-    _durable_term            the term that is on the disk.  `term_is_durable` says whether that is the current one
-
-    An entry passes through two Readys.  `log.take` puts it into one, and remembers that Ready's number.  The caller saves
-    it, and `advance` tells the log that this number `was_saved`.  When a majority has the entry, `log.hand_out_committed`
-    puts it into a Ready again, and the caller applies it.
     """
 
     def __init__(
@@ -126,7 +114,7 @@ class Node(NodeState):
         if message.term < self.term:
             self._refuse_outdated(message)
             return
-        if message.term > self.term and not speaks_of_a_future_term(message):
+        if message.term > self.term and not speaks_of_a_future_term(message):  # a pre-vote changes no term
             self.adopt_term(message.term)
             self.become_follower(leader=message.sender if isinstance(message, FROM_A_LEADER) else None)
         rule = RULES.get((self.role, type(message)))
@@ -158,8 +146,8 @@ class Node(NodeState):
         self.heartbeat_elapsed += 1
         if self.heartbeat_elapsed >= self.settings.heartbeat_ticks:
             self.heartbeat_elapsed = 0
-            self.round_due = True
-        if self.successor is not None:
+            self.round_due = True  # the next Ready has a round of heartbeats
+        if self.successor is not None:  # the leadership is being handed over to that server
             transfer.tick(self)
         # A leader starts no elections, so it uses this timer to check that a majority still answers.
         if self.election_elapsed >= self.settings.election_ticks:
@@ -228,8 +216,8 @@ class Node(NodeState):
         self._ready_number += 1
         hard_state = self._hard_state()
         leadership = self._leadership()
-        before = self._last_hard_state
-        entries = log.take(self._ready_number)
+        before = self._last_hard_state  # that of the last Ready, since a Ready has only what has changed
+        entries = log.take(self._ready_number)  # those to save; the log notes in which Ready they have left
 
         # A new commit index alone needs no fsync, because a restarted server learns it again.
         term_or_vote_changed = (hard_state.term, hard_state.vote) != (before.term, before.vote)
@@ -241,7 +229,7 @@ class Node(NodeState):
             must_sync=bool(entries or self.snapshot_to_save or term_or_vote_changed),
             messages_at_once=self._at_once,
             messages=self._after_save,
-            committed=log.hand_out_committed(),
+            committed=log.hand_out_committed(),  # those that a majority has by now, to apply
             reads=self.read_states,
             leadership=leadership if leadership != self._last_leadership else None,
         )
@@ -269,9 +257,9 @@ class Node(NodeState):
     def advance(self, ready: Ready) -> None:
         """Take note that the caller has saved, sent and applied all of `ready`."""
         if ready.hard_state is not None:
-            self._durable_term = ready.hard_state.term
+            self._durable_term = ready.hard_state.term  # `send` asks for this, by `term_is_durable`
             election.count_own_vote(self)  # a candidate's own vote counts only on disk, or a crash could undo it
-        self.log.was_saved(ready.number)
+        self.log.was_saved(ready.number)  # the entries that have left in this Ready are durable
         if ready.snapshot is not None:
             self.log.applied = max(self.log.applied, ready.snapshot.index)
         if ready.committed:
@@ -318,7 +306,7 @@ class Node(NodeState):
             self.reset_election_timer()  # a leader has used this timer for `_check_quorum`
         self.role = role
         self.leader = None
-        self.granted = set()
+        self.granted = set()  # the votes of a candidate
 
     def become_follower(self, leader: int | None) -> None:
         """Become a follower.  The election timer keeps running, because a higher term alone is no sign of a leader."""
@@ -329,10 +317,10 @@ class Node(NodeState):
         """Become the leader ([R] Figure 2), and append a no-op with which older entries will be committed (§8)."""
         self.become(Role.LEADER)
         self.leader = self.id
-        self.incoming = None
+        self.incoming = None  # drops a snapshot that has partly arrived
         self.election_elapsed = 0
         next_index = self.log.last_index + 1
-        self.term_start = next_index
+        self.term_start = next_index  # the index of this term's first entry
         self.progress = {member: Progress(next_index) for member in sorted(self.membership.members - {self.id})}
         uncommitted = self.log.slice(self.log.committed + 1, self.log.last_index)
         self.uncommitted_bytes = sum(entry.size for entry in uncommitted)
@@ -352,7 +340,7 @@ class Node(NodeState):
         entry = Entry(self.log.last_index + 1, self.term, kind, data)
         self.log.append(entry)
         self.uncommitted_bytes += entry.size
-        self.appends_due = True
+        self.appends_due = True  # the next Ready sends it
         return self.term, entry.index
 
 

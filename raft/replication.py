@@ -4,8 +4,17 @@ The leader sends each member the entries that it lacks, and names the entry befo
 has that entry too.  By induction, two logs that agree on an entry agree on all before it (the Log Matching Property).
 A refusal names the last entry that could match.  So each round trip takes the leader back a whole term, not one entry.
 
-Begin with `append`, `receive_append` and `advance_commit`.  The rest decides how much is sent without waiting for a reply:
-that amount is the *window*.  progress.py has what the leader knows of each member.
+    index      1 2 3 4 5    The leader names entry 5, of term 4.  The member lacks it, and names its last one: 4, of term 2.
+    leader     1 1 4 4 4    The leader's last entry up to index 4 with a term of at most 2 is entry 2 (`last_at_or_below`).
+    member     1 1 2 2      So it names that one next.  The member has it, and replaces its entries 3 and 4.
+
+The leader keeps a `Progress` for each member, which is in one of three *flows*:
+
+    PROBE       it searches for the last common entry, with one message at a time
+    REPLICATE   it has found that entry, and sends without waiting for replies, up to a *window* of messages
+    SNAPSHOT    the member needs entries that the log no longer has, and gets a snapshot instead
+
+Begin with `send_entries`, `receive_append` and `advance_commit`.  The rest moves between the flows, and minds the window.
 
 Entries are sent when the caller next asks the node for its work, not when they are proposed.  So they can share one message.
 
@@ -43,7 +52,7 @@ def send_append(node: Node, member: int, progress: Progress) -> None:
         if is_compacted:  # what the member needs is now only in our snapshot
             snapshots.begin(node, member, progress)
             return
-        append(node, member, progress, limit=node.settings.append_bytes_max)
+        send_entries(node, member, progress, limit=node.settings.append_bytes_max)
 
 
 def has_enough_in_flight(node: Node, progress: Progress) -> bool:
@@ -56,7 +65,7 @@ def has_enough_in_flight(node: Node, progress: Progress) -> bool:
     return sum(entry.size for entry in unanswered) >= limit
 
 
-def append(node: Node, member: int, progress: Progress, limit: int) -> None:
+def send_entries(node: Node, member: int, progress: Progress, limit: int) -> None:
     """Send one AppendEntries with about `limit` bytes of entries at most.  If `limit` is 0, it has no entries."""
     log = node.log
     previous = progress.next_index - 1
@@ -108,8 +117,7 @@ def receive_append(node: Node, message: AppendEntries) -> None:
     # The leader needs no reply to a message that only raises the commit index, so a setting can omit it.
     if only_raises_commit and not node.settings.answers_commits:
         return  # if the leader was probing, it asks again after the next heartbeat
-    agreed = True
-    node.send(AppendReply(node.id, message.sender, node.term, agreed, last_new))
+    node.send(AppendReply(node.id, message.sender, node.term, agreed=True, index=last_new))
 
 
 def receive_heartbeat(node: Node, message: Heartbeat) -> None:
@@ -129,7 +137,7 @@ def count_append(node: Node, reply: AppendReply) -> None:
     if progress is None:
         return
     if reply.agreed:
-        agreed(node, reply.sender, progress, reply.index)
+        record_match(node, reply.sender, progress, reply.index)
         return
     last_common, _ = node.log.last_at_or_below(reply.hint_index, reply.hint_term)
     # `refused` moves the follower's next index back, and returns False if the refusal is outdated.
@@ -137,7 +145,7 @@ def count_append(node: Node, reply: AppendReply) -> None:
         node.appends_due = True
 
 
-def agreed(node: Node, member: int, progress: Progress, index: int) -> None:
+def record_match(node: Node, member: int, progress: Progress, index: int) -> None:
     """Record that our log up to `index` is durable on `member`."""
     advanced = progress.agreed(index)  # this raises the match index, unless the reply is outdated
     has_installed_snapshot = progress.snapshot is not None and index >= progress.snapshot.index
@@ -169,7 +177,7 @@ def count_heartbeat(node: Node, reply: HeartbeatReply) -> None:
         if is_compacted:
             snapshots.begin(node, reply.sender, progress)
         else:
-            append(node, reply.sender, progress, limit=0)
+            send_entries(node, reply.sender, progress, limit=0)
 
 
 # -- commitment -----------------------------------------------------------------------------------------------------------

@@ -67,7 +67,7 @@ def count_chunk(node: Node, reply: SnapshotReply) -> None:
     if progress is None:
         return
     if reply.installed:
-        replication.agreed(node, reply.sender, progress, reply.last_index)
+        replication.record_match(node, reply.sender, progress, reply.last_index)
         return
     snapshot = progress.snapshot
     if progress.flow is not Flow.SNAPSHOT or snapshot is None or snapshot.index != reply.last_index:

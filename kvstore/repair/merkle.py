@@ -1,8 +1,15 @@
 """Merkle trees: the hashes by which two nodes find the keys in which they differ, without listing all keys.
 
-Two nodes compare the hash at the top, and then descend only into the branches whose hashes differ.  This file keeps the
-hashes, and `AntiEntropy.exchange` in anti_entropy.py compares them.  The ring of keys is cut into 1,024 *partitions*, which
-form the middle of the tree:
+Two nodes compare the hash at the top, and then descend only into the branches whose hashes differ:
+
+    differing = [TOP]
+    for depth in range(LEAF_DEPTH + 1):
+        ours = hashes_at(our_trees, depth, parents=differing)
+        theirs = hashes_at(their_trees, depth, parents=differing)
+        differing = [branch for branch in ours | theirs if ours.get(branch) != theirs.get(branch)]
+
+`AntiEntropy.exchange` in anti_entropy.py does this over the network, and this file keeps the hashes.
+The ring of keys is cut into 1,024 *partitions*, which form the middle of the tree:
 
     depth   branches                a branch holds                  its hash is
     0       1, the top              all that the two nodes share    computed for each pair of nodes
@@ -105,13 +112,8 @@ def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
 def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -> dict[int, int]:
     """Return the hash of each branch at `depth` that is a child of one of `parents`.  Empty branches are left out.
 
-    This is one step of the descent.  In short, two nodes do this with the subtrees that they share:
-
-        differing = [TOP]
-        for depth in range(LEAF_DEPTH + 1):
-            ours = hashes_at(our_trees, depth, parents=differing)
-            theirs = hashes_at(their_trees, depth, parents=differing)
-            differing = [branch for branch in ours | theirs if ours.get(branch) != theirs.get(branch)]
+    Only the depths 2 and 4 are stored.  So for depth 3 and the parent 7, this takes the 256 leaves of partition 7, and
+    XORs each 16 of them into one hash.
     """
     parents = set(parents)
     parent_depth = max(depth - 1, 0)

@@ -17,7 +17,6 @@ An exchange ends in one of these ways:
     response_head, response_end   the backend's response is complete
     respond                       the balancer answers by itself, as with a redirect
     response_abort                a step refuses or fails: the client gets an error, or a broken response if one has begun
-    refuse                        the same for a bad request body, so the later steps must be stopped first
     request_abort                 the client has left, and gets nothing
 """
 
@@ -156,7 +155,7 @@ class Exchange(BaseExchange):
         self._finish_without_client()
 
     def refuse(self, failure: Failure) -> None:
-        """End the exchange for a fault of the client, although later steps may be at work."""
+        """Answer a bad request body with an error.  Later steps may have a part of it already, so they are stopped first."""
         self._stop_steps()
         self.response_abort(failure)
 

@@ -12,6 +12,9 @@ A byte takes this way:  socket ──▶ data_received ──▶ _send_to_partne
 
 A tunnel is all that a proxy needs at layer 4.  A leg that carries HTTP has no partner, and overrides the hooks at the end.
 
+Backpressure is `hold(reason, deaf=True)`: the leg stops reading its socket, so the bytes stay in the kernel, and TCP slows
+the sender down.  It reads again when `resume` has been called for each reason.
+
 The base class (base_leg.py) has the socket, and reacts to it:
 
     64 KB of our output wait    the leg `is_crowded`, and holds its partner with the reason PARTNER_CROWDED
@@ -29,8 +32,7 @@ from ..config.pools import Timeouts
 from .base_leg import BaseLeg
 
 NO_CONSUMER = "nobody takes the bytes yet"
-"""A reason to pause reading.  `hold(reason)` only puts off the next request.  With `deaf=True` it also leaves the bytes in
-the kernel, which slows the sender down.  Reading goes on when `resume` has been called for each such reason."""
+"""A reason to hold a leg: its peer sends before the tunnel exists."""
 EARLY_BYTES_MAX = 64 * 1024
 """This many bytes are read ahead while nobody takes them.  Reading on is how a leg notices that its peer has gone."""
 LAST_BYTES_SECONDS = 3600

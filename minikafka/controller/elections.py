@@ -1,25 +1,34 @@
 """Leader elections: which replica of a partition becomes its leader.
 
 The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the controller misses its heartbeats.
+The *ELR* (eligible leader replicas) have left the ISR, but still hold every acknowledged record.
+A leader is marked RECOVERING if it may lack acknowledged records.
 
     who may lead, in this order                        it holds                                recovery state
     1. a member of the ISR                             every acknowledged record               RECOVERED
-    2. no ISR: an eligible leader replica (ELR)        everything below the high watermark     RECOVERED
+    2. no ISR: a member of the ELR                     everything below the high watermark     RECOVERED
     3. neither: the last known leader                  what its disk kept                      RECOVERING
     4. if unclean.leader.election.enable: any replica  whatever it has                         RECOVERING
 
 A leader that can still lead stays, except in a *preferred* election.  Otherwise the first candidate in the list of replicas
 wins.  A candidate must be active (neither fenced nor stopping), and its log directory must work.  If there is no candidate,
 the partition has no leader (-1) and waits.
-RECOVERING marks a leader that may lack acknowledged records.
 
 With the **ELR** (KIP-966), a partition can lose its in-sync replicas one by one and still lose no record.  While the
 ISR is smaller than `min.insync.replicas`, the high watermark does not move.  So a replica that leaves the ISR then
 still holds every acknowledged record, and the ELR remembers it.  The ELR is cleared when the ISR is large enough again.
 A broker that returns from an unclean stop leaves the ELR at once, because it may have lost its page cache.
 
-partition_changes.py calls these functions in this order: `eligible_after` for the new ELR, `elect`, `with_leader`, and
-`last_known_after`.  A *reassignment* takes a partition to other brokers (reassignments.py).
+    min.insync.replicas=2   ISR     ELR   leader
+    at first                1 2 3         1
+    3 is fenced             1 2           1        writes go on, so 3 falls behind
+    2 is fenced             1       2     1        the high watermark stands still
+    1 is fenced                     1 2   none     1 is the last known leader; Kafka stores that in `last_known_elr`
+    2 returns               2       1     2        by row 2
+
+partition_changes.py calls these functions in this order: `eligible_after` with the old partition, then `elect` and
+`with_leader` with its new ISR and ELR, and at last `last_known_after`.
+A *reassignment* takes a partition to other brokers (reassignments.py).
 
 Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  brokers.py, isr.py and elect_leaders.py decide when to elect.
 Next: partition_changes.py turns the result into a record of the metadata log.

@@ -18,9 +18,6 @@ commit for partitions it has lost.
 A group without members is EMPTY.  A *static* member has a `group_instance_id`, under which it keeps its partitions through
 a restart.  This is the *classic* protocol; in the newer one (consumer_protocol/), the coordinator assigns the partitions.
 
-A client joins in two steps, so that a repeated request creates no second member.  Its first JoinGroup only gets a member id,
-and it is then *pending*.  It joins with that id, and is a *new* member until that request is answered.
-
 joining.py handles JoinGroup.  It adds the member to its group, and calls `rebalance`, with which step 1 begins here.  The
 request waits meanwhile: `member.join_reply` is the callback that will answer it, as `member.sync_reply` is for SyncGroup.
 leaving.py handles LeaveGroup, and group.py has the classes Group and Member.
@@ -223,7 +220,10 @@ class Membership(GroupRegistry):
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
 
     def expect_join(self, group: Group, member_id: str, session_timeout_ms: int) -> None:
-        """Remember a *pending* member: its client has got a member id, and must join with it in time."""
+        """Remember a *pending* member: its client has got a member id, and must join with it in time.
+
+        A client's first JoinGroup only gets that id, so that a repeated request creates no second member.
+        """
         group.pending_members[member_id] = None
         at_ms = self.now.now_ms + session_timeout_ms
         self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
@@ -232,6 +232,8 @@ class Membership(GroupRegistry):
         """Remove a member whose session has timed out.
 
         A member that waits for a response cannot send heartbeats, so it stays, and the response restarts its session.
+        The exception is a *new* member, whose first JoinGroup is still waiting.  Its timer is NEW_MEMBER_JOIN_TIMEOUT_MS,
+        and after so long its client has probably given up.
         """
         if group.state is DEAD:
             return
@@ -241,9 +243,7 @@ class Membership(GroupRegistry):
             self.complete_if_all_joined(group)
             return
         is_silent = not member.is_awaiting_response
-        # A new member's timer was the long NEW_MEMBER_JOIN_TIMEOUT_MS, so its client may be gone.
-        has_waited_too_long = member.is_new
-        if is_silent or has_waited_too_long:
+        if is_silent or member.is_new:
             text = "Member %.100r of group %.100r is removed, because its session has expired"
             logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
             self.remove_member(group, member_id)

@@ -5,6 +5,7 @@ often.  RabbitMQ calls this a death.  If the queue has a dead-letter exchange, t
 
     Queue.drop ──▶ dead_letter_of ──▶ the dead-letter exchange ──▶ each queue that it routes to, except in a cycle
 
+The virtual host (virtual_host.py) does the routing, and asks `is_cycle` for each queue.
 The dead letter has the same body, and these new headers:
 
     x-death               an entry for each queue and reason, the latest first:
@@ -64,22 +65,14 @@ def dead_letter_of(
     """
     properties = properties_of(message.header)
 
-    # Count this death.  The history has one entry for each queue and reason.
     deaths = deaths_of(message)
     if not version.continues_x_death:  # RabbitMQ 4 discards the entries that a client has published
         deaths = [death for death in deaths if _is_written_by_broker(death)]
+
+    # Count this death, and put it first.  The history has one entry for each queue and reason.
     earlier_death = _find_death(deaths, queue, reason)
     if earlier_death is None:
-        death: dict[str, Any] = {
-            "count": 1,  # as the first field, it marks the entry as the broker's own
-            "reason": reason,
-            "queue": queue,
-            "time": Timestamp(now_ms // 1000),
-            "exchange": message.exchange,
-            "routing-keys": [message.routing_key, *_cc_keys(properties)],
-        }
-        if properties.expiration is not None:
-            death["original-expiration"] = properties.expiration
+        death = _new_death(message, properties, queue, reason, now_ms)
     else:
         death = dict(earlier_death)  # a copy, because the cached history must not change
         death["count"] = min(earlier_death["count"] + 1, COUNT_MAX)
@@ -98,11 +91,26 @@ def dead_letter_of(
     if routing_key is not None:
         changes |= {"CC": None, "BCC": None}  # the new key replaces all keys
 
-    # Remove the time to live, or the letter would expire in the dead-letter queue too.
+    # Encode the new header.  It has no time to live, or the letter would expire in the dead-letter queue too.
     encoded_headers = with_entries(properties.encoded_headers, changes)
     encoded_properties = changed(message.header, expiration=None, headers=encoded_headers)
     _cache_history(encoded_properties, history)
     return _new_letter(message, encoded_properties, exchange, routing_key)
+
+
+def _new_death(message: Message, properties: Properties, queue: str, reason: str, now_ms: int) -> dict[str, Any]:
+    """Return the entry of `x-death` for a message's first death in this queue and for this reason."""
+    death: dict[str, Any] = {
+        "count": 1,  # this field must come first; the last section says why
+        "reason": reason,
+        "queue": queue,
+        "time": Timestamp(now_ms // 1000),
+        "exchange": message.exchange,
+        "routing-keys": [message.routing_key, *_cc_keys(properties)],
+    }
+    if properties.expiration is not None:
+        death["original-expiration"] = properties.expiration
+    return death
 
 
 def _new_letter(message: Message, header: bytes, exchange: str, routing_key: str | None) -> Message:

@@ -16,15 +16,16 @@ The consumers take turns: `subscribers.next()` returns the next one with room, o
 The rule: a message waits only while no consumer has room.  So each step that makes room ends with `deliver_ready`; after
 acknowledgements and rejections, the caller does that by `wake`.  A new message goes straight through if none is ready.
 
-A message that must survive a restart is also *logged* on the disk.  If memory is short, a message is *paged out*: only the
-log holds it.  Counters such as `published` and `acked` only serve statistics.
+A message that must survive a restart is also *logged* on the disk: `_admit` writes it, and `_forget` strikes it out.  If
+memory is short, a message is *paged out*: only the log holds it, and its entry keeps just the length of its body.
+Counters such as `published` and `acked` only serve statistics.
 
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
 The subclass in quorum_queue.py adds a delivery limit.
 
-The queue calls only its consumers and its `host`, the virtual host that it belongs to.  A dead letter may be published to
-this same queue, so the queue updates its counts before it hands one to the host.
+The `host` is the queue's virtual host, which publishes its dead letters.  One may come back to this same queue, so the
+queue updates its counts before it hands one over.
 
 Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 """
@@ -64,8 +65,8 @@ class Queue(limits.LimitedQueue):
 
     The base classes have the declaration, the counters, and the limits.  `may_expire` says that a ready message may have a
     time to live, and `accepts` tests the maximum length for a new message.
-    A message that waits only because a consumer's socket is full is *spared*: it does not count for that length.  How many
-    these are depends on the consumers' free prefetch, so `recount_spared` follows each change of it.
+    Messages that wait only because a consumer's socket is full are *spared* from that length.  If the maximum is 10, and
+    such a consumer has a prefetch of 5 free, the queue keeps 15.  So `recount_spared` follows each delivery and each ack.
     """
 
     __slots__ = (
@@ -135,36 +136,6 @@ class Queue(limits.LimitedQueue):
                 limits.after_publish(self, message)
         return True
 
-    def _admit(self, message: Message, properties: Properties) -> Entry | None:
-        """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""
-        entry = Entry(message, self)
-
-        # Most messages are `plain`: they have neither a time to live nor a priority of their own.
-        if self.rules.has_message_limits or not properties.plain:
-            entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
-
-        # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
-        if self.survives_restart and message.persistent:
-            if self.store.refusing is not None and not message.dead_letter:
-                return None
-            self.log(entry)
-            if entry.log_number:  # 0 in a broker that has no log
-                self.persistent_count += 1
-
-        if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
-            self.large_headers.add(entry)
-        return entry
-
-    def _effective_priority(self, priority: int) -> int:
-        """Return the priority with which a new message waits."""
-        return min(priority, self.max_priority)
-
-    def log(self, entry: Entry) -> None:
-        """Write a message to the log for this queue.  From then on, `entry.log_number` is its number there, and not 0."""
-        self.store.keep(entry.message, self.number, entry.expires_at_ms, entry.priority)
-        entry.log_number = entry.message.number
-
     def _append(self, entry: Entry) -> None:
         """Let a message wait behind all others."""
         self.ready_count += 1
@@ -226,28 +197,6 @@ class Queue(limits.LimitedQueue):
                 self.recount_spared(consumer)
             consumer.deliver(entry.message, entry.redelivered, entry)
 
-    def get(self, no_ack: bool) -> Entry | None:
-        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
-
-        The result is None too if more messages have expired than may be dropped at once.  Then `ready_count` is not 0.
-        """
-        self.touch()
-        if self.may_expire and not limits.drop_expired(self):
-            return None
-        if not self.ready_count:
-            self.get_empty += 1
-            return None
-        entry = self.take()
-        if no_ack:
-            self.got_no_ack += 1
-            self._forget(entry)
-        else:
-            self.got += 1
-            self._deliver_unacked(entry, None)
-        if self.may_expire:  # the new head may have expired, or needs a timer
-            limits.drop_expired(self)
-        return entry
-
     # -- it is settled: acknowledged, rejected or requeued ------------------------------------------------------------
 
     def acknowledge(self, entry: Entry) -> None:
@@ -271,16 +220,6 @@ class Queue(limits.LimitedQueue):
             self.paged_unacked.remove(entry)
         elif entry.log_number:
             del self.logged_unacked[entry.log_number]
-
-    def _forget(self, entry: Entry) -> None:
-        """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
-        if entry.large_header is not None:
-            self.large_headers.remove(entry)
-        if entry.log_number and not self.deleted:
-            self.store.settle(entry.log_number, self.number)
-            # This count is for statistics.  It leaves out transient messages, which are logged only to free memory.
-            if self.persistent_count and entry.message.persistent:
-                self.persistent_count -= 1
 
     def wake(self, *consumers: Consumer) -> None:
         """Let stalled consumers take turns again if they have room, and let deliveries go on.
@@ -343,13 +282,6 @@ class Queue(limits.LimitedQueue):
             self.may_expire = True
         self.ready.put_back(entry)
 
-    def _mark_redelivered(self, entry: Entry) -> None:
-        """Mark a message as redelivered, and count its failed delivery.  The log records that too."""
-        entry.redelivered = True
-        entry.delivery_count += 1
-        if entry.log_number:
-            self.store.note_delivery(entry.log_number, self.number, entry.delivery_count)
-
     # -- consumers come and go ----------------------------------------------------------------------------------------
 
     def add_consumer(self, consumer: Consumer) -> None:
@@ -377,6 +309,28 @@ class Queue(limits.LimitedQueue):
             else:
                 self.delete_when_unused()
 
+    def get(self, no_ack: bool) -> Entry | None:
+        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
+
+        The result is None too if more messages have expired than may be dropped at once.  Then `ready_count` is not 0.
+        """
+        self.touch()
+        if self.may_expire and not limits.drop_expired(self):
+            return None
+        if not self.ready_count:
+            self.get_empty += 1
+            return None
+        entry = self.take()
+        if no_ack:
+            self.got_no_ack += 1
+            self._forget(entry)
+        else:
+            self.got += 1
+            self._deliver_unacked(entry, None)
+        if self.may_expire:  # the new head may have expired, or needs a timer
+            limits.drop_expired(self)
+        return entry
+
     @property
     def consumers(self) -> list[Consumer]:
         """A new list of all consumers, in the order in which they came."""
@@ -392,7 +346,66 @@ class Queue(limits.LimitedQueue):
         """The consumer that gets all messages, if `x-single-active-consumer` is set."""
         return self.subscribers.active
 
-    # -- beside the way of a message: the queue as a whole, and paging ------------------------------------------------
+    # -- the log on the disk, which a first reading can skip -----------------------------------------------------------
+
+    def _admit(self, message: Message, properties: Properties) -> Entry | None:
+        """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""
+        entry = Entry(message, self)
+
+        # Most messages are `plain`: they have neither a time to live nor a priority of their own.
+        if self.rules.has_message_limits or not properties.plain:
+            entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
+            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
+
+        # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
+        if self.survives_restart and message.persistent:
+            if self.store.refusing is not None and not message.dead_letter:
+                return None
+            self.log(entry)
+            if entry.log_number:  # 0 in a broker that has no log
+                self.persistent_count += 1
+
+        if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
+            self.large_headers.add(entry)
+        return entry
+
+    def _effective_priority(self, priority: int) -> int:
+        """Return the priority with which a new message waits."""
+        return min(priority, self.max_priority)
+
+    def log(self, entry: Entry) -> None:
+        """Write a message to the log for this queue.  From then on, `entry.log_number` is its number there, and not 0."""
+        self.store.keep(entry.message, self.number, entry.expires_at_ms, entry.priority)
+        entry.log_number = entry.message.number
+
+    def _forget(self, entry: Entry) -> None:
+        """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
+        if entry.large_header is not None:
+            self.large_headers.remove(entry)
+        if entry.log_number and not self.deleted:
+            self.store.settle(entry.log_number, self.number)
+            # This count is for statistics.  It leaves out transient messages, which are logged only to free memory.
+            if self.persistent_count and entry.message.persistent:
+                self.persistent_count -= 1
+
+    def _mark_redelivered(self, entry: Entry) -> None:
+        """Mark a message as redelivered, and count its failed delivery.  The log records that too."""
+        entry.redelivered = True
+        entry.delivery_count += 1
+        if entry.log_number:
+            self.store.note_delivery(entry.log_number, self.number, entry.delivery_count)
+
+    def _drop_paged_out(self, entry: Entry, reason: str) -> None:
+        """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
+        message = read_paged_out(entry)
+        if message is None:
+            # Not `self._put_back`: a quorum queue's drops a message that was delivered too often, and would come here again.
+            Queue._put_back(self, entry, channel_closed=False)
+        else:
+            self._dead_letter(message, reason)
+            self._forget(entry)
+
+    # -- the queue as a whole, and paging ------------------------------------------------------------------------------
 
     # These methods are functions of other files, which take the queue as their first argument.
     use_policy = lifecycle.use_policy
@@ -410,16 +423,6 @@ class Queue(limits.LimitedQueue):
     def redeclare(self) -> None:
         """Record that a client has declared the queue again, which counts as a use."""
         self.touch()
-
-    def _drop_paged_out(self, entry: Entry, reason: str) -> None:
-        """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
-        message = read_paged_out(entry)
-        if message is None:
-            # Not `self._put_back`: a quorum queue's drops a message that was delivered too often, and would come here again.
-            Queue._put_back(self, entry, channel_closed=False)
-        else:
-            self._dead_letter(message, reason)
-            self._forget(entry)
 
     def page_out(self) -> Message | None:
         """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""

@@ -23,10 +23,10 @@ make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_af
 class TokenBucket(Algorithm):
     """One limit, for any number of keys.  The caller keeps their states, and passes None for a new key."""
 
-    keeps_denied = True  # a new key gets a state even if its first hit is denied
+    keeps_denied = True  # tells the store to keep a new key's state even if its first hit is denied
 
     def __init__(self, limit: Limit) -> None:
-        rate, period_ms = limit.reduced_rate  # such as 5 and 1,000
+        rate, period_ms = limit.reduced_rate  # as configured, such as 5 and 1,000; only huge numbers are reduced
         self.limit = limit
         self.capacity = limit.capacity  # the burst, in tokens
         self._period_ms = period_ms
@@ -38,7 +38,7 @@ class TokenBucket(Algorithm):
         self._credit_mask = (1 << self._credit_bits) - 1
         self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS  # how long a full bucket is kept
         fill_ms = self._ms_to_gain(self._full_credit)
-        self.horizon_ms = fill_ms + self.remembered_ms  # how long an empty bucket's state is kept
+        self.horizon_ms = fill_ms + self.remembered_ms  # the store sizes its expiry timer by this
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
@@ -120,14 +120,24 @@ class TokenBucket(Algorithm):
 
         The debt lasts for at most one period.
         """
-        credit = self._initial_credit
-        if state is not None:
-            last_ms = state >> self._credit_bits
-            if last_ms - now_ms <= self._period_ms:  # otherwise the clock has jumped, and the key counts as new
-                refill = (now_ms - last_ms) * self._credit_per_ms  # during a debt this is negative: the credit owed
-                credit = min(self._full_credit, (state & self._credit_mask) + refill)
-        credit -= cost * self._credit_per_token
-        if credit >= 0:
-            return (now_ms << self._credit_bits) | credit
-        debt_ms = min(self._ms_to_gain(-credit), self._period_ms)
-        return (now_ms + debt_ms) << self._credit_bits
+        balance = self._balance(state, now_ms) - cost * self._credit_per_token
+        if balance >= 0:
+            return (now_ms << self._credit_bits) | balance
+        repaid_at_ms = now_ms + min(self._ms_to_gain(-balance), self._period_ms)
+        return repaid_at_ms << self._credit_bits  # empty at that time
+
+    def _balance(self, state: int | None, now_ms: int) -> int:
+        """Return the credit at this moment, which is negative in a debt."""
+        if state is None:
+            return self._initial_credit
+        credit = state & self._credit_mask
+        last_ms = state >> self._credit_bits
+        if last_ms <= now_ms:
+            refill = (now_ms - last_ms) * self._credit_per_ms
+            return min(self._full_credit, credit + refill)
+
+        ahead_ms = last_ms - now_ms
+        if ahead_ms > self._period_ms:  # the clock has jumped, and the key counts as new
+            return self._initial_credit
+        owed = ahead_ms * self._credit_per_ms
+        return credit - owed

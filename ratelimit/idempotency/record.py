@@ -101,7 +101,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if _is_other_request(record, claim):
-        # The response is passed along, so that the handler can tell whether the client is following a redirect.
+        # The response is passed along, so that base_handler.py can tell whether the client is following a redirect.
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
         return record, Outcome(Verdict.CONSUMED, answer=record.answer)

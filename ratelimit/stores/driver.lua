@@ -4,10 +4,12 @@
 -- A limit is `rate` hits in `per` milliseconds, with bursts of up to `capacity`.  An *ask* is one question: may this key
 -- spend `cost` hits of this limit?  A request that falls under several limits has an ask for each.
 --
---   KEYS   one for each ask
+--   KEYS   one for each ask, all different
 --   ARGV   now in ms, or '' for the clock of Redis; then a group for each ask: algorithm, cost, rate, per, capacity,
 --          options; or a single group, if it is the same for all
 --   reply  five integers for each ask: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
+--
+-- The usual call has one ask: it reads the clock, runs `decide` in part 3, and returns.  The rest is for several asks.
 --
 -- This file is a template.  A gap looks like a block comment with one word, and `script` in redis_script.py replaces it:
 -- the three below by two numbers and a string, and the one in part 2 by the algorithms.
