@@ -13,6 +13,8 @@ The caller does the work, in this loop.  Its order makes Raft safe: no vote or a
     apply ready.committed to the state machine
     node.advance(ready)
 
+A Ready may also hold a snapshot and the answers to reads; ready.py lists all its fields.
+
 An election, and then one command.  Each line is a call of `step`, unless it begins with another method:
 
     A  `tick`: no leader is heard    asks who would vote for it (a *pre-vote*).  If a majority would, it raises its term,
@@ -88,6 +90,9 @@ class Node(NodeState):
     term, vote    the current term, and the server that has our vote in it
     log           the entries; `log.committed` is the commit index
     progress      on a leader: how much of its log each other member has
+    election_elapsed, heartbeat_elapsed   the two timers, in ticks
+    round_due, appends_due                whether the next Ready must send heartbeats, or entries
+    _at_once, _after_save                 the messages of the next Ready: `messages_at_once` and `messages`
     """
 
     def __init__(

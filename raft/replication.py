@@ -8,9 +8,10 @@ A refusal names the last entry that could match.  So each round trip takes the l
     leader     1 1 4 4 4    The leader's last entry up to index 4 with a term of at most 2 is entry 2 (`last_at_or_below`).
     member     1 1 2 2      So it names that one next.  The member has it, and replaces its entries 3 and 4.
 
-The leader keeps a `Progress` for each member, which is in one of three *flows*:
+The leader keeps a `Progress` for each member.  `next_index` is the next entry to send, `match_index` the last that the member
+is known to have, and `told_commit` the commit index that it was last sent.  A member is in one of three *flows*:
 
-    PROBE       it searches for the last common entry, with one message at a time
+    PROBE       it searches for the last common entry, with one message at a time.  A refusal leads here
     REPLICATE   it has found that entry, and sends without waiting for replies, up to a *window* of messages
     SNAPSHOT    the member needs entries that the log no longer has, and gets a snapshot instead
 
@@ -101,8 +102,10 @@ def receive_append(node: Node, message: AppendEntries) -> None:
     # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
-        agreed = False
-        node.send(AppendReply(node.id, message.sender, node.term, agreed, previous, hint_index, hint_term))
+        refusal = AppendReply(
+            node.id, message.sender, node.term, agreed=False, index=previous, hint_index=hint_index, hint_term=hint_term
+        )
+        node.send(refusal)
         return
 
     # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
@@ -123,7 +126,8 @@ def receive_append(node: Node, message: AppendEntries) -> None:
 def receive_heartbeat(node: Node, message: Heartbeat) -> None:
     """Restart the election timer, take the leader's commit index, and reply."""
     node.heard_from_leader(message.sender)
-    if node.log.has(message.commit, message.term):  # after a lost disk, we hold less than the leader believes
+    # After a lost disk, we may hold less than the leader believes.  Only an entry of its own term is surely the leader's.
+    if node.log.has(message.commit, message.term):
         node.log.commit_to(message.commit)
     node.send(HeartbeatReply(node.id, message.sender, node.term, message.round))
 

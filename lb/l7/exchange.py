@@ -17,6 +17,7 @@ An exchange ends in one of these ways:
     response_head, response_end   the backend's response is complete
     respond                       the balancer answers by itself, as with a redirect
     response_abort                a step refuses or fails: the client gets an error, or a broken response if one has begun
+    refuse                        the request's body is bad: the later steps are stopped, and `response_abort` follows
     request_abort                 the client has left, and gets nothing
 """
 

@@ -7,12 +7,12 @@ Subscriptions and acknowledgements take the same way.  Each is a *command* (comm
 
     the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
 
-Nodes are numbered from 1.  Each start of a node is a new *incarnation*, with a random id.  Its entries have the *sequence
-numbers* 0, 1, 2, ...  Number 0 is its *join*, which has no commands.  It brings the node's settings, and its *first changes*:
-what its configuration asks for, such as the default user.
-
 A leader may lose an entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an
-entry twice, or too early.  One rule keeps the order and removes the duplicates: only the next entry in the sequence counts.
+entry twice, or too early.  So a node gives its entries the *sequence numbers* 0, 1, 2, ...  One rule then keeps the order
+and removes the duplicates: only the next entry in the sequence counts.
+
+After a restart, or after it was declared down, a node counts from 0 again.  It is then a new *incarnation*, with a random id.
+Entry 0 is its *join*.  That has the node's settings, and its *first changes*, such as the default user of its configuration.
 
     node  incarnation  sequence  content      what every node does                   and then
     1     71           0         join         notes that node 1 has joined

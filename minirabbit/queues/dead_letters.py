@@ -17,7 +17,8 @@ The dead letter has the same body, and these new headers:
 
 Applications read `count` to decide when they give up.  Some publish a message again with its headers, and expect the
 count to go on.  So a history that arrives with a publish is continued, as in RabbitMQ 3.13.7.
-RabbitMQ 4 replaces such a history at the next death; the last section is about that.
+RabbitMQ 4 replaces such a history at the next death.  To act so, the broker knows its own entries by the order of their
+fields; the last section is about that.
 
 Source: https://www.rabbitmq.com/docs/dlx, and `record_death` and `is_death_cycle` of RabbitMQ's mc.erl.
 """
@@ -93,9 +94,9 @@ def dead_letter_of(
 
     # Encode the new header.  It has no time to live, or the letter would expire in the dead-letter queue too.
     encoded_headers = with_entries(properties.encoded_headers, changes)
-    encoded_properties = changed(message.header, expiration=None, headers=encoded_headers)
-    _cache_history(encoded_properties, history)
-    return _new_letter(message, encoded_properties, exchange, routing_key)
+    header = changed(message.header, expiration=None, headers=encoded_headers)
+    _cache_history(header, history)
+    return _new_letter(message, header, exchange, routing_key)
 
 
 def _new_death(message: Message, properties: Properties, queue: str, reason: str, now_ms: int) -> dict[str, Any]:

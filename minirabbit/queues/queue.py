@@ -267,7 +267,7 @@ class Queue(limits.LimitedQueue):
                 self._put_back(entry, channel_closed)
             entry.consumer = None
 
-        for consumer in stalled:
+        for consumer in stalled:  # they may have room now; if not, `subscribers.next()` stalls them again
             if consumer.queue is self:  # otherwise it was cancelled
                 self.subscribers.join(consumer)
         limits.after_requeue(self)  # the returned messages may have expired, or may make the queue too long
@@ -346,7 +346,7 @@ class Queue(limits.LimitedQueue):
         """The consumer that gets all messages, if `x-single-active-consumer` is set."""
         return self.subscribers.active
 
-    # -- the log on the disk, which a first reading can skip -----------------------------------------------------------
+    # -- what the log on the disk learns of a message ------------------------------------------------------------------
 
     def _admit(self, message: Message, properties: Properties) -> Entry | None:
         """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""

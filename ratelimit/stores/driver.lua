@@ -27,6 +27,8 @@ local MODE = --[[mode]]                 -- one of these four:
 --   'each'  from each allowed ask   yes                         a batch of unrelated requests
 --   'try'   nothing                 yes                         keys on several nodes of a cluster, before their 'hit'
 --   'peek'  nothing                 no                          a report
+--
+-- A bucket may be set to start empty.  Its first hit is then denied, but must store the time, or it would never fill.
 
 -- In a *dry run*, the algorithms decide but consume nothing.  'peek' and 'try' are dry runs.  'hit' makes one first if it has
 -- several asks, to learn whether all of them are allowed.
@@ -42,16 +44,16 @@ end
 
 -- Part 1: the functions that the algorithms call.
 --
--- A key's state is two or three integers, stored as "first:second" or "first:second:third".  A token bucket, for example,
--- stores the time of its last hit and its tokens.  `expires` is the moment from which the state may be forgotten.
+-- Except for the sliding log, which has a list, a key's state is two or three integers, stored as "first:second" or
+-- "first:second:third".  A token bucket, for example, stores the time of its last hit and its tokens.
+-- `expires` is the moment from which the state may be forgotten.
 
 -- Every key gets a TTL, so that Redis forgets idle keys.
 local function time_to_live(expires)
   return expires - asked_at + TTL_SLACK_MS
 end
 
--- Store a state even in a dry run.  A bucket may be set to start empty.  Its first hit is then denied, and must still store
--- the time, or the bucket would never begin to fill.
+-- Store a state even in a dry run.  This starts an empty bucket.
 local function store_even_if_dry(key, expires, first, second, third)
   if MODE == 'peek' then return end
   -- Lua's numbers are doubles.  %d writes all their digits, which `..` would not.
