@@ -25,7 +25,7 @@ from serving.shrinking import shrink
 from . import encoding, versions
 from .errors import Conflict, TooLarge, Unavailable, Unreadable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
-from .repair.merkle import Range, Tree
+from .repair.merkle import Range, Subtree
 from .storage.bitcask import KIND_AT, SLICE_KEYS, Bitcask, CorruptRecord
 from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
 from .summaries import Summaries, key_text
@@ -118,7 +118,7 @@ class Replica:
         self._n_of = n_of
         self._siblings_max = siblings_max
         self._on_unreadable = on_unreadable
-        self.trees: defaultdict[Range, Tree] = defaultdict(Tree)
+        self.trees: defaultdict[Range, Subtree] = defaultdict(Subtree)
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
         self.unreadable: dict[bytes, int] = {}  # the keys whose records cannot be read, and the rounds of repair so far
         self._actors: dict[bytes, int] = {}  # the actor under which this node writes each key

@@ -16,7 +16,7 @@ from kvstore.cluster.ring import _preference
 from kvstore.cluster.view import View
 from kvstore.node import Node
 from kvstore.repair.hints import Hints
-from kvstore.repair.merkle import Tree
+from kvstore.repair.merkle import Subtree
 from kvstore.repair.tombstones import Tombstones
 from kvstore.repair.transfer import Transfer
 from kvstore.replica import Replica
@@ -147,7 +147,7 @@ BUGS = [
                "ring = self._view.ring\nself._on_reap(self._replica.tombstones.copy())"),
         verdict="revived", needs=under("crash"), seed=1),
     Bug("tree-keeps-old-digest", "The Merkle tree keeps the digest of a value that was replaced.",
-        Change(Tree.replace, "old ^ new", "new"),
+        Change(Subtree.replace, "old ^ new", "new"),
         verdict="not settled .*the trees of", needs=under("crash", rounds=1), seed=4),
     Bug("read-error-forgets-key", "If a node cannot read a record for a moment, it forgets the key.",
         Change(Replica.read, "self._note_unreadable(key, error)",

@@ -13,6 +13,7 @@ from minirabbit.connections.confirms import Confirms
 from minirabbit.connections.session import Session
 from minirabbit.handlers import written
 from minirabbit.handlers.publish import confirm
+from minirabbit.queues.base_queue import BaseQueue
 from minirabbit.queues.consumers import end_subscriptions
 from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
@@ -130,7 +131,7 @@ BUGS = [
         Change(Queue.recover, "min(priority, queue.max_priority)", "0"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
-        Change(Queue._mark_redelivered, "entry.redelivered = True", "pass"),
+        Change(BaseQueue._mark_redelivered, "entry.redelivered = True", "pass"),
         verdict="does not say `redelivered`", needs=under(), seed=1),
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._load_segment, "contents.doubtful_below if contents.clean else contents.end", "0"),

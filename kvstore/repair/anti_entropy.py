@@ -25,7 +25,7 @@ from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
-from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, TOP, Range, Tree, hashes_at, partitions_of
+from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, TOP, Range, Subtree, hashes_at, partitions_of
 from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
@@ -192,7 +192,7 @@ class AntiEntropy:
 
     # This node's hashes and digests, for its own comparisons and for those of other nodes
 
-    def _shared(self, name: str) -> dict[Range, Tree]:
+    def _shared(self, name: str) -> dict[Range, Subtree]:
         """Return the trees of the ranges that both this node and `name` must hold."""
         shared = {}
         for key_range, tree in self._replica.trees.items():

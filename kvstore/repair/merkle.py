@@ -14,13 +14,11 @@ The ring of keys is cut into 1,024 *partitions*, which form the middle of the tr
     depth   branches                a branch holds                  its hash is
     0       1, the top              all that the two nodes share    computed for each pair of nodes
     1       32                      32 partitions                   computed for each pair of nodes
-    2       1,024                   one partition                   stored, in `Tree.root`
+    2       1,024                   one partition                   stored, in `Subtree.root`
     3       16 in each partition    16 leaves                       computed from the leaves
-    4       256 in each partition   the keys of one leaf            stored, in `Tree.leaves`
+    4       256 in each partition   the keys of one leaf            stored, in `Subtree.leaves`
 
-The whole tree is never stored, since each pair of nodes shares other partitions.  A `Tree` is the *subtree* of one
-partition, from depth 2 down, so `Tree.root` is the hash of that partition.  Keys with another number of replicas N have
-other owners, so a partition has a `Tree` for each N.  Those that two nodes share are XORed together.
+A node stores only a `Subtree` for each partition.  The levels above depend on which partitions two nodes share.
 
 The number of a branch is the first bits of its keys' positions on the ring.  A deeper branch has more bits, so a shift to
 the right leads from a branch to its ancestors:
@@ -36,6 +34,7 @@ Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.
 """
 
 from array import array
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import reduce
 from operator import xor
@@ -54,10 +53,10 @@ TOP = 0
 """The number of the only branch at depth 0, the top of the whole tree.  It counts as its own parent."""
 
 Range = tuple[int, int]
-"""A partition, and a number of replicas N.  The keys of one range have the same owners, and share one subtree."""
+"""A partition, and a number of replicas N.  Keys with another N have other owners, and so get a subtree of their own."""
 
 
-class Tree:
+class Subtree:
     """The subtree of one range: its hashes, and the number of its keys."""
 
     __slots__ = ("key_count", "leaves", "root")
@@ -99,6 +98,38 @@ class Tree:
         self.root = reduce(xor, self.leaves)
 
 
+def hashes_at(trees: Mapping[Range, Subtree], depth: int, parents: Iterable[int]) -> dict[int, int]:
+    """Return the hash of each branch at `depth` that is a child of one of `parents`.  Empty branches are left out."""
+    parents = set(parents)
+    if depth <= PARTITION_DEPTH:
+        hashes = _hashes_from_roots(trees, depth)
+    else:
+        hashes = _hashes_from_leaves(trees, depth, partitions_of(depth - 1, parents))
+    parent_depth = max(depth - 1, 0)
+    return {branch: value for branch, value in hashes.items() if _ancestor(branch, depth, parent_depth) in parents}
+
+
+def _hashes_from_roots(trees: Mapping[Range, Subtree], depth: int) -> dict[int, int]:
+    """Return the hashes at depth 0, 1 or 2.  Each is the XOR of the partitions in its branch."""
+    hashes: defaultdict[int, int] = defaultdict(int)
+    for (partition, _), tree in trees.items():
+        if tree.root:
+            hashes[_ancestor(partition, PARTITION_DEPTH, depth)] ^= tree.root
+    return hashes
+
+
+def _hashes_from_leaves(trees: Mapping[Range, Subtree], depth: int, partitions: set[int]) -> dict[int, int]:
+    """Return the hashes at depth 3 or 4 within `partitions`.  Each is the XOR of the leaves in its branch."""
+    hashes: defaultdict[int, int] = defaultdict(int)
+    for (partition, _), tree in trees.items():
+        if partition not in partitions:
+            continue
+        for leaf, leaf_hash in enumerate(tree.leaves, start=partition * LEAVES):
+            if leaf_hash:
+                hashes[_ancestor(leaf, LEAF_DEPTH, depth)] ^= leaf_hash
+    return hashes
+
+
 def _ancestor(branch: int, depth: int, ancestor_depth: int) -> int:
     """Return the number of the branch at `ancestor_depth` that contains `branch`, which is at `depth`."""
     return branch >> (BITS[depth] - BITS[ancestor_depth])
@@ -107,40 +138,3 @@ def _ancestor(branch: int, depth: int, ancestor_depth: int) -> int:
 def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
     """Return the partitions that hold `branches`, which are at PARTITION_DEPTH or deeper."""
     return {_ancestor(branch, depth, PARTITION_DEPTH) for branch in branches}
-
-
-def hashes_at(trees: Mapping[Range, Tree], depth: int, parents: Iterable[int]) -> dict[int, int]:
-    """Return the hash of each branch at `depth` that is a child of one of `parents`.  Empty branches are left out.
-
-    Only the depths 2 and 4 are stored.  So for depth 3 and the parent 7, this takes the 256 leaves of partition 7, and
-    XORs each 16 of them into one hash.
-    """
-    parents = set(parents)
-    parent_depth = max(depth - 1, 0)
-    stored_depth, stored = _stored_hashes(trees, depth, parents)
-
-    # XOR each stored hash into its ancestor at `depth`, if that is a child of one of `parents`.
-    hashes: dict[int, int] = {}
-    for number, stored_hash in stored:
-        is_empty = stored_hash == 0
-        if not is_empty and _ancestor(number, stored_depth, parent_depth) in parents:
-            branch = _ancestor(number, stored_depth, depth)
-            hashes[branch] = hashes.get(branch, 0) ^ stored_hash
-    return hashes
-
-
-def _stored_hashes(trees: Mapping[Range, Tree], depth: int, parents: set[int]) -> tuple[int, list[tuple[int, int]]]:
-    """Return the nearest stored depth at or below `depth`, and the number and the hash of its branches."""
-    if depth <= PARTITION_DEPTH:
-        return PARTITION_DEPTH, [(partition, tree.root) for (partition, _), tree in trees.items()]
-    return LEAF_DEPTH, _leaves_in(trees, partitions_of(depth - 1, parents))
-
-
-def _leaves_in(trees: Mapping[Range, Tree], partitions: set[int]) -> list[tuple[int, int]]:
-    """Return the number and the hash of each leaf in `partitions`."""
-    leaves: list[tuple[int, int]] = []
-    for (partition, _), tree in trees.items():
-        if partition in partitions:
-            first_leaf = partition * LEAVES
-            leaves.extend(enumerate(tree.leaves, first_leaf))
-    return leaves

@@ -3,6 +3,7 @@
 In reading order:
 
     queue.py          the way of a message: published, delivered, settled
+    base_queue.py     its bookkeeping: memory, the log on the disk, statistics
     consumers.py      prefetch limits and round-robin dispatch
     entry.py          one message in one queue;  declared.py: a queue's declaration and statistics
     ready_messages.py the ready messages, in order: ten million of them take 80 MB

@@ -10,15 +10,19 @@ Many entries may share one header object: those of a message that went to severa
     an entry is removed   when it is settled, dropped, purged or paged out
 """
 
-from __future__ import annotations
+from typing import Protocol
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from minirabbit.queues.entry import Entry
+from minirabbit.message import Message
 
 SMALL_HEADER_BYTES = 128
 """ENTRY_BYTES has room for a content header of this size."""
+
+
+class Holder(Protocol):
+    """What this file needs of a queue's entry."""
+
+    message: Message
+    large_header: bytes | None  # the header that is counted for it
 
 
 class LargeHeaders:
@@ -32,7 +36,7 @@ class LargeHeaders:
         # The number of entries of each header.  The key is its id, because equal copies each take their own memory.
         self._entries: dict[int, int] = {}
 
-    def add(self, entry: Entry) -> None:
+    def add(self, entry: Holder) -> None:
         """Count the header of an entry if it is large, in place of any header that the entry had before."""
         self.remove(entry)
         header = entry.message.header
@@ -45,7 +49,7 @@ class LargeHeaders:
         if not others:
             self.size_bytes += len(header) - SMALL_HEADER_BYTES
 
-    def remove(self, entry: Entry) -> None:
+    def remove(self, entry: Holder) -> None:
         """Stop counting the header of an entry.  Do nothing if it is not counted."""
         header = entry.large_header
         if header is None:

@@ -16,9 +16,7 @@ The consumers take turns: `subscribers.next()` returns the next one with room, o
 The rule: a message waits only while no consumer has room.  So each step that makes room ends with `deliver_ready`; after
 acknowledgements and rejections, the caller does that by `wake`.  A new message goes straight through if none is ready.
 
-A message that must survive a restart is also *logged* on the disk: `_admit` writes it, and `_forget` strikes it out.  If
-memory is short, a message is *paged out*: only the log holds it, and its entry keeps just the length of its body.
-Counters such as `published` and `acked` only serve statistics.
+A message that must survive a restart is also *logged* on the disk.  Counters such as `acked` only serve statistics.
 
 The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
 ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
@@ -32,19 +30,20 @@ Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
 from minirabbit.queues import lifecycle, limits, paged_out
 from minirabbit.queues.arguments import CLASSIC
+from minirabbit.queues.base_queue import BaseQueue
 from minirabbit.queues.consumers import Consumer, Subscribers
 from minirabbit.queues.dead_letters import MAXLEN, REJECTED
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
-from minirabbit.queues.paged_out import PagedDeliveries, read_paged_out
+from minirabbit.queues.paged_out import read_paged_out
 from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
 from minirabbit.queues.rules import REJECT_AND_DEAD_LETTER
 
@@ -52,27 +51,18 @@ if TYPE_CHECKING:
     from minirabbit.wire.properties import Properties
 
 
-class Queue(limits.LimitedQueue):
+class Queue(BaseQueue):
     """A classic queue.  It wraps each message in an `Entry`, which has the state of that message in this queue.
 
     ready        the messages that wait for a consumer, in the order in which they leave
-    unacked      the number of messages that are delivered, but not settled yet
     subscribers  the consumers
-    store        the message log on the disk.  It knows this queue by `self.number`.
-                 `entry.log_number` is a message's number in the log, or 0 if it is not logged
-    rules        the limits and the dead-letter exchange, from the queue's arguments and its policy.
-                 `has_message_limits` says that there is a maximum length or a time to live
+    rules        the maximum length, the time to live and the dead-letter exchange, from its arguments and its policy
 
-    The base classes have the declaration, the counters, and the limits.  `may_expire` says that a ready message may have a
-    time to live, and `accepts` tests the maximum length for a new message.
-    Messages that wait only because a consumer's socket is full are *spared* from that length.  If the maximum is 10, and
-    such a consumer has a prefetch of 5 free, the queue keeps 15.  So `recount_spared` follows each delivery and each ack.
+    The base class (base_queue.py) keeps the books of memory and disk.  It is told when a delivery begins and ends
+    (`_count_unacked`, `_uncount_unacked`), and when a message is gone for good (`_forget`).
     """
 
-    __slots__ = (
-        "_last_position", "host", "large_headers", "logged_unacked", "paged_out_bytes", "paged_unacked", "ready",
-        "ready_bytes", "ready_count", "store", "subscribers", "timers", "unacked", "unacked_bytes", "used_at",
-    )  # fmt: skip
+    __slots__ = ("_last_position",)
 
     def __init__(
         self,
@@ -85,28 +75,11 @@ class Queue(limits.LimitedQueue):
         arguments: Mapping[str, Any] | None = None,
         number: int = 0,
     ) -> None:
-        super().__init__(name, durable, owner, auto_delete, arguments or {}, number)
-        self.host = host
-        self.store = host.store
-        self.timers = host.timers
-        self.large_headers = host.large_headers
-
-        # The ready messages.  Bytes are always those of the bodies.
+        super().__init__(host, name, durable, owner, auto_delete, arguments or {}, number)
         self.ready = PriorityMessages(self) if self.max_priority else ReadyMessages(self)
-        self.ready_count = 0
-        self.ready_bytes = 0
-        self.paged_out_bytes = 0  # the part of `ready_bytes` that is not in memory, but only in the log
-
-        # The consumers, and the deliveries that they have not acknowledged.
         single_active = bool(self.arguments.get("x-single-active-consumer"))
         self.subscribers = Subscribers(single_active, by_priority=self.kind == CLASSIC)
-        self.unacked = 0
-        self.unacked_bytes = 0
-        self.logged_unacked: dict[int, Entry] = {}  # those that are in the log and in memory, by their numbers
-        self.paged_unacked = PagedDeliveries()  # those that are only in the log
         self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
-
-        self.used_at = host.now_ms
         self.delete_when_unused()  # sets a timer, if the queue has the argument `x-expires`
 
     # -- a message is published ---------------------------------------------------------------------------------------
@@ -135,6 +108,27 @@ class Queue(limits.LimitedQueue):
             if entry.expires_at_ms or self.rules.has_message_limits:
                 limits.after_publish(self, message)
         return True
+
+    def _admit(self, message: Message, properties: Properties) -> Entry | None:
+        """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""
+        entry = Entry(message, self)
+
+        # Most messages are `plain`: they have neither a time to live nor a priority of their own.
+        if self.rules.has_message_limits or not properties.plain:
+            entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
+            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
+
+        # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
+        if self.survives_restart and message.persistent:
+            if self.store.refusing is not None and not message.dead_letter:
+                return None
+            self.log(entry)
+            if entry.log_number:  # 0 in a broker that has no log
+                self.persistent_count += 1
+
+        if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
+            self.large_headers.add(entry)
+        return entry
 
     def _append(self, entry: Entry) -> None:
         """Let a message wait behind all others."""
@@ -175,27 +169,20 @@ class Queue(limits.LimitedQueue):
 
     def _deliver_unacked(self, entry: Entry, consumer: Consumer | None) -> None:
         """Deliver a message and track it as unacknowledged.  `consumer` is None for Basic.Get."""
-        self.unacked += 1
-        self.unacked_bytes += len(entry.message.body)
-        if entry.log_number:
-            self.logged_unacked[entry.log_number] = entry
-
         # The first delivery sets the message's position in the queue.  A requeue puts the message back there.
         if not entry.position:
             self._last_position += 1
             entry.position = self._last_position
 
-        if entry.redelivered:
-            self.redelivered += 1
-        if consumer is not None:
-            self.delivered += 1
-            entry.consumer = consumer
-            consumer.unacked += 1
-            if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
-                consumer.channel_prefetch.unacked += 1
-            if self.spared is not None:  # it is None unless the queue has reached its maximum length
-                self.recount_spared(consumer)
-            consumer.deliver(entry.message, entry.redelivered, entry)
+        if consumer is None:
+            self._count_unacked(entry, None)
+            return
+        entry.consumer = consumer
+        consumer.unacked += 1
+        if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
+            consumer.channel_prefetch.unacked += 1
+        self._count_unacked(entry, consumer)
+        consumer.deliver(entry.message, entry.redelivered, entry)
 
     # -- it is settled: acknowledged, rejected or requeued ------------------------------------------------------------
 
@@ -207,19 +194,12 @@ class Queue(limits.LimitedQueue):
 
     def _end_delivery(self, entry: Entry) -> None:
         """Stop tracking a delivery as unacknowledged, which makes room in its consumer's prefetch."""
-        self.unacked -= 1
-        self.unacked_bytes -= len(entry.message.body)
         consumer = entry.consumer
         if consumer is not None:
             consumer.unacked -= 1
             if consumer.channel_prefetch is not None:
                 consumer.channel_prefetch.unacked -= 1
-            if self.spared is not None:
-                self.recount_spared(consumer)
-        if entry.is_paged_out:
-            self.paged_unacked.remove(entry)
-        elif entry.log_number:
-            del self.logged_unacked[entry.log_number]
+        self._uncount_unacked(entry, consumer)
 
     def wake(self, *consumers: Consumer) -> None:
         """Let stalled consumers take turns again if they have room, and let deliveries go on.
@@ -239,7 +219,7 @@ class Queue(limits.LimitedQueue):
     def drop(self, entry: Entry, reason: str) -> None:
         """Remove a message for good, and dead-letter it if the queue has a dead-letter exchange."""
         if self.rules.dead_letter_exchange is not None and not self.deleted:
-            if entry.is_paged_out:  # memory was short
+            if entry.is_paged_out:  # memory was short, so only the log has its body
                 self._drop_paged_out(entry, reason)
                 return
             self._dead_letter(entry.message, reason)
@@ -290,7 +270,7 @@ class Queue(limits.LimitedQueue):
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
         self.subscribers.add(consumer)
-        self.recount_spared(consumer)
+        self.recount_spared(consumer)  # the maximum length allows for the room of consumers (sparing.py)
         self.deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
@@ -331,69 +311,7 @@ class Queue(limits.LimitedQueue):
             limits.drop_expired(self)
         return entry
 
-    @property
-    def consumers(self) -> list[Consumer]:
-        """A new list of all consumers, in the order in which they came."""
-        return list(self.subscribers.consumers)
-
-    @property
-    def consumer_count(self) -> int:
-        """The number of consumers that Queue.DeclareOk reports."""
-        return len(self.subscribers.consumers)
-
-    @property
-    def active(self) -> Consumer | None:
-        """The consumer that gets all messages, if `x-single-active-consumer` is set."""
-        return self.subscribers.active
-
-    # -- what the log on the disk learns of a message ------------------------------------------------------------------
-
-    def _admit(self, message: Message, properties: Properties) -> Entry | None:
-        """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""
-        entry = Entry(message, self)
-
-        # Most messages are `plain`: they have neither a time to live nor a priority of their own.
-        if self.rules.has_message_limits or not properties.plain:
-            entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
-
-        # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
-        if self.survives_restart and message.persistent:
-            if self.store.refusing is not None and not message.dead_letter:
-                return None
-            self.log(entry)
-            if entry.log_number:  # 0 in a broker that has no log
-                self.persistent_count += 1
-
-        if len(message.header) > SMALL_HEADER_BYTES:  # a large header counts for the memory alarm
-            self.large_headers.add(entry)
-        return entry
-
-    def _effective_priority(self, priority: int) -> int:
-        """Return the priority with which a new message waits."""
-        return min(priority, self.max_priority)
-
-    def log(self, entry: Entry) -> None:
-        """Write a message to the log for this queue.  From then on, `entry.log_number` is its number there, and not 0."""
-        self.store.keep(entry.message, self.number, entry.expires_at_ms, entry.priority)
-        entry.log_number = entry.message.number
-
-    def _forget(self, entry: Entry) -> None:
-        """Record that this queue no longer holds the message: for the memory alarm, and in the log if it is there."""
-        if entry.large_header is not None:
-            self.large_headers.remove(entry)
-        if entry.log_number and not self.deleted:
-            self.store.settle(entry.log_number, self.number)
-            # This count is for statistics.  It leaves out transient messages, which are logged only to free memory.
-            if self.persistent_count and entry.message.persistent:
-                self.persistent_count -= 1
-
-    def _mark_redelivered(self, entry: Entry) -> None:
-        """Mark a message as redelivered, and count its failed delivery.  The log records that too."""
-        entry.redelivered = True
-        entry.delivery_count += 1
-        if entry.log_number:
-            self.store.note_delivery(entry.log_number, self.number, entry.delivery_count)
+    # -- rare cases, and the queue as a whole --------------------------------------------------------------------------
 
     def _drop_paged_out(self, entry: Entry, reason: str) -> None:
         """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
@@ -405,8 +323,6 @@ class Queue(limits.LimitedQueue):
             self._dead_letter(message, reason)
             self._forget(entry)
 
-    # -- the queue as a whole, and paging ------------------------------------------------------------------------------
-
     # These methods are functions of other files, which take the queue as their first argument.
     use_policy = lifecycle.use_policy
     purge = lifecycle.purge
@@ -415,25 +331,3 @@ class Queue(limits.LimitedQueue):
     recover = paged_out.recover
     read_back = paged_out.read_back
     memory_bytes = property(paged_out.memory_bytes)
-
-    def touch(self) -> None:
-        """Record that the queue was used: `x-expires` counts from now."""
-        self.used_at = self.host.now_ms
-
-    def redeclare(self) -> None:
-        """Record that a client has declared the queue again, which counts as a use."""
-        self.touch()
-
-    def page_out(self) -> Message | None:
-        """Take one ready message out of memory, and return it.  Return None if there is none, or no log."""
-        return self.ready.page_out()
-
-    def in_memory(self) -> Iterator[Entry]:
-        """Return the entries of the ready messages that are in memory."""
-        return self.ready.in_memory()
-
-    @property
-    def head(self) -> Message | None:
-        """The ready message that leaves next, if it is in memory."""
-        entry = self.ready.peek()
-        return None if entry is None else entry.message

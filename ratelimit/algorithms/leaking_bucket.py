@@ -18,6 +18,7 @@ The level is counted in units of 1/P of a hit: R units leak every millisecond, a
 from ..decision import CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
+from .debt import Balance, overdrawn
 
 make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
@@ -87,16 +88,12 @@ class LeakingBucket(Algorithm):
 
     def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
         """Return the state with `cost` poured in.  A debt is stored as a full bucket that begins to leak later."""
-        level = self._initial_level
+        stored = None
         if state is not None:
-            elapsed = now_ms - (state >> self._level_bits)  # negative during a debt
-            if elapsed >= -self._per:
-                level = max(0, (state & self._level_mask) - elapsed * self._rate)
-        level += cost * self._per
-        if level <= self._full:
-            return (now_ms << self._level_bits) | level
-        debt_ms = min(-((self._full - level) // self._rate), self._per)
-        return ((now_ms + debt_ms) << self._level_bits) | self._full
+            room = self._full - (state & self._level_mask)  # a token bucket would have so much credit
+            stored = Balance(state >> self._level_bits, room)
+        after = overdrawn(self.limit, stored, now_ms, cost)
+        return (after.at_ms << self._level_bits) | (self._full - after.credit)
 
     def expires_ms(self, state: int) -> int:
         last_ms = state >> self._level_bits

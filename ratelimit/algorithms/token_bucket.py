@@ -16,6 +16,7 @@ to fill at its first hit, and is kept for a day after it is full.
 from ..decision import CostTooHigh, Decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
+from .debt import Balance, overdrawn
 
 make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
@@ -61,7 +62,7 @@ class TokenBucket(Algorithm):
         elif now_ms < last_ms:  # this is rare
             return self._take_before_last_hit(state, last_ms, now_ms, cost)
 
-        # Admit the hit if the credit suffices.  Each `-(-a // b)` is `a / b` rounded up, without a float.
+        # Admit the hit if the credit suffices.  Each `-(-a // b)` is `_ms_to_gain`, without the cost of a call.
         credit_left = credit - cost * credit_per_token
         if credit_left >= 0:
             remaining = credit_left // credit_per_token
@@ -89,16 +90,12 @@ class TokenBucket(Algorithm):
         fill_ms = -(-missing // self._credit_per_ms)
         return last_ms + fill_ms + self.remembered_ms
 
-    # Rare cases: a state whose time lies ahead of now
-    #
-    # That happens if the clock goes back, and in a *debt*.  A cost that is known only afterwards may take more tokens than
-    # there are (`overdraw`).  With a token every 200 ms, a debt of 2 tokens is stored as "empty at now + 400 ms".
-    # One rule serves both cases: the bucket gains nothing until the clock has reached the state's time.
+    # Rare cases
 
     def _take_before_last_hit(self, state: int, last_ms: int, now_ms: int, cost: int) -> tuple[int | None, Decision]:
-        """Decide a hit on a state whose time lies ahead, because the clock went back or the bucket is in debt."""
+        """Decide a hit on a state whose time lies ahead, as after the clock has gone back.  The bucket does not refill."""
         ahead_ms = last_ms - now_ms
-        if ahead_ms > self._period_ms:  # no debt is that long, so the clock has jumped: treat the key as new
+        if ahead_ms > self._period_ms:  # the clock has jumped far, so treat the key as new
             return self.take(None, now_ms, cost)
 
         # Decide at the state's own time, so that no millisecond refills the bucket twice.
@@ -110,34 +107,13 @@ class TokenBucket(Algorithm):
         return new_state, Decision(False, decision.remaining, retry_after_ms, reset_ms)
 
     def give_back(self, state: int, cost: int) -> int:
-        """Return the state with `cost` tokens put back, as far as they fit.  They can be used at once, even in a debt."""
+        """Return the state with `cost` tokens put back, as far as they fit."""
         credit = state & self._credit_mask
         new_credit = min(self._full_credit, credit + cost * self._credit_per_token)
         return state - credit + new_credit  # the time in the high bits stays
 
     def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
-        """Return the state with `cost` tokens taken even if they are not there, because the work is done already.
-
-        The debt lasts for at most one period.
-        """
-        balance = self._balance(state, now_ms) - cost * self._credit_per_token
-        if balance >= 0:
-            return (now_ms << self._credit_bits) | balance
-        repaid_at_ms = now_ms + min(self._ms_to_gain(-balance), self._period_ms)
-        return repaid_at_ms << self._credit_bits  # empty at that time
-
-    def _balance(self, state: int | None, now_ms: int) -> int:
-        """Return the credit at this moment, which is negative in a debt."""
-        if state is None:
-            return self._initial_credit
-        credit = state & self._credit_mask
-        last_ms = state >> self._credit_bits
-        if last_ms <= now_ms:
-            refill = (now_ms - last_ms) * self._credit_per_ms
-            return min(self._full_credit, credit + refill)
-
-        ahead_ms = last_ms - now_ms
-        if ahead_ms > self._period_ms:  # the clock has jumped, and the key counts as new
-            return self._initial_credit
-        owed = ahead_ms * self._credit_per_ms
-        return credit - owed
+        """Return the state with `cost` tokens taken even if they are not there.  debt.py has that rule."""
+        stored = None if state is None else Balance(state >> self._credit_bits, state & self._credit_mask)
+        after = overdrawn(self.limit, stored, now_ms, cost)
+        return (after.at_ms << self._credit_bits) | after.credit

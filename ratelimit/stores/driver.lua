@@ -9,8 +9,6 @@
 --          options; or a single group, if it is the same for all
 --   reply  five integers for each ask: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
 --
--- The usual call has one ask: it reads the clock, runs `decide` in part 3, and returns.  The rest is for several asks.
---
 -- This file is a template.  A gap looks like a block comment with one word, and `script` in redis_script.py replaces it:
 -- the three below by two numbers and a string, and the one in part 2 by the algorithms.
 
@@ -20,18 +18,9 @@ local match, format, find, call, tonumber = string.match, string.format, string.
 
 local TTL_SLACK_MS = --[[slack]]        -- is added to each TTL, so that no key expires too early
 local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty is kept after it is full
-local MODE = --[[mode]]                 -- one of these four:
---
---   mode    it consumes             it starts an empty bucket   it is for
---   'hit'   from all asks or none   yes                         the usual request
---   'each'  from each allowed ask   yes                         a batch of unrelated requests
---   'try'   nothing                 yes                         keys on several nodes of a cluster, before their 'hit'
---   'peek'  nothing                 no                          a report
---
--- A bucket may be set to start empty.  Its first hit is then denied, but must store the time, or it would never fill.
+local MODE = --[[mode]]                 -- 'hit' for a request, and 'peek' for a report; several_asks.lua has two more
 
--- In a *dry run*, the algorithms decide but consume nothing.  'peek' and 'try' are dry runs.  'hit' makes one first if it has
--- several asks, to learn whether all of them are allowed.
+-- In a *dry run*, the algorithms decide but consume nothing.
 local dry = MODE == 'peek' or MODE == 'try'
 
 -- The moment of all decisions, in ms.  The clock of Redis is the default, because the callers' clocks may differ.
@@ -53,7 +42,8 @@ local function time_to_live(expires)
   return expires - asked_at + TTL_SLACK_MS
 end
 
--- Store a state even in a dry run.  This starts an empty bucket.
+-- Store a state, unless the call is a mere report.  An algorithm calls this directly only for the first hit on a bucket
+-- that starts empty.  That hit is denied, but the bucket must begin to fill.
 local function store_even_if_dry(key, expires, first, second, third)
   if MODE == 'peek' then return end
   -- Lua's numbers are doubles.  %d writes all their digits, which `..` would not.
@@ -113,43 +103,4 @@ end
 -- The usual case: a single ask is decided and stored at once.
 if #KEYS == 1 then return {decide(1)} end
 
-local reply = {}
-
--- Put the five integers of an ask into the reply, which is one flat list.  Return whether the ask is allowed.
-local function answer(ask, allowed, remaining, retry_after_ms, reset_ms, delay_ms)
-  local before = 5 * (ask - 1)
-  reply[before + 1] = allowed
-  reply[before + 2] = remaining
-  reply[before + 3] = retry_after_ms
-  reply[before + 4] = reset_ms
-  reply[before + 5] = delay_ms
-  return allowed == 1
-end
-
--- Independent asks: if one fails, as on a key of the wrong type, the others are still decided.
-if MODE == 'each' then
-  for ask = 1, #KEYS do
-    -- `pcall` returns true and the five integers, or false and the error in the place of `allowed`.
-    local succeeded, allowed, remaining, retry_after_ms, reset_ms, delay_ms = pcall(decide, ask)
-    if succeeded then
-      answer(ask, allowed, remaining, retry_after_ms, reset_ms, delay_ms)
-    else
-      -- Redis sends a table with the field `err` as an error reply.
-      local failure = type(allowed) == 'table' and allowed or {err = tostring(allowed)}
-      answer(ask, failure, 0, 0, 0, 0)
-    end
-  end
-  return reply
-end
-
--- All or none: a dry run shows whether every limit allows the hit.  Only then does a second run consume from them.
-dry = true
-local all_allow = true
-for ask = 1, #KEYS do
-  if not answer(ask, decide(ask)) then all_allow = false end
-end
-if all_allow and MODE == 'hit' then
-  dry = false
-  for ask = 1, #KEYS do answer(ask, decide(ask)) end
-end
-return reply
+-- For more asks, the script goes on with several_asks.lua.

@@ -5,7 +5,8 @@
 
 R, P and B are the limit's rate, period and burst.
 
-The script is driver.lua plus the algorithms that a call needs.  It has one of four modes.  `hit` consumes from all asks
+The script is driver.lua and several_asks.lua, plus the algorithms that a call needs.
+It has one of four modes.  `hit` consumes from all asks
 or from none.  `try` consumes nothing, but stores what a denied hit would store.  `peek` changes nothing.  `each`
 decides every ask by itself.
 
@@ -66,7 +67,7 @@ def script(algorithms: frozenset[str], mode: Mode, client_time: bool) -> Script:
     """Return the driver with only the needed algorithms, because each one in the text costs time at every call."""
     parts = "\n".join(text_of(f"algorithms/{name}.lua") for name in sorted(algorithms))
     slack_ms = CLIENT_SLACK_MS if client_time else SERVER_SLACK_MS
-    text = text_of("driver.lua").replace("--[[algorithms]]", parts)
+    text = text_of("driver.lua").replace("--[[algorithms]]", parts) + text_of("several_asks.lua")
     for name, value in (("slack", slack_ms), ("mode", f"'{mode}'"), ("remembered", REMEMBERED_MS)):
         text = text.replace(f"--[[{name}]]", str(value))
     return Script(hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), text)

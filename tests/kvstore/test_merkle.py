@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from kvstore.keys import PARTITION_BITS, POSITION_BITS
-from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, TOP, Tree, hashes_at
+from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, TOP, Subtree, hashes_at
 
 RANDOM = Random(1)
 COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
@@ -14,14 +14,14 @@ COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ 
 
 
 def tree_of(copies):
-    tree = Tree()
+    tree = Subtree()
     for position, digest in copies:
         tree.replace(position, 0, digest)
     return tree
 
 
 def trees_of(copies):
-    trees = defaultdict(Tree)
+    trees = defaultdict(Subtree)
     for position, digest in copies:
         partition = position >> (POSITION_BITS - PARTITION_BITS)
         trees[partition, 3].replace(position, 0, digest)

@@ -8,7 +8,7 @@ import pytest
 
 from kvstore.cluster.buckets import CATALOG_BYTES_MAX, Catalog
 from kvstore.errors import TooLarge
-from kvstore.repair.merkle import Tree
+from kvstore.repair.merkle import Subtree
 from kvstore.replica import Change, Replica
 from simulation.disk import SimulatedDisk
 from tests.kvstore.test_storage import opened
@@ -34,7 +34,7 @@ def test_a_start_builds_the_same_trees_as_the_writes_without_a_call_for_each_key
     first.drop(b"1", first.digest(b"1"))
     monkeypatch.setattr("kvstore.replica.PROGRESS_KEYS", 1000)
     monkeypatch.setattr("kvstore.replica.LOAD_KEYS", 3)
-    with caplog.at_level(logging.INFO, "kvstore"), patch.object(Tree, "replace") as replace:
+    with caplog.at_level(logging.INFO, "kvstore"), patch.object(Subtree, "replace") as replace:
         assert state_of(started(disk)) == state_of(first)
     assert (replace.call_count, caplog.text.count("of 2499 keys")) == (0, 2)
 
