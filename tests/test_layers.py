@@ -327,6 +327,7 @@ def test_a_codec_knows_no_socket_no_loop_and_no_engine(path):
         "miniredis.numbers",
         "miniredis.wire.requests",
         "miniredis.wire.replies",
+        "miniredis.wire.unfinished",
     }
 
 

@@ -67,7 +67,7 @@ DECIDING = {
     "Partition.shrink_isr":       "self._propose(",
     "Partition._expand":          "self._propose(",
     "elect":                      "",
-    "Membership._expire_member":  "",
+    "Sessions._expire_member":    "",
     "Membership.complete":        "begin_generation",
     "Membership.prepare":         "",
     "Membership.heartbeat":       "",

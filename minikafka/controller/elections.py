@@ -1,12 +1,12 @@
 """Leader elections: which replica of a partition becomes its leader.
 
 The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the controller misses its heartbeats.
-The *ELR* (eligible leader replicas) have left the ISR, but still hold every acknowledged record.
+The *ELR* (eligible leader replicas) have left the ISR, but still hold every acknowledged record; eligible.py says why.
 A leader is marked RECOVERING if it may lack acknowledged records.
 
     who may lead, in this order                        it holds                                recovery state
     1. a member of the ISR                             every acknowledged record               RECOVERED
-    2. no ISR: a member of the ELR                     everything below the high watermark     RECOVERED
+    2. no ISR: a member of the ELR                     every acknowledged record               RECOVERED
     3. neither: the last known leader                  what its disk kept                      RECOVERING
     4. if unclean.leader.election.enable: any replica  whatever it has                         RECOVERING
 
@@ -14,30 +14,15 @@ A leader that can still lead stays, except in a *preferred* election.  Otherwise
 wins.  A candidate must be active (neither fenced nor stopping), and its log directory must work.  If there is no candidate,
 the partition has no leader (-1) and waits.
 
-With the **ELR** (KIP-966), a partition can lose its in-sync replicas one by one and still lose no record.  While the
-ISR is smaller than `min.insync.replicas`, the high watermark does not move.  So a replica that leaves the ISR then
-still holds every acknowledged record, and the ELR remembers it.  The ELR is cleared when the ISR is large enough again.
-A broker that returns from an unclean stop leaves the ELR at once, because it may have lost its page cache.
-
-    min.insync.replicas=2   ISR     ELR   leader
-    at first                1 2 3         1
-    3 is fenced             1 2           1        writes go on, so 3 falls behind
-    2 is fenced             1       2     1        the high watermark stands still
-    1 is fenced                     1 2   none     1 is the last known leader; Kafka stores that in `last_known_elr`
-    2 returns               2       1     2        by row 2
-
-partition_changes.py calls these functions in this order: `eligible_after` with the old partition, then `elect` and
-`with_leader` with its new ISR and ELR, and at last `last_known_after`.
-A *reassignment* takes a partition to other brokers (reassignments.py).
-
 Source: KIP-966, Kafka 4.1 `PartitionChangeBuilder`.  brokers.py, isr.py and elect_leaders.py decide when to elect.
 Next: partition_changes.py turns the result into a record of the metadata log.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum
 
+from minikafka.controller.eligible import eligible_after, last_leader_of
 from minikafka.controller.image import (
     NO_LEADER,
     RECOVERING,
@@ -83,20 +68,15 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
     # Any other choice may lose committed records.  If no replica is known to be complete, waiting for one would not help.
     # So the last leader is taken even without unclean elections, because its log was the longest.
     if not partition.isr and not partition.elr:
-        last_leader = _last_leader(partition)
+        last_leader = last_leader_of(partition)
         if last_leader != NO_LEADER and may_lead(last_leader):
             return Elected(last_leader, unclean=True)
     if election is Election.UNCLEAN:
-        # A replica that a reassignment is adding may have nothing yet, so it comes last.
+        # A replica that is just being added to the partition may have nothing yet, so it comes last.
         for replica in sorted(partition.replicas, key=lambda replica: replica in partition.adding):
             if may_lead(replica):
                 return Elected(replica, unclean=True)
     return Elected(NO_LEADER)
-
-
-def _last_leader(partition: PartitionRegistration) -> int:
-    """Return the last leader of a partition that has none.  Kafka stores it as the only member of `last_known_elr`."""
-    return partition.last_known_elr[0] if len(partition.last_known_elr) == 1 else NO_LEADER
 
 
 def can_lead(
@@ -126,24 +106,3 @@ def with_leader(elected: Elected, partition: PartitionRegistration, min_isr: int
     if elected.from_elr:
         return partition._replace(leader=leader, isr=(leader,), elr=eligible_after(partition, (leader,), min_isr))
     return partition._replace(leader=leader)
-
-
-def eligible_after(
-    partition: PartitionRegistration, isr: Iterable[int], min_isr: int, unclean_stopped: Iterable[int] = ()
-) -> tuple[int, ...]:
-    """Return the ELR for the new `isr`: replicas that left the ISR or were eligible, unless they stopped uncleanly."""
-    isr = set(isr)
-    if len(isr) >= min(min_isr, len(partition.replicas)):
-        return ()  # the high watermark can move, so a replica outside the ISR may lack committed records
-    candidates = dict.fromkeys(partition.elr + partition.isr)  # an ordered set
-    excluded = isr.union(unclean_stopped)
-    return tuple(replica for replica in candidates if replica not in excluded)
-
-
-def last_known_after(partition: PartitionRegistration, leader: int) -> tuple[int, ...]:
-    """Return the new `last_known_elr`, which holds the last leader while there is no leader."""
-    if leader != NO_LEADER:
-        return ()
-    if partition.leader != NO_LEADER:
-        return (partition.leader,)
-    return partition.last_known_elr

@@ -11,7 +11,7 @@ Source: Kafka 4.1 `PartitionChangeBuilder`.  elections.py chooses the leader, an
 from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
-from minikafka.controller import elections
+from minikafka.controller import elections, eligible
 from minikafka.controller.elections import Election
 from minikafka.controller.image import (
     NO_LEADER,
@@ -48,14 +48,14 @@ def change(
     requested = complete_if_in_sync(with_isr)
 
     # Stage 2: derive the ELR from the replicas that have left the ISR.
-    elr = elections.eligible_after(with_replicas, requested.isr, min(min_isr, len(requested.replicas)), unclean_stopped)
+    elr = eligible.eligible_after(with_replicas, requested.isr, min(min_isr, len(requested.replicas)), unclean_stopped)
     recovery = partition.leader_recovery_state if leader_recovery_state is None else leader_recovery_state
     with_elr = requested._replace(elr=elr, leader_recovery_state=recovery)
 
     # Stage 3: elect the leader.
     elected = elections.elect(with_elr, may_lead, election)
     with_leader = elections.with_leader(elected, with_elr, min_isr)
-    last_leader = elections.last_known_after(with_replicas, elected.leader)
+    last_leader = eligible.last_known_after(with_replicas, elected.leader)
 
     # Stage 4: the election may have changed the ISR again, and so may complete a reassignment that stage 1 did not.
     final = complete_if_in_sync(with_leader._replace(last_known_elr=last_leader))

@@ -19,8 +19,9 @@ from minikafka.groups.consumer_protocol.changes import make_classic
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
 from minikafka.groups.group import COMPLETING, EMPTY, PREPARING, STABLE, Group, JoinReply, Member, Protocols
 from minikafka.groups.group_records import new_group_record
-from minikafka.groups.membership import NEW_MEMBER_JOIN_TIMEOUT_MS, Membership, logger
+from minikafka.groups.membership import Membership, logger
 from minikafka.groups.responses import client_error_for, join_response
+from minikafka.groups.sessions import NEW_MEMBER_JOIN_TIMEOUT_MS
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
 from minikafka.wire.types import StringTooLong, fits_every_version

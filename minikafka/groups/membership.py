@@ -15,8 +15,8 @@ If a member's session expires, or it leaves or joins at any step, the rebalance 
 A *generation* is one such round.  Every heartbeat and commit carries its number, so a member that missed a round cannot
 commit for partitions it has lost.
 
-A group without members is EMPTY.  A *static* member has a `group_instance_id`, under which it keeps its partitions through
-a restart.  This is the *classic* protocol; in the newer one (consumer_protocol/), the coordinator assigns the partitions.
+A group without members is EMPTY.
+This is the *classic* protocol; in the newer one (consumer_protocol/), the coordinator assigns the partitions.
 
 joining.py handles JoinGroup.  It adds the member to its group, and calls `rebalance`, with which step 1 begins here.  The
 request waits meanwhile: `member.join_reply` is the callback that will answer it, as `member.sync_reply` is for SyncGroup.
@@ -27,10 +27,10 @@ Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 
 
 import logging
 
-from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, Member, SyncReply
+from minikafka.groups.group import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Group, SyncReply
 from minikafka.groups.initial_delay import wait_for_more_members
-from minikafka.groups.registry import GroupRegistry
 from minikafka.groups.responses import client_error_for, join_response, sync_response
+from minikafka.groups.sessions import Sessions
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import (
     HeartbeatRequest,
@@ -40,19 +40,12 @@ from minikafka.wire.messages.groups import (
 
 logger = logging.getLogger("minikafka.groups")
 
-NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
-"""The session timeout that joining.py gives a new member until its first response: see `_expire_member`."""
 
-
-class Membership(GroupRegistry):
+class Membership(Sessions):
     """Rebalances the groups of one coordinator.
 
-    The base class (registry.py) has the groups, `remove_member`, `write_group` for the coordinator's log, and `timers`.
-    A timer replaces an earlier one with the same key.  There are three kinds:
-
-        ("join", group)             ends step 1 without the members that have not joined
-        ("sync", group)             removes the members that have sent no SyncGroup
-        ("member", group, member)   removes a member whose session has expired
+    The base class (sessions.py) removes a member that falls silent; `keep_alive` tells it of a sign of life.
+    Steps 1 and 3 each have a timer, "join" and "sync", so that the group waits for no member forever.
     """
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
@@ -97,15 +90,9 @@ class Membership(GroupRegistry):
         if group.state is DEAD:  # it was deleted
             return
         self.timers.cancel(("join", group.group_id))
+        self._remove_absent_members(group)
 
-        # Remove the members that have not joined.
-        for member in list(group.members.values()):
-            has_joined = member.join_reply is not None
-            is_static = member.group_instance_id is not None
-            if not has_joined and not is_static:  # a static member may be restarting
-                self.remove_member(group, member.member_id)
-
-        # The leader must be a member that has joined.  If only absent static members are left, there is none yet.
+        # The leader must be a member that has joined.  If the group has kept only absent ones, there is none yet.
         if group.members and not group.elect_joined_leader():
             self._wait_for_joins(group)
             return
@@ -118,9 +105,19 @@ class Membership(GroupRegistry):
         if group.state is EMPTY:
             # Store that the group is empty.  If that fails, the next coordinator loads the old members, which time out.
             self.write_group(group, assignments={}, on_result=lambda error: None)
-            return
+        else:
+            self._answer_joins(group)
 
-        # Answer each JoinGroup, and wait for each member's SyncGroup.
+    def _remove_absent_members(self, group: Group) -> None:
+        """Remove the members that have not joined.  A *static* member stays: it has a fixed name, and may be restarting."""
+        for member in list(group.members.values()):
+            has_joined = member.join_reply is not None
+            is_static = member.group_instance_id is not None
+            if not has_joined and not is_static:
+                self.remove_member(group, member.member_id)
+
+    def _answer_joins(self, group: Group) -> None:
+        """Answer each JoinGroup, and wait for each member's SyncGroup."""
         for member in group.members.values():
             group.answer_join(member, join_response(group, member))
             self.keep_alive(group, member)
@@ -198,7 +195,7 @@ class Membership(GroupRegistry):
             self.remove_member(group, member_id)
         self.prepare(group)
 
-    # -- heartbeats and sessions --------------------------------------------------------------------------------------
+    # -- heartbeats ---------------------------------------------------------------------------------------------------
 
     def heartbeat(self, request: HeartbeatRequest) -> None:
         """Extend a member's session, and raise REBALANCE_IN_PROGRESS if the member must rejoin.
@@ -212,42 +209,6 @@ class Membership(GroupRegistry):
         self.keep_alive(group, member)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
-
-    def keep_alive(self, group: Group, member: Member, timeout_ms: int | None = None) -> None:
-        """Restart a member's session timeout, after a request from it or a response to it."""
-        member_id = member.member_id
-        at_ms = self.now.now_ms + (member.session_timeout_ms if timeout_ms is None else timeout_ms)
-        self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
-
-    def expect_join(self, group: Group, member_id: str, session_timeout_ms: int) -> None:
-        """Remember a *pending* member: its client has got a member id, and must join with it in time.
-
-        A client's first JoinGroup only gets that id, so that a repeated request creates no second member.
-        """
-        group.pending_members[member_id] = None
-        at_ms = self.now.now_ms + session_timeout_ms
-        self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
-
-    def _expire_member(self, group: Group, member_id: str) -> None:
-        """Remove a member whose session has timed out.
-
-        A member that waits for a response cannot send heartbeats, so it stays, and the response restarts its session.
-        The exception is a *new* member, whose first JoinGroup is still waiting.  Its timer is NEW_MEMBER_JOIN_TIMEOUT_MS,
-        and after so long its client has probably given up.
-        """
-        if group.state is DEAD:
-            return
-        member = group.members.get(member_id)
-        if member is None:  # the id was given out, but its client has not joined with it
-            group.pending_members.pop(member_id, None)
-            self.complete_if_all_joined(group)
-            return
-        is_silent = not member.is_awaiting_response
-        if is_silent or member.is_new:
-            text = "Member %.100r of group %.100r is removed, because its session has expired"
-            logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
-            self.remove_member(group, member_id)
-            self.rebalance_after_removal(group)
 
     def rebalance_after_removal(self, group: Group) -> None:
         """Rebalance the members that are left, unless the group is EMPTY or deleted."""

@@ -27,12 +27,12 @@ class FastReader(RequestReader):
         """Return the requests that `data` completes, in order."""
         if not self.authenticated or self.error is not None:
             return super().receive(data)
-        if self._pieces:  # bytes are left from earlier reads
-            self._add_piece(data)
-            if self._missing:
+        if self._leftover.size:
+            self._leftover.add(data)
+            if self._leftover.missing:
                 return []
-            data = self._take_pieces()
-        if self._arguments_left:  # the plain reader finishes its request, and keeps the bytes after it for us
+            data = self._leftover.take()
+        if self._partial.left:  # the plain reader finishes its request, and keeps the bytes after it for us
             finished = self._read(data, 0, [], only_one=True)
             return finished + self.receive(b"") if finished else []
 

@@ -10,7 +10,7 @@
 --   reply  five integers for each ask: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
 --
 -- This file is a template.  A gap looks like a block comment with one word, and `script` in redis_script.py replaces it:
--- the three below by two numbers and a string, and the one in part 2 by the algorithms.
+-- the three below by two numbers and a string, and the one in part 2 by an algorithm, such as algorithms/fixed_window.lua.
 
 -- Lua finds a local name faster than a global one.  The algorithms use these names too.
 local floor, ceil, min, max = math.floor, math.ceil, math.min, math.max
@@ -18,7 +18,7 @@ local match, format, find, call, tonumber = string.match, string.format, string.
 
 local TTL_SLACK_MS = --[[slack]]        -- is added to each TTL, so that no key expires too early
 local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty is kept after it is full
-local MODE = --[[mode]]                 -- 'hit' for a request, and 'peek' for a report; several_asks.lua has two more
+local MODE = --[[mode]]                 -- 'hit' counts a request; 'peek' and 'try' only report what a hit would get
 
 -- In a *dry run*, the algorithms decide but consume nothing.
 local dry = MODE == 'peek' or MODE == 'try'
@@ -42,7 +42,7 @@ local function time_to_live(expires)
   return expires - asked_at + TTL_SLACK_MS
 end
 
--- Store a state, unless the call is a mere report.  An algorithm calls this directly only for the first hit on a bucket
+-- Store a state, unless the mode is 'peek'.  An algorithm calls this directly only for the first hit on a bucket
 -- that starts empty.  That hit is denied, but the bucket must begin to fill.
 local function store_even_if_dry(key, expires, first, second, third)
   if MODE == 'peek' then return end

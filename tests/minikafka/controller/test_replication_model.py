@@ -5,7 +5,7 @@ And the other way round: mistakes planted into the controller are found by the s
 
 import pytest
 
-from minikafka.controller import brokers, elections, isr, partitions
+from minikafka.controller import brokers, elections, eligible, isr, partitions
 from minikafka.controller.image import PartitionRegistration
 from minikafka.wire.errors import ErrorCode
 from tests.minikafka.controller.replication_model import Model
@@ -75,11 +75,12 @@ def unclean_registration_kept(monkeypatch):
 
 
 def everyone_who_leaves_is_eligible(monkeypatch):
-    right = elections.eligible_after
+    right = eligible.eligible_after
 
     def eligible_after(partition, isr, min_isr, unclean_stopped=()):
         return right(partition, isr, len(partition.replicas), unclean_stopped)
 
+    monkeypatch.setattr(eligible, "eligible_after", eligible_after)
     monkeypatch.setattr(elections, "eligible_after", eligible_after)
 
 
