@@ -1,6 +1,6 @@
 """Sessions: a member of a consumer group is removed if it is silent for its session timeout.
 
-Each member has one timer, under the key ("member", group, member).  Every sign of life sets it anew.
+Each member has one timer, under the key ("member", group, member).  Every sign of life restarts it.
 
 Next: membership.py has the subclass that rebalances the group.
 """
