@@ -64,8 +64,8 @@ def prose(path: Path) -> str:
 
 @cache
 def anchors(path: Path) -> set[str]:
-    """The fragments of a page's headings, as GitHub makes them, and those that a renamed heading keeps."""
-    found = set(re.findall(r'<a id="([\w-]+)">', prose(path)))
+    """The fragments of a page's headings, as GitHub makes them."""
+    found = set()
     for heading in re.findall(r"^#{1,6} (.*)$", prose(path), re.M):
         words = re.sub(r"[^\w\- ]", "", LINK.sub(r"\g<text>", heading).replace("`", "").lower()).replace(" ", "-")
         number = 0
