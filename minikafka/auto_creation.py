@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from minikafka.controller.features import has_transactions
+from minikafka.controller.single_replicas import warn_of_single_replicas
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, TRANSACTIONS, is_internal
 from minikafka.network.controller_channel import ControllerUnavailable
 from minikafka.settings.addresses import voters_of
@@ -64,6 +65,8 @@ class AutoCreation:
             for result in response.topics:
                 if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
                     self._log_refusal(result)
+            created = [each.name for each in response.topics if not each.error_code and not is_internal(each.name)]
+            warn_of_single_replicas(created, len(self.broker.image.brokers), self.broker.settings.where)
         except ControllerUnavailable as error:
             logger.warning("Topics %s cannot be created: %s", ", ".join(names), error)
         finally:

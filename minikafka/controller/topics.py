@@ -25,6 +25,7 @@ from random import Random
 from minikafka.controller.assignments import assigned, placed
 from minikafka.controller.configs import Change, Operation, checked_changes
 from minikafka.controller.image import MetadataImage, PartitionRegistration, ResourceType, partition_record
+from minikafka.controller.single_replicas import warn_of_single_replicas
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.records.metadata import ConfigRecord, MetadataRecord, RemoveTopicRecord, TopicRecord
 from minikafka.settings.effective import broker_layers, holding
@@ -85,6 +86,7 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
     records: list[MetadataRecord] = []
     responses = []
     partitions = 0
+    with_default_factor = []
     taken = {name.lower(): name for new_name in name_counts for name in state.image.names_like(new_name)}
 
     for topic in request.topics:
@@ -107,6 +109,9 @@ def create_topics(state: ControllerState, request: CreateTopicsRequest, now_ms: 
         if partitions > PARTITIONS_IN_A_REQUEST_MAX:  # before the partitions of further topics are placed
             return too_many_partitions(request)
         responses.append(created)
+        if topic.replication_factor == -1 and not topic.assignments and not request.validate_only:
+            with_default_factor.append(topic.name)
+    warn_of_single_replicas(with_default_factor, len(state.image.brokers), state.settings.broker_values)
 
     for name, times in name_counts.items():
         if times > 1:

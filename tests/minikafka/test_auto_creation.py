@@ -1,6 +1,7 @@
 """Topics that are created because a client asked for them."""
 
 import asyncio
+import re
 
 import pytest
 
@@ -35,6 +36,26 @@ def test_of_the_brokers_own_topics_only_those_of_its_coordinators_are_made():
 
     settings = {"auto_create_topics_enable": "true", "offsets_topic_num_partitions": 1}
     assert in_world(story, **settings) == [GROUP_OFFSETS, TRANSACTIONS, "orders"]
+
+
+@pytest.mark.parametrize(
+    ("count", "settings", "warned"),
+    [(3, {}, ["asked-for", "default"]), (3, {"default_replication_factor": 1}, []), (1, {}, [])],
+)
+def test_a_default_of_one_replica_among_several_brokers_gets_a_warning(count, settings, warned, caplog):
+    async def story(nodes: Nodes) -> None:
+        image, client = nodes.node[1].broker.image, await nodes.connect()
+        await eventually(lambda: len(image.brokers) == count)
+        await client.ask(MetadataRequest(topics=[MetadataRequest.Topic(name="asked-for")]), 9)
+        await eventually(lambda: "asked-for" in image.topic_ids)
+        await client.create("default", replicas=-1)
+        await client.create("stated", replicas=1)
+
+    in_world(story, nodes=count, auto_create_topics_enable="true", **settings)
+    assert (
+        re.findall(r"One replica is the default for topic (\S+), .* Set default.replication.factor", caplog.text)
+        == warned
+    )
 
 
 class WithSeparateController(Nodes):
