@@ -5,9 +5,11 @@ checks the simulator's assumptions: a file may keep its name without its bytes, 
 """
 
 from contextlib import closing
+from functools import partial
 
 import httpx
 import pika
+import pytest
 import redis
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -39,6 +41,9 @@ NAMED_REDIS_PORT = 6390
 KAFKA_PORT = 9092
 RABBIT_PORT = 5672
 KV_PORT = 8098
+REDIS_HA_PORT = 6400
+REDIS_CLUSTER_PORT = 6500
+RABBIT_CLUSTER_PORT = 5681
 HOST = "127.0.0.1"
 KAFKA = {"bootstrap.servers": f"{HOST}:{KAFKA_PORT}"}
 
@@ -121,24 +126,24 @@ def read_kafka():
         }
 
 
-def rabbit_connection():
-    return pika.BlockingConnection(pika.ConnectionParameters(HOST, RABBIT_PORT))
+def rabbit_connection(port):
+    return pika.BlockingConnection(pika.ConnectionParameters(HOST, port))
 
 
-def write_to_rabbit():
+def write_to_rabbit(port=RABBIT_PORT, kind="classic"):
     """The binding comes last, so that the fsync of a message does not save it."""
-    with rabbit_connection() as connection:
+    with rabbit_connection(port) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        channel.queue_declare("items", durable=True)
+        channel.queue_declare("items", durable=True, arguments={"x-queue-type": kind})
         for item in ITEMS:
             channel.basic_publish("", "items", item, pika.BasicProperties(delivery_mode=2))
         channel.queue_declare("late", durable=True)
         channel.queue_bind("late", "amq.direct", "late")
 
 
-def read_rabbit():
-    with rabbit_connection() as connection:
+def read_rabbit(port=RABBIT_PORT):
+    with rabbit_connection(port) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
         bodies = [channel.basic_get("items")[2] for _ in ITEMS]
@@ -173,8 +178,8 @@ def read_all_stores():
 # The lab
 
 
-def mini_up(machine):
-    machine.run("mini up --detach --data disk/data")
+def mini_up(machine, name=""):
+    machine.run(f"mini up --detach --data disk/data {name}")
 
 
 def files_of_the_lab(machine):
@@ -227,6 +232,47 @@ def test_the_lab_starts_after_a_power_failure_and_has_all_acknowledged_writes(ma
         assert read_redis(NAMED_REDIS_PORT) == ITEMS
     if not has_zeros:
         skip_unless_required("the ext4 of this kernel has left no zeros in the append-only file")
+
+
+# The clusters that `mini up` starts only by name
+
+
+def write_to_redis_cluster():
+    """The keys are spread over all masters."""
+    with redis.RedisCluster(HOST, REDIS_CLUSTER_PORT) as client:
+        for item in ITEMS:
+            client.set(item, item)
+
+
+def read_redis_cluster():
+    with redis.RedisCluster(HOST, REDIS_CLUSTER_PORT, decode_responses=True) as client:
+        return [client.get(item) for item in ITEMS]
+
+
+CLUSTERS = {
+    # the name: how to write, how to read, and what was acknowledged
+    "redis-ha": (partial(write_to_redis, REDIS_HA_PORT), partial(read_redis, REDIS_HA_PORT), ITEMS),
+    "redis-cluster": (write_to_redis_cluster, read_redis_cluster, ITEMS),
+    "rabbit-cluster": (
+        partial(write_to_rabbit, RABBIT_CLUSTER_PORT, "quorum"),
+        partial(read_rabbit, RABBIT_CLUSTER_PORT),
+        {"rabbit messages": ITEMS, "rabbit binding": True},
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CLUSTERS)
+def test_a_cluster_of_the_lab_has_all_acknowledged_writes_after_a_power_failure(machine, name):
+    write, read, acknowledged = CLUSTERS[name]
+    mini_up(machine, name)
+    with machine.network():
+        write()
+    machine.cut_power()
+    machine.power_on()
+
+    mini_up(machine, name)
+    with machine.network():
+        assert read() == acknowledged
 
 
 # Servers without arguments
