@@ -26,7 +26,7 @@ class Origin(NamedTuple):
     """Where some data comes from."""
 
     id: str = ""  # 40 hexadecimal digits, or "" if that is not known
-    began_empty: bool = False  # the id was drawn at the last start of the server that has the data
+    began_empty: bool = False  # the master that has the data found no keys at its last start
 
     def aux_fields(self) -> dict[str, str]:
         """Return the auxiliary fields for a snapshot.  Redis skips those that it does not know."""

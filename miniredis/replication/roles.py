@@ -135,10 +135,14 @@ class Replication:
         """Take the origin of the data that the start has loaded.  A master that misses its files draws a new one."""
         settings = self.settings
         keeps_data = settings.appendonly or bool(settings.save)
-        if not found_data and keeps_data and self.is_master and not settings.cluster_enabled:
+        if not keeps_data or not self.is_master or settings.cluster_enabled:
+            self.origin = Origin(origin_id)
+        elif not found_data:
             self.origin = Origin(self.history.id, began_empty=True)  # the first replication id is random, and unused
         else:
-            self.origin = Origin(origin_id)
+            # Files without keys may be those of an empty start, which ended before a replica could refuse it.
+            has_keys = any(self.engine.databases)
+            self.origin = Origin(origin_id, began_empty=origin_id != "" and not has_keys)
 
     def forget_empty_start(self) -> None:
         """Stop warning replicas that this server began without data.

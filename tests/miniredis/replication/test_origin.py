@@ -65,6 +65,29 @@ async def test_a_replica_keeps_its_keys_until_an_operator_repeats_replicaof(clus
     assert await replica("KEYS *") == [b"other"]
 
 
+@pytest.mark.parametrize("keeping", [LOG, SNAPSHOTS])
+@simulated
+async def test_a_replica_keeps_its_keys_if_the_empty_master_restarts_again_before_the_first_refusal(cluster, keeping):
+    master, replica = await pair_with_a_key(cluster, keeping)
+    await master("CONFIG SET repl-diskless-sync-delay 5", "CONFIG REWRITE")
+    await restart_empty(master)
+    await master("SAVE")
+    assert not replica.replication.replica.refusal
+    await restart(master)
+    await asyncio.sleep(30)
+    assert await replica("KEYS *") == [b"k"]
+
+
+@simulated
+async def test_a_master_that_restarts_after_a_missed_flushall_is_copied(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    replica.replication.history.end()  # so it needs a full resync
+    await master("CLIENT KILL TYPE replica", "FLUSHALL")
+    await restart(master)
+    await replica.catches_up_with(master)
+    assert await replica("DBSIZE") == 0
+
+
 @simulated
 async def test_a_replica_follows_again_when_the_master_returns_with_its_files(cluster):
     master, replica = await pair_with_a_key(cluster, LOG)
