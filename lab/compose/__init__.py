@@ -53,12 +53,12 @@ def read_compose(
     as_service: str | None = None,
     env_files: Sequence[str] = (),
     scratch: Path | None = None,
-    way_out: str = "",
+    with_advice: bool = True,
 ) -> Translation | None:
     """Translate `files`, or else the compose files of `folder`.  Return None if there are none.  Raises ComposeError.
 
     The other arguments are those of `mini run`.  `scratch` is a folder for files whose text stands in the compose file.
-    `way_out` is the option to advise instead of `--without` if a service cannot start.
+    `with_advice` lets the error for a service that cannot start suggest `--without`.
     """
     paths, variables = locate(folder.absolute(), files, env_files, os.environ)
     if not paths:
@@ -83,7 +83,7 @@ def read_compose(
     document = translator.document([name for name in services if name in enabled and name != as_service], needed)
     if not names and not needed & translator.brokers():
         needed = enabled
-    translator.judge(needed, way_out)
+    translator.judge(needed, with_advice)
     servers = [name for name in names if name not in services]
     servers += [table for name in services if name in needed for table in translator.tables.get(name, ())]
     if not document or not servers:

@@ -56,13 +56,15 @@ class Translator:
         """Return the services that are brokers, whether we can start them or not."""
         return {*self._services, *self._refused}
 
-    def judge(self, needed: Collection[str], way_out: str = "") -> None:
+    def judge(self, needed: Collection[str], with_advice: bool = True) -> None:
         """Raise ComposeError with all reasons if one of the `needed` services was refused."""
         lines = [f"{name}: {reason}" for name, reason in self._refused.items()]
         options = [f"--without {name}" for name in self._refused if name in needed]
         if options:
             pronoun = "it" if len(options) == 1 else "them"
-            raise ComposeError("\n".join([*lines, f"To run without {pronoun}, add: {way_out or ' '.join(options)}"]))
+            if with_advice:
+                lines.append(f"To run without {pronoun}, add: {' '.join(options)}")
+            raise ComposeError("\n".join(lines))
         if self._refused:
             self.notes.append(f"Not asked for, and mini could not start them: {', '.join(self._refused)}")
 

@@ -112,9 +112,15 @@ def _translation_of_namesakes(
         say(f"The compose file is not used for {listed(brokers)}, because mini.toml describes {listed(in_toml)}")
         return None
 
-    say(f"The compose file describes {listed(brokers)}.  To run without that file, add `--no-compose`.")
     known = wanted._replace(names=[name for name in others if name not in unknown])
-    translation = _translation_of(known, scratch, way_out="--no-compose")
+    try:
+        translation = _translation_of(known, scratch, with_advice=False)
+    except ProjectError as error:  # the user has asked for mini's server, and not for that file
+        say(
+            f"The compose file is not used for {listed(brokers)}, because mini cannot start what it describes:\n{error}"
+        )
+        return None
+    say(f"The compose file describes {listed(brokers)}.  To run without that file, add `--no-compose`.")
     assert translation is not None
     return translation._replace(names=[*translation.names, *unknown])
 
@@ -129,7 +135,7 @@ def _names_in_toml(names: Sequence[str], file: Path) -> list[str]:
     return [name for name in names if described.intersection(meaning_of(name, project.servers))]
 
 
-def _translation_of(wanted: Wanted, scratch: Path | None, way_out: str = "") -> Translation | None:
+def _translation_of(wanted: Wanted, scratch: Path | None, with_advice: bool = True) -> Translation | None:
     """Return the translated compose file, or None if the project has none."""
     from lab.compose import ComposeError, read_compose  # only now, because it imports a YAML library
 
@@ -143,7 +149,7 @@ def _translation_of(wanted: Wanted, scratch: Path | None, way_out: str = "") -> 
             as_service=wanted.as_service,
             env_files=wanted.env_files,
             scratch=scratch,
-            way_out=way_out,
+            with_advice=with_advice,
         )
     except ComposeError as error:
         raise ProjectError(str(error)) from None

@@ -160,6 +160,11 @@ class Pairing:
         else:
             logger.warning("%s is not read, because appendonly yes loads only its log", snapshot.name)
 
+        # A backup of this very snapshot may have been copied back.  Nothing in the folder shows that, so say what is loaded.
+        if note.temporary and snapshot.fingerprint != NO_FILE and snapshot in note.snapshots:
+            text = "The log is loaded, since it has all of %s and the later writes.  To return to that snapshot, "
+            logger.info(text + "stop the server and move %s.* away", snapshot.name, join(log.path, log.prefix))
+
     def accept_snapshot(self) -> None:
         """Let the data in memory continue the snapshot that is in the folder now.  Raises OSError."""
         self._continue_only(self._present_snapshot())

@@ -156,11 +156,13 @@ def test_a_service_with_one_of_our_names_is_found_through_compose_file(monkeypat
     assert tables_and_notes(Wanted(["redis"]))[0] == OF_THE_SERVICE
 
 
-def test_a_broker_with_one_of_our_names_that_cannot_start_stops_the_run():
+def test_a_broker_with_one_of_our_names_that_cannot_start_does_not_stop_a_plain_server():
     Path("compose.yaml").write_text(NAMESAKES)
-    with pytest.raises(ProjectError, match="rabbit: mini cannot stand in for the image cloudamqp/lavinmq") as refusal:
-        plan_of(Wanted(["rabbit"]), print)
-    assert str(refusal.value).endswith("add: --no-compose")
+    tables, notes = tables_and_notes(Wanted(["rabbit"]))
+    assert tables == {"rabbit": {}}
+    assert notes.startswith("The compose file is not used for rabbit")
+    assert "rabbit: mini cannot stand in for the image cloudamqp/lavinmq" in notes
+    assert "--without" not in notes
 
 
 def test_a_compose_file_that_cannot_be_read_does_not_stop_a_plain_server():

@@ -467,3 +467,18 @@ async def test_in_a_read_only_folder_the_error_for_a_write_names_the_flags_that_
     assert refusal.startswith("MISCONF Errors writing to the AOF file: Read-only file system")
     assert (await start(server.disk, flags)).ask("SET k later") == "OK"
     assert (server.ask("CONFIG SET appendonly no"), server.ask("SET k later")) == ("OK", "OK")
+
+
+async def test_a_start_says_how_to_return_to_the_snapshot_that_its_log_continues(caplog):
+    server = await start(new_disk())
+    server("SET", "k", "saved")
+    server("SAVE")
+    server("SET", "k", "logged")
+    with caplog.at_level("INFO"):
+        assert await value_at_a_start(server.disk) == "logged"
+    assert "To return to that snapshot, stop the server and move ./appendonlydir/appendonly.aof.* away" in caplog.text
+
+    for name in files(server.disk):
+        if name.startswith("appendonlydir/appendonly.aof."):
+            server.disk.unlink(name)
+    assert await value_at_a_start(server.disk) == "saved"
