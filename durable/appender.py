@@ -54,6 +54,7 @@ class Appender:
         self._on_broken = on_broken
         self._wanted = self.durable  # how far somebody asked to sync
         self._torn = False  # the file has bytes of a failed append after `written`
+        self._was_truncated = False  # since the last `sync_now`
 
     def append(self, data: bytes | bytearray | memoryview) -> int:
         """Write `data` at the end, and return the new `written`.  If OSError is raised, none of `data` is kept."""
@@ -81,6 +82,7 @@ class Appender:
         """Cut off the bytes of a failed append."""
         self.file.truncate(self.written)
         self._torn = False
+        self._was_truncated = True
 
     # -- fsync --------------------------------------------------------------------------------------------------
 
@@ -114,11 +116,15 @@ class Appender:
                 self._begin()
 
     def sync_now(self) -> None:
-        """Block until all written bytes are durable.  If OSError is raised, the appender is broken."""
+        """Block until all written bytes are durable.  If OSError is raised, the appender is broken.
+
+        A truncation is made durable too.  Otherwise a power failure could bring the bytes of a failed append back, into a
+        file that its owner has closed meanwhile, and so takes for complete.
+        """
         if self.broken:
             assert self.error is not None
             raise self.error.with_traceback(None)
-        if self.written == self.durable:
+        if self.written == self.durable and not self._was_truncated:
             return
         self.syncs += 1
         target = self.written
@@ -127,6 +133,7 @@ class Appender:
         except OSError as error:
             self._mark_broken(error)
             raise
+        self._was_truncated = False
         self._advance_durable(target)
 
     def _advance_durable(self, target: int) -> None:

@@ -265,10 +265,9 @@ class Journal:
         size = self._appender.written
         if size < self.segment_bytes or self.broken:
             return
-        if self._appender.durable < size:
-            if size < 2 * self.segment_bytes:
-                return
-            self._appender.sync_now()
+        if self._appender.durable < size < 2 * self.segment_bytes:
+            return
+        self._appender.sync_now()  # also if all records are durable: a failed append may have left a truncation
         previous = self._appender
         self._create(self.written)
         self._open_last()

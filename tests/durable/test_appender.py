@@ -1,11 +1,13 @@
 """How far a file is written and durable, through every failure."""
 
 import errno
+from random import Random
 
 import pytest
 
 from durable.appender import Appender
 from durable.real_disk import RealDisk
+from simulation.disk import SimulatedDisk
 from tests.durable.broken_disk import BrokenFile
 
 
@@ -124,3 +126,19 @@ def test_a_failed_blocking_sync_breaks_it_too():
     with pytest.raises(OSError):
         appender.sync_now()
     assert appender.broken
+
+
+def test_sync_now_makes_the_truncation_of_a_failed_append_durable():
+    disk = SimulatedDisk(Random(1))
+    appender = Appender(disk.open("f", "a"))
+    disk.fsync_dir(".")
+    appender.append(b"abc")
+    appender.sync_now()
+    disk.options.capacity = disk.used() + 2
+    with pytest.raises(OSError):
+        appender.append(b"defg")
+    appender.sync_now()
+    assert disk.image(lambda change: isinstance(change, bytes))["f"] == b"abc"  # a pending truncation would be lost
+
+    appender.sync_now()
+    assert appender.syncs == 2

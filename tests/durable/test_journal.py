@@ -8,6 +8,7 @@ import pytest
 from durable.journal import HEADER, MAGIC, SECTOR, CorruptJournal, Journal, encode_record
 from durable.real_disk import RealDisk
 from simulation.disk import DiskOptions, SimulatedDisk
+from tests.waiting import eventually
 
 FIRST = "j/" + "0" * 20 + ".journal"
 
@@ -364,3 +365,23 @@ def test_an_fsync_in_place_that_failed_is_not_tried_again(disk):
         opened(disk, opens_when_full=True)
     with pytest.raises(OSError, match="No space left"):
         opened(disk, opens_when_full=True)
+
+
+@pytest.mark.parametrize("seed", range(20))
+async def test_a_refused_record_does_not_return_into_a_closed_segment(seed):
+    disk = SimulatedDisk(Random(seed))
+    journal, _ = opened(disk, segment_bytes=100)
+    journal.append([b"x" * 100])
+    journal.sync()
+
+    # The segment is full, but goes on while its fsync runs.
+    disk.options.capacity = disk.used() + 20
+    with pytest.raises(OSError):
+        journal.append([b"refused" * 10])
+    disk.options.capacity = None
+    await eventually(lambda: journal.durable == journal.written)
+
+    journal.append([b"y"])
+    journal.sync_now()
+    disk.power_loss()
+    assert opened(disk)[1] == [b"x" * 100, b"y"]
