@@ -1,6 +1,7 @@
 """`mini bench redis-fsync`: SETs with `appendfsync always` on both servers, which is miniredis's default.
 
 A lone client waits for one fsync with each SET.  Clients that write at the same time share an fsync.
+A second table shows what that costs miniredis, beside `appendfsync everysec`.
 """
 
 from contextlib import ExitStack
@@ -14,6 +15,8 @@ from bench.runner import Note, collect
 from tooling.processes.peer import Peer
 
 ALWAYS = ("--appendonly", "yes", "--appendfsync", "always")
+EVERYSEC = ("--appendonly", "yes", "--appendfsync", "everysec")
+FAST = "everysec"  # the name of a second miniredis, which has that setting
 ROWS = {f"SET from {CLIENTS} clients": CLIENTS, "SET from one client": 1}
 AIM = Aim("rates", 0.75, at_least=True, against=REAL)
 
@@ -27,15 +30,25 @@ def measure(peer: Peer, clients: int, requests_each: int) -> dict[str, float]:
 
 
 def run(rounds: int, requests_each: int, note: Note) -> list[str]:
-    """Measure both servers, and return the report.  Each client sends `requests_each` SETs in a round."""
+    """Measure the servers, and return the report.  Each client sends `requests_each` SETs in a round."""
     with ExitStack() as stack:
         peers = {name: stack.enter_context(start(*ALWAYS)) for name, start in SERVERS.items()}
+        peers[FAST] = stack.enter_context(SERVERS["mini"](*EVERYSEC))
         found = collect(rounds, ROWS, peers, partial(measure, requests_each=requests_each), note)
-    lines = {
-        title: compared(measured, "rates", REAL, by_round=True)
-        | medians(measured, "cpu_us", "µs")
-        | judged(measured, AIM)
-        for title, measured in found.items()
-    }
-    caption = "-P 1, persistence always: requests a second, and the CPU time for each."
-    return heading(f"Medians of {rounds} interleaved rounds of redis-benchmark. {BY_ROUND}") + table(caption, lines)
+
+    beside_redis = {}
+    beside_everysec = {}
+    for title, measured in found.items():
+        synced = {name: measured[name] for name in SERVERS}
+        beside_redis[title] = (
+            compared(synced, "rates", REAL, by_round=True) | medians(synced, "cpu_us", "µs") | judged(synced, AIM)
+        )
+        ours = {name: measured[name] for name in (FAST, "mini")}
+        beside_everysec[title] = compared(ours, "rates", FAST, by_round=True)
+    return (
+        heading(f"Medians of {rounds} interleaved rounds of redis-benchmark. {BY_ROUND}")
+        + table("-P 1, persistence always: requests a second, and the CPU time for each.", beside_redis)
+        + table(
+            "The price of the default: miniredis with everysec, and with always. Requests a second.", beside_everysec
+        )
+    )
