@@ -47,8 +47,6 @@ PRIVATE_IDLE_S = 0.1
 """How long a private connection waits for its owner."""
 CLOSE_TIMEOUT_S = 0.1
 """How long a backend gets to close a connection, if the request has asked for that."""
-SHORT_BODY_BYTES = 16 * 1024
-"""A body up to this length is no long upload, even if its client sends it after the head, as many do."""
 RESOLVE_INTERVAL_S = 5.0
 
 
@@ -180,9 +178,8 @@ class BackendConnection(Leg):
         asks_to_close = not forward.settings.timeouts.keep_alive
         if self._may_have_leftovers and not _is_private_worth_keeping(forward, now):
             self.reusable = False
-            # A backend that closes before it has read a long body resets the connection, which may cut its response off.
-            is_short = head.length is not None and head.length <= SHORT_BODY_BYTES
-            asks_to_close = asks_to_close or body is not None or is_short
+            # A backend that closes before a late body has arrived resets the connection, which may cut its response off.
+            asks_to_close = asks_to_close or body is not None
         if asks_to_close and not head.upgrade:
             self.reusable = False
             self._has_asked_to_close = True

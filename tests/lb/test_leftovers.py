@@ -138,9 +138,8 @@ async def test_a_connection_that_its_client_will_hardly_use_again_holds_no_threa
         assert not rig.backend(origin).private
 
 
-@pytest.mark.parametrize("early_bytes", [len(LOGIN), LOGIN.index(b"password")], ids=["whole", "the body comes later"])
 @simulated
-async def test_the_backend_closes_such_a_connection_first_so_that_our_ports_do_not_run_out(rig, early_bytes):
+async def test_the_backend_closes_such_a_connection_first_so_that_our_ports_do_not_run_out(rig):
     seen = []
 
     async def script(peer):
@@ -152,32 +151,12 @@ async def test_the_backend_closes_such_a_connection_first_so_that_our_ports_do_n
     await rig.origin(script=script)
     await rig.start()
     ann = await rig.connect()
-    ann.write(LOGIN[:early_bytes])
-    await asyncio.sleep(0.01)
-    await ann.ask(LOGIN[early_bytes:])
+    await ann.ask(LOGIN)
     await asyncio.sleep(0.2)
     head, was_closed = seen
     assert b"Connection: close\r\n" in head
     assert not was_closed
     assert len(rig.server.shared.upstreams) == 0
-
-
-@pytest.mark.parametrize(
-    "framing", [f"Content-Length: {backend_connection.SHORT_BODY_BYTES + 1}", "Transfer-Encoding: chunked"]
-)
-@simulated
-async def test_a_backend_is_not_asked_to_close_during_a_long_upload(rig, framing):
-    heads = []
-
-    async def script(peer):
-        heads.append(await peer.reader.readuntil(b"\r\n\r\n"))
-        peer.write(ok(status=413))
-
-    await rig.origin(script=script)
-    await rig.start()
-    ann = await rig.connect()
-    await ann.ask(request("POST", fields=f"{framing}\r\n"))
-    assert b"Connection: close" not in heads[0]
 
 
 @simulated
