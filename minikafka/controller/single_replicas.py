@@ -18,7 +18,8 @@ def warn_of_single_replicas(topics: Sequence[str], brokers: int, given_settings:
         others = f" and {len(topics) - 1} more" if len(topics) > 1 else ""
         logger.warning(
             "One replica is the default for topic %s%s, although the cluster has %d brokers.  So one lost disk loses "
-            "records.  Set %s on all nodes, and add replicas with `mini kafka rebalance TOPIC --replication-factor N`",
+            "records.  Set %s on all nodes, and add replicas with "
+            "`mini kafka rebalance TOPIC --replication-factor N --execute`",
             topics[0],
             others,
             brokers,

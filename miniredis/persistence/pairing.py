@@ -162,8 +162,9 @@ class Pairing:
 
         # A backup of this very snapshot may have been copied back.  Nothing in the folder shows that, so say what is loaded.
         if note.temporary and snapshot.fingerprint != NO_FILE and snapshot in note.snapshots:
-            text = "The log is loaded, since it has all of %s and the later writes.  To return to that snapshot, "
-            logger.info(text + "stop the server and move %s.* away", snapshot.name, join(log.path, log.prefix))
+            text = "The log is loaded, since it has all of %s and the later writes.  "
+            advice = "To restore a backup, stop the server, move %s.* away if it is there, and copy the backup again"
+            logger.info(text + advice, snapshot.name, join(log.path, log.prefix))
 
     def accept_snapshot(self) -> None:
         """Let the data in memory continue the snapshot that is in the folder now.  Raises OSError."""

@@ -27,6 +27,7 @@ class Origin(NamedTuple):
 
     id: str = ""  # 40 hexadecimal digits, or "" if that is not known
     began_empty: bool = False  # the master that has the data found no keys at its last start
+    is_new: bool = False  # it found no files either, and so drew the id; no snapshot carries this
 
     def aux_fields(self) -> dict[str, str]:
         """Return the auxiliary fields for a snapshot.  Redis skips those that it does not know."""

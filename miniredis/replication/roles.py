@@ -138,7 +138,8 @@ class Replication:
         if not keeps_data or not self.is_master or settings.cluster_enabled:
             self.origin = Origin(origin_id)
         elif not found_data:
-            self.origin = Origin(self.history.id, began_empty=True)  # the first replication id is random, and unused
+            # The first replication id is random, and unused.
+            self.origin = Origin(self.history.id, began_empty=True, is_new=True)
         else:
             # Files without keys may be those of an empty start, which ended before a replica could refuse it.
             has_keys = any(self.engine.databases)

@@ -88,7 +88,7 @@ class Instance:
         self.is_loading = False
         self.has_followed = False  # whether it has been linked to a master since its start
         self.origin = ""
-        self.began_empty = False  # whether it found no keys at its start
+        self.began_empty = False  # whether it has drawn that origin at its start
         self.refused_origin = ""  # that of a master which has restarted empty
         self.member_origin: str | None = None  # the origin when the server at this address last belonged to the group
         self.replaced_at = NEVER  # when a failover replaced it as the master, until it follows the new one

@@ -476,7 +476,7 @@ async def test_a_start_says_how_to_return_to_the_snapshot_that_its_log_continues
     server("SET", "k", "logged")
     with caplog.at_level("INFO"):
         assert await value_at_a_start(server.disk) == "logged"
-    assert "To return to that snapshot, stop the server and move ./appendonlydir/appendonly.aof.* away" in caplog.text
+    assert "move ./appendonlydir/appendonly.aof.* away if it is there, and copy the backup again" in caplog.text
 
     for name in files(server.disk):
         if name.startswith("appendonlydir/appendonly.aof."):

@@ -76,6 +76,7 @@ async def test_a_replica_keeps_its_keys_if_the_empty_master_restarts_again_befor
     await restart(master)
     await asyncio.sleep(30)
     assert await replica("KEYS *") == [b"k"]
+    assert int(await master.info("data_began_empty")) == 0  # sentinels would demote a stranger that says 1
 
 
 @simulated
