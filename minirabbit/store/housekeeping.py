@@ -57,9 +57,12 @@ class Housekeeping:
         self._task: asyncio.Task[None] | None = None
         self._more_durable = asyncio.Event()
         self._to_shrink: list[Segment] = []  # the partly dead segments; the last one needs the least room, and is next
+        self._is_stopped = False
 
     def wake(self) -> None:
         """Start deleting or shrinking segments, now that more batches are durable."""
+        if self._is_stopped:  # an fsync may still end
+            return
         self._more_durable.set()
         if self._ledger.wanted and self._task is None:  # `wanted`: some segment may have died
             unneeded = self._unneeded()
@@ -80,11 +83,12 @@ class Housekeeping:
         group = self._group_to_copy()
         if self._to_shrink:
             self.wake()
-        elif group and self._task is None:
+        elif group and self._task is None and not self._is_stopped:
             self._start(self._copy(group), "copy segments of the message log")
 
     def stop(self) -> None:
-        """Cancel the running task; an unfinished copy is discarded."""
+        """Cancel the running task, and start no other.  An unfinished copy is discarded."""
+        self._is_stopped = True
         self._to_shrink = []
         if self._task is not None:
             self._task.cancel()

@@ -22,6 +22,7 @@ class Folder:
         self.path = path
         self.disk = RealDisk()
         self.errors, self.told, self.progress = [], [], []
+        self.logs = []  # all that were opened; a killed one still has its timers
 
     def open(self, queues=(1, 2, 3), **options):
         """Start; returns the log.  `found` is what it recovered: for each queue the numbers of all messages in order."""
@@ -35,6 +36,7 @@ class Folder:
             progress=self.progress.append,
             **options,
         )
+        self.logs.append(self.log)
         self.recovered = self.log.recover(queues)
         self.found = {
             queue: [number for numbers in recovered.numbers.values() for number in numbers]
@@ -58,7 +60,9 @@ class Folder:
 
 
 @pytest.fixture
-def folder(tmp_path):
+async def folder(tmp_path):
     made = Folder(tmp_path)
     yield made
+    for log in made.logs:  # or it might begin a task while the event loop closes, and that task would never run
+        log._housekeeping.stop()
     made.disk.close()
