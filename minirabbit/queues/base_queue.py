@@ -73,12 +73,17 @@ class BaseQueue(LimitedQueue):
             if self.spared is not None:  # a full queue must know how much room its consumers have
                 self.recount_spared(consumer)
 
-    def _uncount_unacked(self, entry: Entry, consumer: Consumer | None) -> None:
-        """Record that a delivery has ended."""
+    def _end_delivery(self, entry: Entry) -> None:
+        """Stop tracking a delivery as unacknowledged, which makes room in its consumer's prefetch."""
         self.unacked -= 1
         self.unacked_bytes -= len(entry.message.body)
-        if consumer is not None and self.spared is not None:
-            self.recount_spared(consumer)
+        consumer = entry.consumer
+        if consumer is not None:
+            consumer.unacked -= 1
+            if consumer.channel_prefetch is not None:
+                consumer.channel_prefetch.unacked -= 1
+            if self.spared is not None:
+                self.recount_spared(consumer)
         if entry.is_paged_out:
             self.paged_unacked.remove(entry)
         elif entry.log_number:

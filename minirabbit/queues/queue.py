@@ -58,8 +58,8 @@ class Queue(BaseQueue):
     subscribers  the consumers
     rules        the maximum length, the time to live and the dead-letter exchange, from its arguments and its policy
 
-    The base class (base_queue.py) keeps the books of memory and disk.  It is told when a delivery begins and ends
-    (`_count_unacked`, `_uncount_unacked`), and when a message is gone for good (`_forget`).
+    The base class (base_queue.py) keeps the books of memory and disk.  `_count_unacked` enters a delivery there.
+    `_end_delivery` takes it out, which gives its consumer room again.  `_forget` says that a message is gone for good.
     """
 
     __slots__ = ("_last_position",)
@@ -191,15 +191,6 @@ class Queue(BaseQueue):
         self.acked += 1
         self._end_delivery(entry)
         self._forget(entry)
-
-    def _end_delivery(self, entry: Entry) -> None:
-        """Stop tracking a delivery as unacknowledged, which makes room in its consumer's prefetch."""
-        consumer = entry.consumer
-        if consumer is not None:
-            consumer.unacked -= 1
-            if consumer.channel_prefetch is not None:
-                consumer.channel_prefetch.unacked -= 1
-        self._uncount_unacked(entry, consumer)
 
     def wake(self, *consumers: Consumer) -> None:
         """Let stalled consumers take turns again if they have room, and let deliveries go on.

@@ -169,7 +169,9 @@ def test_both_servers_sync_before_each_reply_in_the_report_on_the_fsync(monkeypa
     monkeypatch.setattr(fsync, "measure", measure)
     result = CliRunner().invoke(main, ["bench", "redis-fsync", "--rounds", "1", "--requests", "10"])
     assert "| SET from 50 clients" in result.output and "| SET from one client" in result.output
-    assert policies == [({"appendonly": "yes"}, {"appendfsync": "always"})] * 4
+    assert "mini / everysec" in result.output
+    in_a_row = [({"appendonly": "yes"}, {"appendfsync": policy}) for policy in ("always", "always", "everysec")]
+    assert policies == in_a_row * 2  # redis-server, miniredis, and the second miniredis that shows the price
 
 
 def test_a_benchmark_without_its_client_library_says_how_to_get_it(monkeypatch):
