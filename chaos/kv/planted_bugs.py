@@ -22,8 +22,7 @@ from kvstore.repair.transfer import Transfer
 from kvstore.replica import Replica
 from kvstore.requests.conditional import ConditionalWrites
 from kvstore.requests.coordinator import Coordinator
-from kvstore.requests.operation import Operation
-from kvstore.requests.read import Read
+from kvstore.requests.read_tally import ReadTally
 from kvstore.requests.tally import Tally
 from kvstore.requests.write import Overwrite, Write
 from kvstore.storage import merge
@@ -66,7 +65,7 @@ BUGS = [
         Change(Write.begin, "self.send_to_holders()", "self.respond(copy)\nself.send_to_holders()"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=2),
     Bug("one-vote-is-enough", "If the other replicas do not answer, one vote counts as a quorum.",
-        Change(Operation.is_met, "self.votes_needed", "1"),
+        Change(Tally.is_met, "self.votes_needed", "1"),
         verdict="is lost although only one disk", needs=scenes.lonely_write, seed=1),
     Bug("ack-before-fsync", "A write is acknowledged before it is durable, as with `--sync everysec`.",
         Change(Node.__init__, 'settings.sync == "always"', "False"),
@@ -79,10 +78,10 @@ BUGS = [
         verdict="lost Write|Records are lost", seed=5,
         needs=under("clock_jump", rounds=0, nodes=1, sync="always", file_size="32mb", all_crash="after a failed fsync")),
     Bug("fallback-counts-as-owner", "A fallback node counts for PW, which only the owners of a key may do.",
-        Change(Tally.votes, "return votes, primary", "return votes, votes"),
+        Change(Tally.count, "return all_votes, owner_votes", "return all_votes, all_votes"),
         verdict="lost Write", needs=under("flapping", quorums=(STRICT,)), seed=13),
     Bug("empty-fallback-counts", "A fallback node that has never seen the key counts for a read's quorum.",
-        Change(Read._final_votes, " if copy}", "}"),
+        Change(ReadTally._final_votes, " if copy}", "}"),
         verdict="lost Write", needs=under("kill_two", "crash"), seed=2),
     Bug("wiped-owner-counts", "An owner that has lost its disk counts for a read's quorum before it is refilled.",
         Change(View.enter, "self.name in ring.members", "False"),
@@ -91,7 +90,7 @@ BUGS = [
         Change(Coordinator._on_forwarded, "isinstance(result, Unavailable)", "isinstance(result, (Unavailable, NoAnswer))"),
         verdict="two siblings", needs=under("pause"), seed=112),
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
-        Change(Tally.next_fallback_for, "if is_new_owner or not self.fallbacks", "if True"),
+        Change(Tally._give_up, "if not self.unused_fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
     Bug("coordinator-as-first-fallback", "If all owners are down, a write counts its coordinator as the first fallback.",
         Change(Coordinator._route_write, "self._make(key, change, quorum, preference, reply)",
@@ -163,7 +162,7 @@ BUGS = [
         verdict="lost Write", needs=under("join", "leave"), seed=10),
     Bug("write-skips-new-owner", "While a key moves, its writes are not sent to the new owner.",
         Change(Write.send_request, "self.peers.call(name, PUT,",
-               "if name not in self.tally.preference.owners:\n    self.on_reply(name, None)\n"
+               "if name not in self.preference.owners:\n    self.on_reply(name, None)\n"
                "else: self.peers.call(name, PUT,"),
         verdict="too few", needs=under("leave", "one_way", quorums=(STRICT,), pause_s=0.02), seed=1),
     Bug("full-disk-forgets-ring", "A node with a full disk keeps a new ring only in memory, so a restart forgets it.",

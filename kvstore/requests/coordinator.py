@@ -59,7 +59,7 @@ class Coordinator:
         self._clock = clock
         self.counts = peers.counts
         self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
-        self.operations: dict[Operation, None] = {}
+        self.operations: dict[Operation[Any], None] = {}
         self._syncs_always = syncs_always
         if syncs_always:
             peers.serve_later(GET, self._on_durable_get)
@@ -252,16 +252,16 @@ class Coordinator:
 
     def begin_write(self, write: Write, change: Change) -> None:
         """Make the version on this node, and let `write` replicate it.  A write that cannot reach its quorum is refused."""
-        preference = write.tally.preference
+        preference = write.preference
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
             down = self.peers.down
             if down and not down.isdisjoint(preference.owners):
                 owners_up = len(without(preference.owners, down))
-                fallbacks_up = len(without(write.tally.fallbacks, down))
+                fallbacks_up = len(without(write.tally.unused_fallbacks, down))
                 possible_votes = (owners_up + fallbacks_up, owners_up)
-                if not write.is_met(possible_votes):
+                if not write.tally.is_met(possible_votes):
                     raise Unavailable(f"{write.unsatisfied_text('W', possible_votes)}; nothing was written")
             is_only_owner = preference.owners == (self.peers.name,)
             copy, made_from = self.replica.make_version(write.key, change, self._clock.now_us(), is_only_owner)

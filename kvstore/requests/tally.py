@@ -1,68 +1,121 @@
-"""The count of one sloppy quorum: who was asked, who stands in for whom, and how many votes there are.
+"""A sloppy quorum: count the replies to one read or write, choose fallbacks, and decide whether the request has succeeded.
 
-    preference list    a  b  c | d  e        N = 3: three owners, then the fallbacks
-    b is given up      a  .  c | d           d is asked too; it counts for W and R, but not for PW and PR
+A request goes to the N *owners* of its key, and each reply is a *vote*.  A read needs R votes, and a write W.
+If an owner fails or is slow, the request also goes to a *fallback*, the next node on the ring, which votes in its place.
+That makes the quorum *sloppy*.  A client can also demand that PR or PW of the votes come from owners.
 
-Source: Dynamo §4.5 and §4.6.  Next: operation.py sends the requests.
+A write with W = 2 to the owners a, b and c, where b is slow and c is down:
+
+    event            returns   waiting   replied   verdict
+    (the start)                a b c               UNDECIDED
+    on_reply(a)                b c       a         UNDECIDED
+    on_failure(c)    d         b d       a         UNDECIDED    the request goes to the fallback d
+    on_slow(b)       e         b d e     a         UNDECIDED    it goes to e as well, but b may still reply
+    on_reply(d)                b e       a d       MET          the client gets its response
+
+Source: Dynamo §4.5 and §4.6.  Next: operation.py sends the requests, watches the clock, and reports these events.
 """
 
-from ..cluster.ring import Names, Preference
+from enum import Enum, auto
+
+from ..cluster.ring import Preference
+from .moving_keys import count_joint_votes, is_new_owner
+
+Votes = tuple[int, int]
+"""The number of all votes, and how many of them come from owners."""
+
+
+class Verdict(Enum):
+    """What the replies so far mean for the client."""
+
+    MET = auto()
+    UNDECIDED = auto()
+    FAILED = auto()
+
+
+MET, UNDECIDED, FAILED = Verdict
 
 
 class Tally:
-    """The nodes of one read or write.
+    """The votes of one read or write.  `preference` lists the key's owners and, in the order of the ring, its fallbacks."""
 
-    holders     the owners; while the range moves to another node, both the old and the new ones
-    fallbacks   the fallbacks that were not asked yet
-    waiting     the nodes that were asked and have not answered
-    given_up    the nodes that have failed or are slow; a slow node still counts if it answers
-    """
+    __slots__ = ("given_up", "owner_votes_needed", "preference", "replied", "unused_fallbacks", "votes_needed", "waiting")
 
-    __slots__ = ("fallbacks", "given_up", "holders", "preference", "waiting")
-
-    def __init__(self, preference: Preference, fallbacks: Names) -> None:
+    def __init__(self, preference: Preference, votes_needed: int, owner_votes_needed: int, is_sloppy: bool) -> None:
         self.preference = preference
-        self.fallbacks = fallbacks
-        self.holders = preference.holders
-        self.waiting = {*self.holders}
-        self.given_up: set[str] = set()
+        self.unused_fallbacks = preference.fallbacks if is_sloppy else ()
+        self.votes_needed = votes_needed  # R or W
+        self.owner_votes_needed = owner_votes_needed  # PR or PW
 
-    @property
-    def expects_more(self) -> bool:
-        """Whether a node that is believed to work has not answered yet."""
-        return not self.waiting <= self.given_up
+        # The nodes that were asked, and have neither replied nor failed.  At first, these are the key's *holders*:
+        # its owners, and also its new owners if it is moving, because a node joins or leaves the cluster.
+        self.waiting = {*preference.holders}
+        self.replied: set[str] = set()
+        self.given_up: set[str] = set()  # the nodes that have failed or are slow
 
-    def next_fallback_for(self, name: str) -> str | None:
-        """Stop counting on a node, and return the fallback that is to be asked in its place, if there is one.
+    def require_at_most(self, votes: int) -> None:
+        """Lower the quorum to `votes`, for a cluster that has fewer than N nodes."""
+        self.votes_needed = min(self.votes_needed, votes)
+        self.owner_votes_needed = min(self.owner_votes_needed, votes)
 
-        A new owner of a moving range needs no fallback.  The old owner stands in for it, and hands its copy over later.
-        """
-        if name in self.given_up:
+    # What happens to the nodes
+
+    def on_reply(self, node: str) -> None:
+        """Note that `node` has carried out the request."""
+        self.waiting.discard(node)
+        self.replied.add(node)
+
+    def on_failure(self, node: str) -> str | None:
+        """Note that `node` will not reply.  Return the fallback to ask in its place, if there is one."""
+        self.waiting.discard(node)
+        return self._give_up(node)
+
+    def on_slow(self, node: str) -> str | None:
+        """Note that `node` takes too long.  Return the fallback to ask in its place, if there is one."""
+        return self._give_up(node)  # it stays in `waiting`, because a late reply is still a vote
+
+    def _give_up(self, node: str) -> str | None:
+        """Stop relying on `node`, and return the next fallback, if it needs one and one is left."""
+        if node in self.given_up:  # it has had its fallback
             return None
-        self.given_up.add(name)
-        is_new_owner = name in self.holders and name not in self.preference.owners
-        if is_new_owner or not self.fallbacks:
+        self.given_up.add(node)
+        if is_new_owner(self.preference, node):  # the old owner stands in for it
             return None
-        fallback = self.fallbacks[0]
-        self.fallbacks = self.fallbacks[1:]
+        if not self.unused_fallbacks:
+            return None
+        fallback = self.unused_fallbacks[0]
+        self.unused_fallbacks = self.unused_fallbacks[1:]
         self.waiting.add(fallback)
         return fallback
 
-    def votes(self, acked: set[str]) -> tuple[int, int]:
-        """Return the votes of the nodes `acked`: all of them, and those of owners alone."""
-        owners, successors, holders, _ = self.preference
-        if not successors:
-            votes = len(acked)
-            primary = len(acked.intersection(owners))
+    # What that means for the request
+
+    def verdict(self) -> Verdict:
+        """Return whether the quorum is met, may still be met, or has failed."""
+        if self.is_met(self.votes()):
+            return MET
+        if self.waiting:  # even a slow node may give the missing vote
+            return UNDECIDED
+        return FAILED
+
+    def is_met(self, votes: Votes) -> bool:
+        """Return whether `votes` are a quorum."""
+        all_votes, owner_votes = votes
+        return all_votes >= self.votes_needed and owner_votes >= self.owner_votes_needed
+
+    def votes(self) -> Votes:
+        """Return the votes so far.  Every reply counts; read_tally.py makes exceptions for nodes that lack the key."""
+        return self.count(self.replied)
+
+    def count(self, voters: set[str]) -> Votes:
+        """Return the votes that the nodes `voters` give."""
+        if self.preference.successors:  # the key is moving, and an old owner shares its vote with the new one
+            all_votes, owner_votes = count_joint_votes(self.preference, voters, self.given_up)
         else:
-            # The range moves, so an old owner votes only together with its successors, which are the new owners.
-            # If a successor was given up, the old owner stands in for it, and then counts like a fallback.
-            votes = len(acked.difference(holders))  # the fallbacks
-            primary = 0
-            for owner in acked.intersection(owners):
-                missing = {new for old, new in successors if old == owner and new not in acked}
-                if not missing:
-                    primary += 1
-                if missing <= self.given_up:
-                    votes += 1
-        return votes, primary
+            all_votes = len(voters)
+            owner_votes = len(voters.intersection(self.preference.owners))
+        return all_votes, owner_votes
+
+    def expects_prompt_reply(self) -> bool:
+        """Return whether we wait for a node that is not slow.  Once the quorum is met, only those are worth the wait."""
+        return not self.waiting <= self.given_up

@@ -5,7 +5,6 @@ ring or at a fallback.  Source: Dynamo §4.5.  `Overwrite` adds a step for the w
 """
 
 from functools import partial
-from operator import attrgetter
 from typing import Any
 
 from ..cluster.ring import Preference
@@ -15,16 +14,19 @@ from ..replica import Change, Hiding
 from ..versions import join
 from ..wire.peer import PUT
 from .operation import Operation
+from .tally import Tally
 
 STILL_HIDDEN = "a write with a later timestamp hides this one, which could not be repeated; the write may still appear"
 
 
-class Write(Operation):
+class Write(Operation[Tally]):
     """The replication of one new version.  The client's reply gets the encoded copy."""
 
     __slots__ = ("_arguments", "_is_stored_here", "change")
 
-    required_votes = attrgetter("w", "pw")
+    def new_tally(self) -> Tally:
+        quorum = self.quorum
+        return Tally(self.preference, quorum.w, quorum.pw, quorum.sloppy)
 
     def begin(self, change: Change, copy: bytes, made_from: int, is_stored_here: bool) -> None:
         """Send `copy`, which `change` has led to, to the replicas.  `made_from` is the digest of our copy before it."""
@@ -49,14 +51,14 @@ class Write(Operation):
         """Count the write for the log if fallbacks have taken it."""
         if not self.tally.given_up:
             return
-        fallbacks = self.acked.difference(self.tally.holders)
+        fallbacks = self.tally.replied.difference(self.preference.holders)
         if fallbacks:
             sentence = "{node} left hints of {count} write{s} on {fallbacks}, since it cannot reach {owners}"
-            owners = self.tally.given_up.intersection(self.tally.holders)
+            owners = self.tally.given_up.intersection(self.preference.holders)
             self.coordinator.replica.summaries.note("hint kept", sentence, self.key, fallbacks=fallbacks, owners=owners)
 
     def failure_text(self) -> str:
-        missing = self.unsatisfied_text("W", self.tally.votes(self.acked))
+        missing = self.unsatisfied_text("W", self.tally.votes())
         return f"{missing}; the write may still appear"
 
     def restart(self, preference: Preference) -> None:
@@ -84,8 +86,7 @@ class Overwrite(Write):
     _repetition: Change | None = None
 
     def record_reply(self, name: str, result: Any) -> None:
-        """Count the vote of the node `name`, and note what hides the write there."""
-        self.acked.add(name)
+        """Note what hides the write on the node `name`."""
         if result is not None:
             hiding = Hiding(*result)
             change = self._repetition or self.change
@@ -100,8 +101,7 @@ class Overwrite(Write):
             self.respond(NoQuorum(STILL_HIDDEN))
         else:
             reply = partial(_on_repeated, self.on_result)
-            self.on_result = None
-            self.has_responded = True  # the repetition does it for us
+            self.on_result = None  # the repetition responds for us
             preference = self.coordinator.preference(self.key, self.quorum)
             write = Write(self.coordinator, self.key, self.quorum, preference, reply, self.deadline)
             self.coordinator.begin_write(write, self._repetition)

@@ -50,14 +50,14 @@ def test_two_votes_in_a_moving_range_are_a_quorum_of_the_old_and_of_the_new_owne
             preference, new = moving.preference(partition, 3), moving.moved().preference(partition, 3).owners
             for mask in range(1 << len(preference.holders)):
                 acked = {name for bit, name in enumerate(preference.holders) if mask >> bit & 1}
-                if Tally(preference, ()).votes(acked)[0] >= min(2, len(preference.owners)):
+                if Tally(preference, 2, 0, is_sloppy=False).count(acked)[0] >= min(2, len(preference.owners)):
                     assert all(len(acked & set(each)) > len(each) // 2 for each in (preference.owners, new))
 
 
 def test_each_failed_node_gets_one_fallback_which_is_no_primary_vote():
-    tally = Tally(Preference(("a", "b", "c"), (), ("a", "b", "c"), ("d", "e")), ("d", "e"))
-    assert [tally.next_fallback_for(name) for name in "bbdc"] == ["d", None, "e", None]
-    assert tally.votes({"a", "e"}) == (2, 1)
+    tally = Tally(Preference(("a", "b", "c"), (), ("a", "b", "c"), ("d", "e")), 2, 0, is_sloppy=True)
+    assert [tally.on_failure(name) for name in "bbdc"] == ["d", None, "e", None]
+    assert tally.count({"a", "e"}) == (2, 1)
 
 
 def test_concurrent_changes_of_different_properties_both_hold():

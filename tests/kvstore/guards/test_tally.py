@@ -20,12 +20,12 @@ MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",)
     ],
 )
 def test_an_old_owner_votes_together_with_its_successor(acked, given_up, votes):
-    tally = Tally(MOVING, MOVING.fallbacks)
+    tally = Tally(MOVING, 2, 0, is_sloppy=True)
     for name in given_up:
-        tally.next_fallback_for(name)
-    assert tally.votes(set(acked)) == votes
+        tally.on_failure(name)
+    assert tally.count(set(acked)) == votes
 
 
 @pytest.mark.parametrize(("name", "fallback"), [("c", "e"), ("d", None)])
 def test_only_an_old_owner_gets_a_fallback(name, fallback):
-    assert Tally(MOVING, MOVING.fallbacks).next_fallback_for(name) == fallback
+    assert Tally(MOVING, 2, 0, is_sloppy=True).on_failure(name) == fallback
