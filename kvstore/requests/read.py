@@ -76,7 +76,7 @@ class Read(Operation[ReadTally]):
         are dead, and it puts the last copy on more disks.
         """
         tally = self.tally
-        if tally.expects_prompt_reply() or self._hinted:
+        if tally.awaits_working_node() or self._hinted:
             return False
         if not self._merged or tally.trusted.isdisjoint(self.preference.owners):
             return False

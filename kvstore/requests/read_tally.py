@@ -26,8 +26,8 @@ class ReadTally(Tally):
         self.trusted: set[str] = set()
 
     def votes(self) -> Votes:
-        """Return the votes so far.  While a prompt reply is expected, only the trusted owners have one."""
-        if not self.expects_prompt_reply():
+        """Return the votes so far.  While a working node may still reply, only the trusted owners have one."""
+        if not self.awaits_working_node():
             return self._final_votes()
         if self._quorum.notfound_ok:  # an owner's "not found" is a vote like any other
             return self.count(self.trusted)

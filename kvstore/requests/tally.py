@@ -39,7 +39,15 @@ MET, UNDECIDED, FAILED = Verdict
 class Tally:
     """The votes of one read or write.  `preference` lists the key's owners and, in the order of the ring, its fallbacks."""
 
-    __slots__ = ("given_up", "owner_votes_needed", "preference", "replied", "unused_fallbacks", "votes_needed", "waiting")
+    __slots__ = (
+        "given_up",
+        "owner_votes_needed",
+        "preference",
+        "replied",
+        "unused_fallbacks",
+        "votes_needed",
+        "waiting",
+    )
 
     def __init__(self, preference: Preference, votes_needed: int, owner_votes_needed: int, is_sloppy: bool) -> None:
         self.preference = preference
@@ -79,7 +87,7 @@ class Tally:
         if node in self.given_up:  # it has had its fallback
             return None
         self.given_up.add(node)
-        if is_new_owner(self.preference, node):  # the old owner stands in for it
+        if is_new_owner(self.preference, node):  # the key is moving to it, and its old owner stands in
             return None
         if not self.unused_fallbacks:
             return None
@@ -94,7 +102,7 @@ class Tally:
         """Return whether the quorum is met, may still be met, or has failed."""
         if self.is_met(self.votes()):
             return MET
-        if self.waiting:  # even a slow node may give the missing vote
+        if self.waiting:  # even a slow node may give the missing vote, until the request times out
             return UNDECIDED
         return FAILED
 
@@ -116,6 +124,7 @@ class Tally:
             owner_votes = len(voters.intersection(self.preference.owners))
         return all_votes, owner_votes
 
-    def expects_prompt_reply(self) -> bool:
+    def awaits_working_node(self) -> bool:
         """Return whether we wait for a node that is not slow.  Once the quorum is met, only those are worth the wait."""
-        return not self.waiting <= self.given_up
+        only_slow_ones_are_left = self.waiting <= self.given_up
+        return not only_slow_ones_are_left
