@@ -27,17 +27,20 @@ from typing import NamedTuple
 
 from .pruning import ACTORS_MAX, highest_counter, mark_as_used, pruned
 
-Vector = dict[int, tuple[int, int]]
-"""A vector clock: `(counter, last_used)` for each actor.  Only the counter decides which dots are covered.
+Entry = tuple[int, int]
+"""What a vector holds for one actor: `(counter, last_used)`.
 
-A vector that grows too long is *pruned*: it loses the entries with the lowest `last_used`.
+Only the counter decides which dots are covered, so the examples above leave `last_used` out.  It serves a vector that grows
+too long, which is *pruned*: it loses the entries with the lowest `last_used`.
 """
+Vector = dict[int, Entry]
+"""A vector clock: the entry of each actor."""
 Dot = tuple[int, int]
 """The name of one write: its actor and its counter."""
 Headers = tuple[tuple[str, str], ...]
 """The HTTP headers that are stored with a value, such as its content type."""
 
-UNSEEN = (0, 0)
+UNSEEN: Entry = (0, 0)
 """The entry for an actor that a vector does not have."""
 
 
@@ -110,7 +113,8 @@ def write(
     """Return the copy `held` with a new sibling, which replaces exactly the siblings that `context` covers."""
     vector = join(held.vector, context)
     counter = highest_counter(vector) + 1
-    vector[actor] = (counter, counter)  # the second one is `last_used`
+    last_used = counter  # the counters of a key are also the clock by which its entries age
+    vector[actor] = (counter, last_used)
     new_sibling = Sibling(actor, counter, stamp_us, headers, value)
     concurrent = [sibling for sibling in held.siblings if not covers(context, sibling)]
     return normalised(vector, [*concurrent, new_sibling])
