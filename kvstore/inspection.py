@@ -39,7 +39,7 @@ def status_of(node: Node) -> dict[str, Any]:
             continue
         holders = view.preference(partition, n).holders
         if view.name in holders:
-            roots[holders][partition] ^= tree.root
+            roots[holders][partition] ^= tree.hash
         else:
             hints[holders] += tree.key_count
 

@@ -23,9 +23,10 @@ from typing import NamedTuple
 from serving.shrinking import shrink
 
 from . import encoding, versions
+from .cluster.ring import Range
 from .errors import Conflict, TooLarge, Unavailable, Unreadable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
-from .repair.merkle import Range, Subtree
+from .repair.merkle import Subtree
 from .storage.bitcask import KIND_AT, SLICE_KEYS, Bitcask, CorruptRecord
 from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
 from .summaries import Summaries, key_text
@@ -92,6 +93,19 @@ def digest_in(entry: bytes | None) -> int:
     return int.from_bytes(entry[-DIGEST_BYTES:]) if entry else 0
 
 
+class Subtrees(dict[Range, Subtree]):
+    """The Merkle subtree of each range, which is made when it is first needed.
+
+    A partition has one for each N among its keys, since two nodes may share the keys of one N and not those of another.
+    """
+
+    def __missing__(self, key_range: Range) -> Subtree:
+        partition, _ = key_range
+        subtree = Subtree(partition)
+        self[key_range] = subtree
+        return subtree
+
+
 class Replica:
     """The keys of one node, whether it owns them or holds them as a fallback.
 
@@ -118,7 +132,7 @@ class Replica:
         self._n_of = n_of
         self._siblings_max = siblings_max
         self._on_unreadable = on_unreadable
-        self.trees: defaultdict[Range, Subtree] = defaultdict(Subtree)
+        self.trees = Subtrees()
         self.tombstones: dict[bytes, int] = {}  # the digest of each deleted key
         self.unreadable: dict[bytes, int] = {}  # the keys whose records cannot be read, and the rounds of repair so far
         self._actors: dict[bytes, int] = {}  # the actor under which this node writes each key

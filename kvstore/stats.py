@@ -31,7 +31,7 @@ COUNTERS = {
 }
 GAUGES: dict[str, tuple[str, Callable[[Node], int]]] = {
     "keys": ("Copies on this node, with hints and tombstones.", lambda node: len(node.store)),
-    "hints": ("Copies that this node holds for others.", lambda node: node.hints.count()),
+    "hints": ("Copies that this node holds for others.", lambda node: node.hints.held.count()),
     "tombstones": ("Deleted keys that are still remembered.", lambda node: len(node.replica.tombstones)),
     "disk_bytes": ("The size of all data files.", lambda node: node.store.total_bytes),
     "live_bytes": ("The bytes that a merge would keep.", lambda node: node.store.live_bytes),

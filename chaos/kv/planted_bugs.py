@@ -133,7 +133,7 @@ BUGS = [
         Change(Hints._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
         verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=11),
     Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
-        Change(Hints._hand_over_batch, "if may_drop and", "if"),
+        Change(Hints.hand_over, "if receivers == owners", "if True"),
         verdict="never got", needs=under("crash"), seed=2),
     Bug("push-answered-before-fsync", "An owner confirms a handoff before the copies are durable.",
         Change(Transfer._on_push, "self._replica.store.when_durable(partial(reply, None))", "reply(None)"),

@@ -24,6 +24,8 @@ import hashring
 from ..keys import PARTITION_SHIFT
 
 Names = tuple[str, ...]
+Range = tuple[int, int]
+"""A partition, and a number of replicas N.  Its keys have the same owners, and those with another N have other ones."""
 
 REMOVAL_STEP = 1000
 """A removal raises the version by this much, to outrank any ring that the removed node created but could not announce."""

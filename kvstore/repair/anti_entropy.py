@@ -20,12 +20,13 @@ from itertools import chain
 
 from serving.background import isolated
 
+from ..cluster.ring import Range
 from ..errors import KvError, Unavailable, Unreadable
 from ..keys import POSITION_BITS, position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
-from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, TOP, Range, Subtree, hashes_at, partitions_of
+from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, ROOT, Subtree, hashes_at, partitions_of
 from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
@@ -70,8 +71,8 @@ class AntiEntropy:
 
     def root(self, name: str) -> int:
         """Return the hash of all that this node shares with the node `name`."""
-        hashes = self._hashes(name, depth=0, parents=[TOP])
-        return hashes.get(TOP, 0)
+        hashes = self._hashes(name, depth=0, parents=[ROOT])
+        return hashes.get(ROOT, 0)
 
     async def round(self) -> dict[str, int]:
         """Compare with every member that is up.  Return for each finished exchange how many keys differed."""
@@ -113,7 +114,7 @@ class AntiEntropy:
 
     # The descent
 
-    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (TOP,)) -> int:
+    async def exchange(self, name: str, version: int, depth: int = 0, parents: Sequence[int] = (ROOT,)) -> int:
         """Make this node and `name` equal below `parents`, and return how many keys differed.  Raises KvError.
 
         version    the version of the ring; the exchange fails if the other node knows a newer one
@@ -213,7 +214,7 @@ class AntiEntropy:
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
         """Return the hashes below `parents`, over the ranges that this node shares with `name`."""
-        return hashes_at(self._shared(name), depth, parents)
+        return hashes_at(self._shared(name).values(), depth, parents)
 
     def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:
         """Return the digest of each key in `branches`, over the ranges that this node shares with `name`."""

@@ -1,16 +1,12 @@
 """Which of a node's copies are hints: those in the ranges that it does not own.  hints.py hands them over."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 
-from ..cluster.ring import Names
+from ..cluster.ring import Names, Range
 from ..network.peers import Peers
 from ..replica import Replica
-from .merkle import Range
 from .transfer import batches
-
-Digests = Mapping[bytes, int]
-"""A batch of hints: their keys, each with the digest of our copy."""
 
 
 class HeldHints:
@@ -20,7 +16,7 @@ class HeldHints:
         self._view = peers.view  # what this node knows of the cluster
         self._replica = replica  # this node's copies, with a Merkle tree for each range
 
-    def _ranges_by_owners(self) -> dict[Names, list[Range]]:
+    def ranges_by_owners(self) -> dict[Names, list[Range]]:
         """Return the ranges in which this node holds hints, grouped by their owners."""
         grouped = defaultdict(list)
         for key_range, tree in self._replica.trees.items():
@@ -31,7 +27,7 @@ class HeldHints:
                 grouped[tuple(sorted(owners))].append(key_range)
         return grouped
 
-    def _batches_of(self, ranges: list[Range]) -> Iterator[Digests]:
+    def batches_of(self, ranges: list[Range]) -> Iterator[dict[bytes, int]]:
         """Yield the keys of `ranges` with their digests, one batch at a time."""
         # Each range is copied into a list, because its keys may change while a batch is delivered.
         digests = (pair for key_range in ranges for pair in list(self._replica.digests_in(*key_range)))
@@ -41,7 +37,7 @@ class HeldHints:
     def count(self) -> int:
         """Return how many hints this node holds."""
         total = 0
-        for ranges in self._ranges_by_owners().values():
+        for ranges in self.ranges_by_owners().values():
             total += sum(self._replica.trees[key_range].key_count for key_range in ranges)
         return total
 

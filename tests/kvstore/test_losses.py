@@ -247,7 +247,7 @@ async def test_the_trees_are_right_although_keys_and_n_val_change_while_they_are
         await sleep(1)
 
     def roots():
-        return {each: (tree.root, tree.key_count) for each, tree in rig.nodes["n1"].replica.trees.items() if tree.root}
+        return {each: (tree.hash, tree.key_count) for each, tree in rig.nodes["n1"].replica.trees.items() if tree.hash}
 
     monkeypatch.setattr("kvstore.replica.SLICE_KEYS", 1)
     await rig.fill(50)

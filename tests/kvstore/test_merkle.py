@@ -6,30 +6,31 @@ from random import Random
 import pytest
 
 from kvstore.keys import PARTITION_BITS, POSITION_BITS
-from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, TOP, Subtree, hashes_at
+from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, ROOT, Subtree, hashes_at
+from kvstore.replica import Subtrees
 
 RANDOM = Random(1)
 COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
 """The position and the digest of each key.  The keys are close enough to share branches at every depth."""
 
 
-def tree_of(copies):
-    tree = Subtree()
+def tree_of(copies, partition=0):
+    tree = Subtree(partition)
     for position, digest in copies:
         tree.replace(position, 0, digest)
     return tree
 
 
 def trees_of(copies):
-    trees = defaultdict(Subtree)
+    trees = Subtrees()
     for position, digest in copies:
         partition = position >> (POSITION_BITS - PARTITION_BITS)
         trees[partition, 3].replace(position, 0, digest)
-    return trees
+    return trees.values()
 
 
 def state_of(tree):
-    return tree.root, tree.key_count, tree.leaves
+    return tree.hash, tree.key_count, tree.leaves
 
 
 def test_a_tree_depends_on_its_present_copies_and_not_on_their_history():
@@ -61,14 +62,14 @@ def test_each_child_of_a_branch_has_the_xor_of_the_digests_below_it(depth):
 
 def test_two_levels_of_32_branches_lead_to_a_partition_and_two_of_16_to_a_leaf():
     one_key_in_each_leaf = [(leaf << LEAF_SHIFT, Random(leaf).getrandbits(64)) for leaf in range(LEAVES)]
-    trees = {(partition, 3): tree_of(one_key_in_each_leaf[:1]) for partition in range(2**PARTITION_BITS)}
-    trees[0, 3] = tree_of(one_key_in_each_leaf)
+    trees = [tree_of(one_key_in_each_leaf[:1], partition) for partition in range(2**PARTITION_BITS)]
+    trees[0] = tree_of(one_key_in_each_leaf)
     assert [len(hashes_at(trees, depth, [0])) for depth in range(LEAF_DEPTH + 1)] == [1, 32, 32, 16, 16]
 
 
 def test_the_descent_ends_at_the_leaf_of_the_only_key_that_differs():
     (position, _), *others = COPIES
-    differing = [TOP]
+    differing = [ROOT]
     for depth in range(LEAF_DEPTH + 1):
         ours = hashes_at(trees_of(COPIES), depth, differing)
         theirs = hashes_at(trees_of(others), depth, differing)

@@ -20,7 +20,7 @@ def started(disk):
 
 def state_of(replica):
     trees = {
-        key_range: (tree.root, tree.key_count, tree.leaves)
+        key_range: (tree.hash, tree.key_count, tree.leaves)
         for key_range, tree in replica.trees.items()
         if tree.key_count
     }

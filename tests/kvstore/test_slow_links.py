@@ -97,16 +97,16 @@ async def test_a_fallback_hands_over_the_other_hints_and_keeps_a_large_one(rig, 
         await rig.call(writer, "SET", number, "v")
     await rig.do("start", owner, then=2)
     hints = rig.nodes[fallback].hints
-    assert hints.count() > 10
+    assert hints.held.count() > 10
 
     bandwidth[owner] = SLOW_BYTES_PER_S
     await rig.world.spawn(fallback, hints.round())
-    assert (hints.count(), has_large(rig, fallback), has_large(rig, owner)) == (1, True, False)
+    assert (hints.held.count(), has_large(rig, fallback), has_large(rig, owner)) == (1, True, False)
 
     bandwidth.clear()
     await sleep(10)
     await rig.world.spawn(fallback, hints.round())
-    assert (hints.count(), has_large(rig, owner)) == (0, True)
+    assert (hints.held.count(), has_large(rig, owner)) == (0, True)
 
 
 # A slow owner

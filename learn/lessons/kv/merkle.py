@@ -67,7 +67,7 @@ async def merkle(cluster: SimulatedCluster) -> AsyncIterator[Part]:
         theirs = await ask(name, message, *arguments, version=version)
         if message is HASHES:
             _, depth, (parent,) = arguments
-            ours = hashes_at(n1.replica.trees, depth, [parent])
+            ours = hashes_at(n1.replica.trees.values(), depth, [parent])
             width = 2 ** (BITS[depth] - BITS[max(depth - 1, 0)])
             rows[LEVELS[depth]] = "".join(letter(ours, theirs, parent * width + child) for child in range(width))
         elif message is DIGESTS:

@@ -110,7 +110,7 @@ class OneNode(Twin):
         found = {key: (replica.read(key), replica.digest(key), replica.tombstones.get(key)) for key in KEYS}
         found |= {bucket: view.properties(bucket) for bucket in BUCKETS}
         found |= {
-            ("tree", *place): (tree.key_count, tree.root) for place, tree in replica.trees.items() if tree.key_count
+            ("tree", *place): (tree.key_count, tree.hash) for place, tree in replica.trees.items() if tree.key_count
         }
         return found | {"ring": (view.ring.version, view.refilling)}
 

@@ -36,9 +36,9 @@ async def test_each_copy_that_a_node_does_not_own_is_a_hint_until_it_is_handed_o
     keys = list(keys_of(*OWNERS))  # some of them share a range, which changes while it is handed over
     for key in keys:
         cluster.write(b"v", D, A, key=key)
-    assert (cluster.nodes[A].hints.count(), cluster.nodes[D].hints.count()) == (0, len(keys))
+    assert (cluster.nodes[A].hints.held.count(), cluster.nodes[D].hints.held.count()) == (0, len(keys))
     await cluster.nodes[D].hints.round()
-    assert cluster.nodes[D].hints.count() == 0
+    assert cluster.nodes[D].hints.held.count() == 0
 
 
 @stepped
@@ -109,7 +109,7 @@ async def test_a_bug_in_one_handoff_is_reported_and_the_other_owners_get_their_h
     with patch("serving.background.report") as report:
         await cluster.nodes[D].hints.round()
     report.assert_called_once_with("a handoff failed", bug)
-    assert cluster.nodes[D].hints.count() == 1
+    assert cluster.nodes[D].hints.held.count() == 1
 
 
 @stepped

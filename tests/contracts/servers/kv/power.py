@@ -134,7 +134,7 @@ async def write_hints(subject):
     subject.world.kill("n2")
     await subject.until(lambda: subject.node().peers.down)
     await write(subject)
-    assert subject.node().hints.count()
+    assert subject.node().hints.held.count()
 
 
 async def leave(subject):
