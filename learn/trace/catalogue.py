@@ -137,7 +137,7 @@ TRACES = (
         "two, of which one is frozen for a moment. Look at the first ok: it completes a quorum, so the client gets 204. "
         "These nodes have sync everysec. With kvstore's default, each would sync before its ok.",
         "nodes = 3\nsettings = { anti-entropy-interval = 0 }",
-        subject="Operation.is_met",
+        subject="Tally.is_met",
     ),
     BuiltIn(
         "kv-siblings", 4, "kv", "vector clocks keep concurrent writes as siblings",
@@ -165,7 +165,7 @@ TRACES = (
         "One of the key's owners dies, and gossip declares it dead. So a fallback takes its copy of a write, as a hint. "
         "When the owner is back, the fallback hands the copy over.",
         "nodes = 4\nsettings = { anti-entropy-interval = 0 }",
-        subject="Hints._hand_over",
+        subject="Hints.hand_over",
     ),
     BuiltIn(
         "rabbit", 5, "rabbit", "a message is stored, confirmed and delivered",

@@ -47,7 +47,7 @@ DECIDING = {
     # The store
     "write":                      "covers(",
     "surviving":                  "return",
-    "Operation.is_met":           "return",
+    "Tally.is_met":               "return",
     "AntiEntropy.exchange":       "ours.get(branch) == theirs.get(branch)",
     "Membership.next_round":      "status=DEAD",
     "Gossip._probe":              "(target, helpers)",
