@@ -92,6 +92,7 @@ class Frontend:
         "now",
         "pools",
         "proxies",
+        "rate_limits",
         "restricts",
         "settings",
         "shared",
@@ -104,6 +105,7 @@ class Frontend:
         self.pools = pools
         self.shared = shared
         self.now = shared.now
+        self.rate_limits = config.rules
         self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
 

@@ -98,7 +98,7 @@ BUGS = [
 
     # Bodies and memory
     Bug("broken-body-stored", "A body that has broken off is stored as far as it has come.",
-        Change(Fetch.response_abort, "self._finish()", "if self.entry:\n    return self.response_end(())\nself._finish()"),
+        Change(Fetch.response_failed, "self._finish()", "if self.entry:\n    return self.response_end(())\nself._finish()"),
         verdict="as if it were whole", needs=under("strict", "break_off", "writes", framings=("chunks",)), seed=1),
     Bug("unframed-body-stored", "A body that ends with its connection is stored.",
         Change(Fetch._receive, "head.length is not None or head.chunked", "True"),

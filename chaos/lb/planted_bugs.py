@@ -92,7 +92,7 @@ BUGS = [
         Change(ClientConnection._check_disconnect, "if self.closing or", "if True or"),
         verdict="a client that had left", needs=under("departure", rate=3), seed=1),
     Bug("abort-not-passed-on", "A request goes on at its backend although its client has left.",
-        Change(Exchange.request_abort, "self._stop_steps()", "pass"),
+        Change(Exchange.client_left, "self.cancel_work()", "pass"),
         verdict="a client that had left", needs=under("departure", rate=3), seed=1),
     Bug("half-close-aborts", "A client that has half-closed its connection is taken for one that has left.",
         Change(ClientConnection._check_disconnect, "if self.closing or", "return self.abort()\nif self.closing or"),

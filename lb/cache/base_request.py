@@ -50,8 +50,8 @@ class BaseRequest:
         self.exchange = exchange
         self.cache = cache
         self.store = cache.store
-        self.is_head = exchange.original_head.method == b"HEAD"
-        self.url, self.scope, self.lines = key_of(exchange, cache)
+        self.is_head = exchange.request.original_head.method == b"HEAD"
+        self.url, self.scope, self.lines = key_of(exchange.request, cache)
         self.control_fields = pick_fields(self.lines, CONTROL_FIELDS)
         self.directives = request_directives_of(self.control_fields) if self.control_fields else NO_DIRECTIVES
         self.fetch: Fetch | None = None  # the one that is to bring the response, and must be told if the client leaves
@@ -61,7 +61,7 @@ class BaseRequest:
 
     def is_cacheable(self) -> bool:
         """Return whether a cache may answer the request.  A body could change the response, and is not part of the key."""
-        request = self.exchange.original_head
+        request = self.exchange.request.original_head
         is_plain_read = (request.method == b"GET" or self.is_head) and request.length == 0 and not request.upgrade
         fields = self.control_fields
         only_backend_can_decide = b"if-match" in fields or b"if-unmodified-since" in fields  # §4.3.2
@@ -70,11 +70,11 @@ class BaseRequest:
     # Whose request it is
 
     def _credentials(self) -> set[bytes]:
-        return credentials_in(self.lines, self.cache.edited, self.exchange.frontend.sticky_cookies)
+        return credentials_in(self.lines, self.cache.edited, self.exchange.request.frontend.sticky_cookies)
 
     def is_authorized(self) -> bool:
         """Return whether the request has Authorization, or comes from a client whose connection has logged in."""
-        return self.exchange.caller.logged_in or bool(pick_fields(self.lines, (b"authorization",)))
+        return self.exchange.request.caller.logged_in or bool(pick_fields(self.lines, (b"authorization",)))
 
     def is_personal(self) -> bool:
         """Return whether the request visibly names its user.  Any other one may do so in a field that we do not know."""
@@ -115,7 +115,7 @@ class BaseRequest:
 
     def age_of(self, entry: Entry) -> float:
         """Return the age of `entry` in seconds, by both the steady clock and the wall clock."""
-        return entry.age(uptime_s(), self.exchange.frontend.shared.wall_ms() / 1000)
+        return entry.age(uptime_s(), self.exchange.request.frontend.shared.wall_ms() / 1000)
 
     def stale_on_error(self) -> Entry | None:
         """Return the stored response that may be sent in place of an error, as stale-if-error allows, or None."""
@@ -144,7 +144,7 @@ class BaseRequest:
 
         # Only for speed: fast/repeated_hits.py gives this head, encoded once, to equal requests in the same second.
         is_plain_hit = outcome == b"hit" and not self.control_fields and len(content.data) <= PIECE_BYTES
-        if is_plain_hit and self.exchange.frontend.shared.fast_paths:
+        if is_plain_hit and self.exchange.request.frontend.shared.fast_paths:
             # It expects a head with a Date and without a request id.  Every stored head is like that.
             head.block = encode_fields(head.fields)
             note_hit(entry, age, self.lines, head)
@@ -179,7 +179,7 @@ class BaseRequest:
     def send_error(self, failure: Failure) -> None:
         """Send an error response, and count the request as a miss."""
         self.cache.counts["misses"] += 1
-        self.exchange.response_abort(failure)
+        self.exchange.response_failed(failure)
 
     def send(self, head: ResponseHead, content: Content) -> None:
         """Send a response, or as much of it as the conditions and the range of the request ask for."""
@@ -187,7 +187,7 @@ class BaseRequest:
         control_fields = self.control_fields
         part = None  # the offsets of the bytes to send; None means all
         if control_fields:
-            wall_seconds = exchange.frontend.shared.wall_ms() / 1000
+            wall_seconds = exchange.request.frontend.shared.wall_ms() / 1000
             if validation.is_not_modified(control_fields, head, wall_seconds):
                 head = validation.not_modified(head)
                 part = range(0)  # a 304 has no body

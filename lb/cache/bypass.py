@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
 from ..config.pools import Timeouts
-from ..fast.repeated_hits import repeat_hit
-from ..l7.interfaces import Downstream, Failure
+from ..fast.repeated_hits import ANSWERED, repeat_hit
+from ..l7.interfaces import Downstream, Failure, Upstream
 from ..legs.leg import Leg
-from ..wire.heads import Body, Fields, ResponseHead
+from ..wire.heads import Body, Fields, RequestHead, ResponseHead
 from ..wire.http1 import ABSOLUTE_TARGET
 from .caches import Cache
 from .step import CachedRequest
@@ -28,27 +28,24 @@ if TYPE_CHECKING:
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
 
 
-def use_or_bypass_cache(exchange: Exchange, caches: dict[int, Cache]) -> None:
-    """Hand a request to its route's cache, or else to a backend.  `exchange` has the request, and takes the response."""
-    cache = caches.get(id(exchange.handling))  # `handling` is the route's settings
-    if cache is not None and not (cache.bypass_cookies and has_cookie(exchange, cache.bypass_cookies)):
-        if exchange.frontend.shared.fast_paths and repeat_hit(exchange, cache):  # only a quicker way to a hit
-            return
-        request = CachedRequest(exchange, cache)
-        if request.is_cacheable():
-            exchange.set_upstream(request)
-            request.start()
-            return
+def cache_step(exchange: Exchange, caches: dict[int, Cache]) -> Upstream:
+    """Return the next step of `exchange` on a listener with `caches`: its route's cache, or else a Forward past it."""
+    request = exchange.request
+    cache = caches.get(id(request.route_settings))
+    if cache is not None and not (cache.bypass_cookies and has_cookie(request.original_head, cache.bypass_cookies)):
+        if request.frontend.shared.fast_paths and repeat_hit(exchange, cache):  # only a quicker way to a hit
+            return ANSWERED
+        step = CachedRequest(exchange, cache)
+        if step.is_cacheable():
+            return step
 
     # The response still passes through `Bypass`, because a write must invalidate stored responses.
-    forward = exchange.new_forward(Bypass(exchange, downstream=exchange, cache=cache))
-    exchange.set_upstream(forward)
-    forward.choose_backend(exchange.frontend.now())
+    return exchange.new_forward(Bypass(exchange, downstream=exchange, cache=cache))
 
 
-def has_cookie(exchange: Exchange, beginnings: tuple[bytes, ...]) -> bool:
+def has_cookie(head: RequestHead, beginnings: tuple[bytes, ...]) -> bool:
     """Return whether the client has sent a cookie with one of the `beginnings`, such as `sessionid=`."""
-    field = exchange.original_head.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
+    field = head.values.get(b"cookie", b"").translate(None, b" \t")  # without spaces
     if not field:
         return False
     cookies = b";" + field.replace(b",", b";")  # now a semicolon stands before each cookie
@@ -90,14 +87,14 @@ class Bypass:
 
     def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Pass a response on without caching it.  A successful write invalidates the URLs that it may have changed."""
-        request = self._exchange.original_head
-        caller = self._exchange.caller
+        request = self._exchange.request.original_head
+        caller = self._exchange.request.caller
         if request.method not in SAFE_METHODS and head.status < 400:
             secure = caller.value_of(request, b"x-forwarded-proto") == b"https"  # a proxy in front may have ended TLS
             authority = request.authority or caller.own_authority
             for is_https in {secure, caller.secure}:
                 for url in changed_urls(authority, request.target, is_https, head.values):
-                    self._exchange.frontend.shared.caches.invalidate(url)
+                    self._exchange.request.frontend.shared.caches.invalidate(url)
 
         if self._cache is not None:
             outcome = b"fwd=bypass" if request.method in (b"GET", b"HEAD") else b"fwd=method"
@@ -116,8 +113,8 @@ class Bypass:
     def response_end(self, trailers: Fields) -> None:
         self._downstream.response_end(trailers)
 
-    def response_abort(self, failure: Failure) -> None:
-        self._downstream.response_abort(failure)
+    def response_failed(self, failure: Failure) -> None:
+        self._downstream.response_failed(failure)
 
     def pause_request(self) -> None:
         self._downstream.pause_request()

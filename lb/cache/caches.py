@@ -23,7 +23,7 @@ from .store import Store
 from .variants import reported_origin, url_of
 
 if TYPE_CHECKING:
-    from ..l7.exchange import Exchange
+    from ..l7.request import Request
 
 OUTCOMES = ("hits", "misses", "stale", "revalidated")
 """Each request that a cache may answer is counted as one of these."""
@@ -51,14 +51,14 @@ class Cache:
         return b"Cache-Status", b"%b; %b" % (self.name, outcome)
 
 
-def key_of(exchange: Exchange, cache: Cache) -> tuple[bytes, Hashable, bytes]:
+def key_of(request: Request, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     """Return the URL of a request, its scope, and the field lines that a backend would get, each after a line feed."""
-    head = exchange.original_head
-    caller = exchange.caller
+    head = request.original_head
+    caller = request.caller
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
-    lines = b"\n" + (exchange.block or encode_fields(exchange.fields))
+    lines = b"\n" + (request.block or encode_fields(request.fields))
     origin = reported_origin(lines) if cache.trusts_proxies else b""
-    scope = (cache.route, exchange.chosen_pool(), caller.secure, origin)
+    scope = (cache.route, request.chosen_pool(), caller.secure, origin)
     return url, scope, lines
 
 

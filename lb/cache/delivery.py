@@ -62,7 +62,7 @@ class Delivery:
         """Send nothing until `resume`.  A client that then reads nothing for a whole `idle_timeout` is disconnected."""
         self._paused = True
         if self._timer is None and self.is_open:
-            seconds = self._exchange.frontend.settings.idle_timeout
+            seconds = self._exchange.request.frontend.settings.idle_timeout
             self._timer = asyncio.get_running_loop().call_later(seconds, self._check_client)
 
     def resume(self) -> None:
@@ -73,7 +73,7 @@ class Delivery:
     def _check_client(self) -> None:
         """Give a paused client another `idle_timeout` if it is still reading, and otherwise end its request."""
         self._timer = None
-        if self._paused and self._exchange.client_is_reading():
+        if self._paused and self._exchange.downstream.is_delivering():
             self.pause()
         elif self._paused:
             self._exchange.refuse(Failure(408, "the client does not read the answer"))
@@ -82,7 +82,7 @@ class Delivery:
         """Break the response off, since the rest of its body will not come."""
         if self.is_open:
             self.close()
-            self._exchange.response_abort(failure)
+            self._exchange.response_failed(failure)
 
     def close(self) -> None:
         """Let go of the body.  A second call does nothing."""

@@ -1,28 +1,29 @@
-"""An Exchange that passes the fields of a usual head on as one block of lines.  A reader may skip this file."""
+"""A Request and an Exchange that pass the fields of a usual head on as one block of lines.  A reader may skip this file."""
 
 from ..l7.exchange import Exchange
 from ..l7.forward import Forward
+from ..l7.request import Request
 from ..wire.heads import Body, Fields, ResponseHead, fields_in
 
 
-class FastExchange(Exchange):
-    """The first step of a request, with the fast path for usual heads.
+class FastRequest(Request):
+    """A request, with the fast path for usual heads.
 
     `block` holds the lines that the backend gets, until a step uses `fields`.  From then on it is empty.
     """
 
     __slots__ = ("_fields",)
 
-    def _identify(self, request_id: bytes) -> None:
+    def identify(self, request_id: bytes) -> None:
         head = self.head
         caller = self.caller
         if head.block is None:
-            Exchange._identify(self, request_id)
+            Request.identify(self, request_id)
         else:  # a usual head brings no id, and does not claim who the client is
-            self.request_id = request_id or next(self.frontend.shared.request_ids)
+            self.id = request_id or next(self.frontend.shared.request_ids)
             self.client = caller.address
             forwarding_lines = caller.block(head, self.frontend)
-            self.block = b"".join((head.block, forwarding_lines, b"X-Request-Id: ", self.request_id, b"\r\n"))
+            self.block = b"".join((head.block, forwarding_lines, b"X-Request-Id: ", self.id, b"\r\n"))
 
     @property
     def fields(self) -> Fields:
@@ -36,25 +37,32 @@ class FastExchange(Exchange):
         self._fields = fields
         self.block = b""
 
+
+class FastExchange(Exchange):
+    """The first step of a request, with the fast path for the usual head of a response."""
+
+    __slots__ = ()
+
     def response_head(self, head: ResponseHead, body: Body | None) -> None:
         """Send a usual head on as its block of lines, unless edits or a sticky cookie may change its fields."""
-        edits = self.frontend.settings.response_headers or self.handling.response_headers
-        forward = self._forward
+        request = self.request
+        edits = request.frontend.settings.response_headers or request.route_settings.response_headers
+        forward = self.forward
         is_sticky = forward is not None and forward.pool.sessions is not None
         if head.block is None or edits or is_sticky:
             Exchange.response_head(self, head, body)
             return
 
-        self._status = head.status
-        if body is not None:
-            self._sent_bytes = len(body)
-            self._finish("")
-        # A usual head has a Date and no id, so nothing but `added_response_fields` is left of `response_fields`.
-        block = b"".join((head.block, b"X-Request-Id: ", self.request_id, b"\r\n"))
-        self._downstream.send_head(head, self.added_response_fields, body, block)
+        self.status = head.status
+        if body is not None:  # this is `finish`, without the cost of a call
+            request.log(head.status, len(body), () if forward is None else forward.tried, "")
+            self.upstream = None
+            self.forward = None
+        # A usual head has a Date and no id, so nothing but `added_response_fields` is left of `response_fields.for_client`.
+        block = b"".join((head.block, b"X-Request-Id: ", request.id, b"\r\n"))
+        self.downstream.send_head(head, request.added_response_fields, body, block)
 
-    def adopt(self, forward: Forward, began: float) -> None:
+    def adopt(self, forward: Forward) -> None:
         """Go on with a request that shortcut.py has begun without an Exchange.  This is called in place of `start`."""
-        self._upstream = forward
-        self._forward = forward
-        self._began = began
+        self.upstream = forward
+        self.forward = forward

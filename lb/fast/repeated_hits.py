@@ -17,9 +17,23 @@ from ..cache.variants import CONTROL_FIELDS, named
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
-    from ..wire.heads import ResponseHead
+    from ..wire.heads import Fields, ResponseHead
 
 SAMPLE_BYTES_MAX = 200
+
+
+class _Answered:
+    """The next step of a request that `repeat_hit` has answered.  Nothing is left to do."""
+
+    def start(self) -> None: ...
+    def request_data(self, data: bytes) -> None: ...
+    def request_end(self, trailers: Fields) -> None: ...
+    def request_abort(self) -> None: ...
+    def pause_response(self) -> None: ...
+    def resume_response(self) -> None: ...
+
+
+ANSWERED = _Answered()
 
 
 def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None:
@@ -34,12 +48,13 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
 
 def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
-    request = exchange.original_head
-    shared = exchange.frontend.shared
-    if request.method != b"GET" or request.length != 0 or request.upgrade:
+    request = exchange.request
+    asked = request.original_head
+    shared = request.frontend.shared
+    if asked.method != b"GET" or asked.length != 0 or asked.upgrade:
         return False
 
-    url, scope, lines = key_of(exchange, cache)
+    url, scope, lines = key_of(request, cache)
     for entry in cache.store.entries.get(url, ()):
         hit = entry.hit
         if hit is None or entry.scope != scope:

@@ -12,7 +12,7 @@ from ..l7.interfaces import Failure
 from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, ResponseHead
 from ..wire.http1 import STATUS_STARTS
-from .exchange import FastExchange
+from .exchange import FastExchange, FastRequest
 from .shortcut import Shortcut
 from .usual_heads import usual_request
 
@@ -21,6 +21,7 @@ class FastClientConnection(ClientConnection):
     """A client of a listener in mode http, with the fast paths."""
 
     __slots__ = ()
+    request_type = FastRequest
     exchange_type = FastExchange
 
     # A Shortcut can pause and resume a response as an Exchange does.  The two methods at the end need a real Exchange.
@@ -50,7 +51,7 @@ class FastClientConnection(ClientConnection):
             self._exchange = shortcut
             shortcut.choose_backend(now)
         else:
-            exchange = FastExchange(self, frontend, self._caller, head, body)
+            exchange = FastExchange(self, FastRequest(frontend, self._caller, head, body))
             self._exchange = exchange
             exchange.start()
 

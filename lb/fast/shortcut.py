@@ -25,7 +25,7 @@ from ..l7.forwarding_fields import Caller
 from ..l7.interfaces import ClientSide, Failure
 from ..retries import is_repeatable
 from ..wire.heads import Body, Fields, RequestHead, ResponseHead
-from .exchange import FastExchange
+from .exchange import FastExchange, FastRequest
 
 _NO_PARSED_FIELDS: Fields = ()
 _NO_ERROR = ""
@@ -61,10 +61,10 @@ class Shortcut(Forward):
         """Return the request's Exchange.  The first call makes it."""
         if not self._has_exchange:
             self._has_exchange = True
-            exchange = FastExchange(
-                self._client_side, self.frontend, self.caller, self._head, self._body, self._request_id
-            )
-            exchange.adopt(self, self._arrived)
+            self.request = FastRequest(self.frontend, self.caller, self._head, self._body, self._request_id)
+            self.request.arrived_at = self._arrived
+            exchange = FastExchange(self._client_side, self.request)
+            exchange.adopt(self)
             self._exchange = exchange
             self.downstream = exchange
         return self._exchange
@@ -129,10 +129,10 @@ class Shortcut(Forward):
     # The other methods of a Forward that need its Exchange, and may be called before there is one
 
     def value_of(self, source: KeySource) -> bytes | None:
-        return self.exchange().value_of(source)
+        return self.exchange().request.value_of(source)
 
     def client_is_reading(self) -> bool:
-        return self.exchange().client_is_reading()
+        return self.exchange().downstream.is_delivering()
 
     def is_response_due(self) -> bool:
         return True  # the request has arrived whole

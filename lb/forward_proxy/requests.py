@@ -67,27 +67,30 @@ class ProxyExchange(Exchange):
     """One request to a forward proxy.  The list of destinations comes before the cache, and before any look-up."""
 
     __slots__ = ("_destination",)
-    frontend: ProxyFrontend
 
-    def admitted(self) -> None:
+    def route(self) -> None:
         """Check the request's destination.  Then open a tunnel for a CONNECT, and forward any other request."""
-        head = self.head
-        destination = destination_of(self.head.authority)
+        request = self.request
+        head = request.head
+        frontend = request.frontend
+        assert isinstance(frontend, ProxyFrontend)
+        destination = destination_of(head.authority)
         if destination is None:
-            self.response_abort(Failure(400, "the host or the port is malformed"))
-        elif not is_listed(self.frontend.proxy.destinations, destination):
-            self.response_abort(Failure(403, "this host and port are not among the destinations"))
+            self.refuse(Failure(400, "the host or the port is malformed"))
+        elif not is_listed(frontend.proxy.destinations, destination):
+            self.refuse(Failure(403, "this host and port are not among the destinations"))
         elif head.method == b"CONNECT":
-            self._upstream = Tunnel(self, self.frontend, destination)
+            self.upstream = Tunnel(self, frontend, destination)
+            self.upstream.start()
         else:
             self._destination = destination
-            self.fields = (*_without_client_fields(head.fields), (b"Via", head.version + b" mini-lb"))
-            self.added_response_fields += ((b"Via", b"1.1 mini-lb"),)
-            super().admitted()
+            request.fields = (*_without_client_fields(head.fields), (b"Via", head.version + b" mini-lb"))
+            request.added_response_fields += ((b"Via", b"1.1 mini-lb"),)
+            super().route()
 
-    def new_forward(self, downstream: Downstream) -> Forward:
-        self._forward = ProxyForward(self, downstream, self._destination, self._began)
-        return self._forward
+    def new_forward(self, respond_to: Downstream) -> Forward:
+        self.forward = ProxyForward(self, respond_to, self._destination)
+        return self.forward
 
     def request_end(self, trailers: Fields) -> None:
         super().request_end(_without_client_fields(trailers))

@@ -25,8 +25,8 @@ class ProxyForward(Forward):
     __slots__ = ("_destination",)
     frontend: ProxyFrontend
 
-    def __init__(self, exchange: Exchange, downstream: Downstream, destination: Address, began: float) -> None:
-        super().__init__(exchange, downstream, POOL, began)
+    def __init__(self, exchange: Exchange, downstream: Downstream, destination: Address) -> None:
+        super().__init__(exchange, downstream, POOL)
         self._destination = destination
 
     def choose_backend(self, now: float) -> None:
@@ -41,12 +41,12 @@ class ProxyForward(Forward):
         frontend = self.frontend
         try:
             connection = await frontend.connect(
-                self._destination, lambda: BackendConnection(frontend.shared, backend), self._exchange.client
+                self._destination, lambda: BackendConnection(frontend.shared, backend), self.request.client
             )
         except NoConnection as error:
             self._pending = None
             self.release()
-            self.downstream.response_abort(error.failure)
+            self.downstream.response_failed(error.failure)
         else:
             self._pending = None
             connection.follow_name(frontend.addresses_of)
@@ -62,17 +62,22 @@ class Tunnel:
     """The step of a CONNECT request.  It opens the connection, and legs/leg.py does the rest."""
 
     def __init__(self, exchange: Exchange, frontend: ProxyFrontend, destination: Address) -> None:
-        self._opening = frontend.shared.background.start(
-            self._open(exchange, frontend, destination), "opening a tunnel"
-        )
+        self._exchange = exchange
+        self._frontend = frontend
+        self._destination = destination
 
-    async def _open(self, exchange: Exchange, frontend: ProxyFrontend, destination: Address) -> None:
+    def start(self) -> None:
+        self._opening = self._frontend.shared.background.start(self._open(), "opening a tunnel")
+
+    async def _open(self) -> None:
+        exchange = self._exchange
+        frontend = self._frontend
         try:
             leg = await frontend.connect(
-                destination, lambda: Leg(frontend.shared.upstreams, frontend.now), exchange.client
+                self._destination, lambda: Leg(frontend.shared.upstreams, frontend.now), exchange.request.client
             )
         except NoConnection as error:
-            exchange.response_abort(error.failure)
+            exchange.response_failed(error.failure)
         else:
             exchange.response_upgrade(ESTABLISHED, leg, frontend.timeouts)
 

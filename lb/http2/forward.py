@@ -46,9 +46,9 @@ class Http2Forward(Forward):
 
     def choose_backend(self, now: float) -> None:
         """Choose a backend, unless the request needs a connection of its own."""
-        head = self._exchange.head
+        head = self.request.head
         if head.upgrade or logs_in_on_connection(head.values):
-            self.downstream.response_abort(
+            self.downstream.response_failed(
                 Failure(501, "an upgrade or a login of the connection needs a pool without http2")
             )
         else:

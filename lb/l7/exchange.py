@@ -1,214 +1,230 @@
 """Balancing at layer 7: the way of one HTTP request to a backend, and of its response back to the client.
 
-A request passes through a chain of *steps*, from the client (*downstream*) to a backend (*upstream*):
+    client ◀──▶ its connection ◀──▶ Exchange ◀──▶ next step ◀──▶ backend
+                 (downstream)                     (upstream)
 
-    client ◀─▶ Exchange ◀─▶ IdempotentRequest, or the cache, or neither ◀─▶ Forward ◀─▶ backend
+The balancer understands the request, so it can limit it, route it by its host and path, and edit its header fields.
+The next step usually is a Forward, which chooses a backend of the route's pool, and tries another one if that fails.
 
-    Exchange            checks the client's address and the rate limits, and finds the *route*, which names a pool of backends
-    IdempotentRequest   executes a request with an Idempotency-Key only once
-    the cache           answers from stored responses if it can
-    Forward             chooses a backend of the pool, sends the request, and retries it on another if that fails
-
-A *head* is a message without its body, and *fields* are its headers.  A head comes with its `body` if all of that has
-arrived.  If `body` is None, the message is streamed: `*_data` and `*_end` follow, or else `*_abort`.
-
-An exchange ends in one of these ways:
-
-    response_head, response_end   the backend's response is complete
-    respond                       the balancer answers by itself, as with a redirect
-    response_abort                a step refuses or fails: the client gets an error, or a broken response if one has begun
-    refuse                        the request's body is bad: the later steps are stopped, and `response_abort` follows
-    request_abort                 the client has left, and gets nothing
+A *head* is a message without its body.  If the whole body has arrived with the head, the two are passed on together.
+Otherwise `body` is None, and the body is streamed: its pieces follow, and then its end.
 """
 
-from ..cache.bypass import use_or_bypass_cache
+import asyncio
+from dataclasses import replace
+
+from ratelimit.matching.verdicts import Verdict
+
+from ..cache.bypass import cache_step
+from ..config.pools import Timeouts
+from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, ResponseHead
-from . import limits, own_responses
-from .base_exchange import BaseExchange
+from . import limits, own_responses, response_fields
 from .forward import Forward
-from .handling import (
-    NOT_ALLOWED,
-    allowed_request_trailers,
-    body_too_large,
-    edit_request,
-    follow_route,
-    lower_max_forwards,
-    response_fields,
-    unedited_response_fields,
-)
 from .idempotency import IdempotentRequest
-from .interfaces import Downstream, Failure
+from .interfaces import ClientSide, Downstream, Failure, Upstream
+from .own_responses import OwnResponse
+from .request import ADDRESS_NOT_ALLOWED, HOP_COUNTING_METHODS, Request
 
 
-class Exchange(BaseExchange):
-    """One request and its response.  The base class holds the state:
+class Exchange:
+    """One request and its response.  The client's connection makes it when a head has arrived, and calls `start`."""
 
-    head, body        the request as the backend is to get it; `original_head` is as the client has sent it
-    frontend          the listener at which it has arrived, with its `settings`; `config` is the whole balancer's
-    handling          the settings of its route, such as the pool; without a route, those of the listener
-    client            the client's IP address, as a trusted proxy reports it or else as the socket has it
-    caller            the peer of the connection: the client, or a proxy in front of us
-    body_bytes_left   how much more of its body the limit allows, or None without a limit
-    rate_limit_task   the wait for a rate limit's answer, as from Redis, or None if there was no such wait
-    _began            the time of its arrival
-    _downstream       the client's connection
-    _upstream         the next step, or None before there is one and after the end
-    _forward          the last step, or None if no backend is involved
+    __slots__ = (
+        "_limit_task", "_received_bytes", "_tunnel", "downstream", "forward", "request", "sent_bytes", "status", "upstream",
+    )  # fmt: skip
 
-    `_finish(error)` logs the exchange with `_status` and `_sent_bytes`, and drops the steps.  It is called *before* the last
-    send, because the client's connection may start its next request inside that send, and the log must stay in order.
-    """
+    def __init__(self, downstream: ClientSide, request: Request) -> None:
+        self.request = request
+        self.downstream = downstream
+        self.upstream: Upstream | None = None  # from `send_upstream` until `finish`
+        self.forward: Forward | None = None  # the step that talks to backends: `upstream` itself, or a step behind it
+        self._limit_task: asyncio.Task[None] | None = None  # while the request waits for a rate limit's verdict
+        self._tunnel: Leg | None = None  # the backend's connection, after a switch to WebSocket
 
-    __slots__ = ()
+        self._received_bytes = 0  # of a streamed request's body
+        self.sent_bytes = 0  # of the response's body
+        self.status = 0  # of the response, once it has begun
 
-    # The request goes through three methods, each of which calls the next:
-    #
-    #     start            may the client ask at all?    Only a rate limit in Redis makes it wait before the next.
-    #     admitted         which route is it for?
-    #     _send_upstream   which step gets it?           That step is `_upstream` from then on.
+    # 1. Admit the request.  This comes first, so that a refused request costs little.
 
     def start(self) -> None:
-        """Check the client's address and the rate limits.  They come first, so that a refused request costs little."""
-        frontend = self.frontend
-        if not frontend.restricts:  # the listener has no list of addresses and no rate limit
-            self.admitted()
-        elif not frontend.settings.admits(self.client.decode()):
-            self.response_abort(NOT_ALLOWED)
-        elif frontend.config.rules is None:  # these are the rate limits
-            self.admitted()
-        else:
-            limits.check(self, frontend.config.rules)  # refuses, or calls `admitted`, now or from `rate_limit_task`
+        """Check the client's address and the rate limits, and then route the request."""
+        request = self.request
+        frontend = request.frontend  # the listener at which the request has arrived
+        if frontend.restricts and not frontend.settings.admits(request.client.decode()):
+            self.refuse(ADDRESS_NOT_ALLOWED)
+        elif frontend.rate_limits is None:
+            self.route()
+        else:  # the verdict comes at once, or later from a task, as when Redis must be asked
+            self._limit_task = limits.check(request, on_verdict=self._obey_rate_limit)
 
-    def admitted(self) -> None:
-        """Find the request's route.  Then refuse the request, answer it here, or send it upstream."""
-        head = self.head
-        if self.frontend.settings.routes:
-            refusal = follow_route(self)  # sets `self.handling` to the first route that matches
+    def _obey_rate_limit(self, verdict: Verdict) -> None:
+        self._limit_task = None
+        if verdict.allowed:
+            self.request.added_response_fields += limits.quota_fields(self.request, verdict)
+            self.route()
+        else:
+            self.send_own_response(limits.denial(self.request, verdict))
+
+    # 2. Route it
+
+    def route(self) -> None:
+        """Follow the first route that matches the request's host, path and so on.  The route usually names a pool."""
+        request = self.request
+        if request.frontend.settings.routes:
+            route = request.find_route()
+            refusal = request.follow_route(route)  # without a route, the listener's own settings apply
             if refusal is not None:
-                self.response_abort(refusal)
+                self.refuse(refusal)
                 return
 
-        if self.body_bytes_left is not None:  # the size of a body is limited
-            body_bytes = head.length or len(self.body or b"")  # a stream without a length is checked in `request_data`
-            if body_bytes > self.body_bytes_left:
-                self.response_abort(body_too_large(self))
-                return
+        body_bytes = request.head.length or len(
+            request.body or b""
+        )  # a stream of unknown length is checked as it comes
+        if body_bytes > request.max_body:
+            self.refuse(request.body_too_long())
+            return
 
-        goes_to_backend = self.handling.pool is not None  # or else the route has a redirect or a fixed response
-        if goes_to_backend and head.method in (b"TRACE", b"OPTIONS"):  # these may limit their number of hops
-            goes_to_backend = lower_max_forwards(self)  # False if no hop is left
-        if goes_to_backend:
-            edit_request(self)  # sets and removes header fields, as the settings say
-            self._send_upstream()
+        is_last_hop = request.head.method in HOP_COUNTING_METHODS and request.max_forwards() == 0
+        if request.route_settings.pool is None or is_last_hop:
+            self.send_own_response(own_responses.in_place_of_a_backend(request))  # such as a redirect, or 404
         else:
-            own_head, own_body = own_responses.in_place_of_a_backend(self)
-            self.respond(own_head, own_body)
+            request.edit_for_backend()
+            self.send_upstream()
 
-    def _send_upstream(self) -> None:
-        """Hand the request to its next step, which usually is a Forward."""
-        idempotency = self.handling.idempotency or self.frontend.settings.idempotency
-        if idempotency is not None and IdempotentRequest.applies(self.original_head, idempotency):
-            step = IdempotentRequest(self, idempotency, self.original_head.authority)
-            self._upstream = step
-            step.start()
-        elif self.frontend.caches is not None:
-            use_or_bypass_cache(self, self.frontend.caches)  # sets `_upstream` too
+    # 3. Hand it upstream
+
+    def send_upstream(self) -> None:
+        """Start the next step.  The first two kinds may have a stored response, and call `new_forward` if they do not."""
+        request = self.request
+        if request.idempotency is not None and IdempotentRequest.applies(request.head, request.idempotency):
+            self.upstream = IdempotentRequest(self, request.idempotency)
+        elif request.frontend.caches is not None:
+            self.upstream = cache_step(self, request.frontend.caches)
         else:
-            forward = self.new_forward(downstream=self)
-            self._upstream = forward
-            has_waited = self.rate_limit_task is not None
-            now = self.frontend.now() if has_waited else self._began  # this saves reading the clock
-            forward.choose_backend(now)  # which also sends the request
+            self.upstream = self.new_forward(respond_to=self)
+        self.upstream.start()
 
-    def new_forward(self, downstream: Downstream) -> Forward:
-        """Return a new Forward, which sends the request to its pool, and hands the response to the step `downstream`."""
-        pool = self.chosen_pool()
-        forward_type = self.frontend.forward_types.get(pool, Forward)  # a pool that speaks HTTP/2 has a subclass
-        self._forward = forward_type(self, downstream, pool, self._began)
-        return self._forward
-
-    # The rest of the request, as the client's connection reports it
+    def new_forward(self, respond_to: Downstream) -> Forward:
+        """Return the step that sends the request to a backend of its pool."""
+        pool = self.request.chosen_pool()
+        forward_type = self.request.frontend.forward_types.get(pool, Forward)  # a pool with HTTP/2 has a subclass
+        self.forward = forward_type(self, respond_to, pool)
+        return self.forward
 
     def request_data(self, data: bytes) -> None:
-        """Pass a piece of the request's body on, unless the body has become too long."""
-        if self._upstream is None:
+        """Pass a piece of a streamed body on.  The client's connection holds the body back until `resume_request`."""
+        if self.upstream is None:  # the exchange has finished
             return
-        if self.body_bytes_left is not None:
-            self.body_bytes_left -= len(data)
-            if self.body_bytes_left < 0:
-                # The backend never gets the end of the body, so it cannot take the part for the whole.
-                self.refuse(body_too_large(self))
-                return
-        self._upstream.request_data(data)
+        self._received_bytes += len(data)
+        if self._received_bytes > self.request.max_body:
+            self.refuse(
+                self.request.body_too_long()
+            )  # the backend gets no end, so it cannot take the part for the whole
+        else:
+            self.upstream.request_data(data)
 
     def request_end(self, trailers: Fields) -> None:
-        """Pass the end of the request's body on.  `trailers` are the header fields that follow the body."""
-        if trailers:  # a trailer must not bring in a field that a route checks, or that an edit removes or sets
-            trailers = allowed_request_trailers(self, trailers)
-        if self._upstream is not None:
-            # Only a trusted proxy may send X-Forwarded-For and the like.
-            trailers = self.caller.without_forged(trailers)
-            self._upstream.request_end(trailers)
+        """Pass the end of a streamed body on.  `trailers` are header fields that follow the body."""
+        if self.upstream is not None:
+            self.upstream.request_end(self.request.allowed_trailers(trailers))
 
-    def request_abort(self) -> None:
-        """Give the request up and log it, since the client's connection has ended."""
-        self._stop_steps()
-        self._finish_without_client()
+    # 4. Pass the response back.  The next step calls these.
 
-    def refuse(self, failure: Failure) -> None:
-        """Answer a bad request body with an error.  Later steps may have a part of it already, so they are stopped first."""
-        self._stop_steps()
-        self.response_abort(failure)
-
-    def _stop_steps(self) -> None:
-        if self.rate_limit_task is not None:
-            self.rate_limit_task.cancel()
-        if self._upstream is not None:
-            self._upstream.request_abort()
-
-    # The response, as the next step reports it
+    def response_interim(self, head: ResponseHead) -> None:
+        """Send a response such as 100 Continue, which the final one follows."""
+        fields = response_fields.allowed(self.request, head.fields)
+        self.downstream.send_interim(replace(head, fields=fields))
 
     def response_head(self, head: ResponseHead, body: Body | None) -> None:
-        """Send the response's head to the client.  If the whole body is there too, the exchange ends."""
-        self._status = head.status
-        # The client gets the backend's fields and ours.  With sticky sessions, a cookie names the backend of `_forward`.
-        fields = response_fields(self, head, self._forward)
+        """Send the head with the backend's fields and ours, such as the cookie of a sticky session."""
+        self.status = head.status
+        fields = response_fields.for_client(self.request, head, self.forward)
         if body is not None:
-            self._sent_bytes = len(body)
-            self._finish("")
-        self._downstream.send_head(head, fields, body)
+            self.sent_bytes = len(body)
+            self.finish()
+        self.downstream.send_head(head, fields, body)
 
     def response_data(self, data: bytes) -> None:
-        self._sent_bytes += len(data)
-        self._downstream.send_data(data)
+        self.sent_bytes += len(data)
+        self.downstream.send_data(data)
 
     def response_end(self, trailers: Fields) -> None:
-        self._finish("")
+        self.finish()
         if trailers:
-            trailers = unedited_response_fields(self, trailers)  # drops those that the settings remove or replace
-        self._downstream.send_end(trailers)
+            trailers = response_fields.allowed(self.request, trailers)
+        self.downstream.send_end(trailers)
 
-    def response_abort(self, failure: Failure) -> None:
-        """Send an error response, or break the response off if it has begun."""
-        response_has_begun = self._status != 0
-        if response_has_begun:
-            self._finish(failure.reason)
-            self._downstream.send_abort()
-            return
+    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+        """Send 101 Switching Protocols.  From then on, bytes are only copied, as at layer 4, until `client_left`."""
+        self.status = head.status
+        self._tunnel = upstream
+        fields = response_fields.for_client(self.request, head, self.forward)
+        self.downstream.send_upgrade(head, fields, upstream, timeouts)
 
-        fallback = None  # a pool may have a page of its own for 503, which says that no backend is available
-        if self._forward and failure.status == 503:
-            fallback = self._forward.settings.fallback_answer
-        head, body = own_responses.error(self.frontend, failure, fallback)
-        self.respond(head, body, failure.reason)
+    def response_failed(self, failure: Failure) -> None:
+        """Send an error response.  If a response has begun, it is too late for that, and it is broken off."""
+        if self.status == 0:
+            self.send_own_response(own_responses.error(self.request, failure, self.forward))
+        else:
+            self.finish(failure.reason)
+            self.downstream.send_abort()
 
-    def respond(self, head: ResponseHead, body: bytes, error: str = "") -> None:
-        """Send a complete response that does not come directly from a backend.  `error` is for the log."""
-        if self.head.method == b"HEAD":
-            body = b""
-        self._status = head.status
-        self._sent_bytes = len(body)
-        self._finish(error)
+    # Backpressure: a side that cannot keep up pauses the other one
+
+    def pause_request(self) -> None:
+        self.downstream.pause_request()
+
+    def resume_request(self) -> None:
+        self.downstream.resume_request()
+
+    def pause_response(self) -> None:
+        if self.upstream is not None:
+            self.upstream.pause_response()
+
+    def resume_response(self) -> None:
+        if self.upstream is not None:
+            self.upstream.resume_response()
+
+    # 5. The end
+
+    def refuse(self, failure: Failure) -> None:
+        """Give the request up because the client is at fault, and tell it why."""
+        self.cancel_work()
+        self.response_failed(failure)
+
+    def client_left(self) -> None:
+        """Give the request up because the client's connection has ended."""
+        self.cancel_work()
+        if self._tunnel is None:
+            self.finish("the client has left")
+        else:  # every tunnel ends like this, so it is no error
+            self.sent_bytes = self._tunnel.relayed
+            self.finish()
+
+    def cancel_work(self) -> None:
+        if self._limit_task is not None:
+            self._limit_task.cancel()
+        if self.upstream is not None:
+            self.upstream.request_abort()
+
+    def send_own_response(self, response: OwnResponse) -> None:
+        """Send a whole response that the balancer has made itself."""
+        body = b"" if self.request.head.method == b"HEAD" else response.body
+        self.status = response.head.status
+        self.sent_bytes = len(body)
+        self.finish(response.error)
         # It gets no sticky cookie, which could bind the client to a backend that has just failed.
-        fields = response_fields(self, head, forward=None)
-        self._downstream.send_head(head, fields, body)
+        fields = response_fields.for_client(self.request, response.head, forward=None)
+        self.downstream.send_head(response.head, fields, body)
+
+    def finish(self, error: str = "") -> None:
+        """Log the exchange, and let go of its steps.  Every exchange ends here.
+
+        This comes before the last send, during which the connection may begin its next request.  So the log stays in order.
+        """
+        backends_tried = () if self.forward is None else self.forward.tried
+        self.request.log(self.status, self.sent_bytes, backends_tried, error)
+        self.upstream = None
+        self.forward = None

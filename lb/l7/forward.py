@@ -81,35 +81,51 @@ class Carrier(Protocol):
 class Forward(Dispatch[Carrier]):
     """The attempts of one request.
 
-    downstream        the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
+    downstream   the step that gets the response: the Exchange, unless a cache or an idempotency key is in between
     caller       the peer of the client's connection
     repeatable   whether the request may be sent again after a backend has got it
     sent         whether any backend may have seen it
     """
 
-    __slots__ = ("_connection", "_exchange", "_kept_body", "_trailers", "caller", "downstream", "repeatable", "sent")
+    __slots__ = (
+        "_connection",
+        "_exchange",
+        "_kept_body",
+        "_trailers",
+        "caller",
+        "downstream",
+        "repeatable",
+        "request",
+        "sent",
+    )
 
-    def __init__(self, exchange: Exchange, downstream: Downstream, pool: str, began: float) -> None:
-        Dispatch.__init__(self, exchange.frontend, pool)
+    def __init__(self, exchange: Exchange, downstream: Downstream, pool: str) -> None:
+        request = exchange.request
+        Dispatch.__init__(self, request.frontend, pool)
+        self.request = request
         self._exchange = exchange
         self.downstream = downstream
-        self.caller = exchange.caller
-        self.deadline = began + self.settings.timeouts.total  # for all attempts together
-        self.repeatable = is_repeatable(exchange.head.method, exchange.head.length or 0)
+        self.caller = request.caller
+        self.deadline = request.arrived_at + self.settings.timeouts.total  # for all attempts together
+        self.repeatable = is_repeatable(request.head.method, request.head.length or 0)
         self.sent = False
         self._connection: Carrier | None = None
         self._kept_body = b""  # what has been sent of a streamed body
         self._trailers: Fields | None = None  # of a streamed body that has ended
 
+    def start(self) -> None:
+        """Choose a backend, and send the request to it."""
+        self.choose_backend(self.frontend.now())
+
     def value_of(self, source: KeySource) -> bytes | None:
-        return self._exchange.value_of(source)
+        return self.request.value_of(source)
 
     # Getting a connection
 
     def use(self, backend: Backend, now: float) -> None:
         """Send the request on an idle connection to `backend`, or else open a new one."""
         # The backend may be closing an old connection just now.  A request that cannot be repeated must not risk that.
-        surely_repeatable = self.repeatable and self._exchange.head.length is not None
+        surely_repeatable = self.repeatable and self.request.head.length is not None
         used_since = -inf if surely_repeatable else now - RECENT_SECONDS
         connection = None
         if self.settings.send_proxy is None:  # only a new connection can begin with this client's PROXY header
@@ -122,7 +138,7 @@ class Forward(Dispatch[Carrier]):
     def owner(self) -> Caller | None:
         """Return the client whose private connections this request may take, or None if it needs a shared one."""
         # What a client has left on a connection must not shape a response that a cache gives to everybody.
-        may_be_cached = self.frontend.caches is not None and self._exchange.head.method in (b"GET", b"HEAD")
+        may_be_cached = self.frontend.caches is not None and self.request.head.method in (b"GET", b"HEAD")
         return None if may_be_cached and not self.caller.logged_in else self.caller
 
     async def open(self, backend: Backend) -> Carrier:
@@ -144,22 +160,22 @@ class Forward(Dispatch[Carrier]):
 
     def connected(self, connection: Carrier, now: float) -> None:
         """Send the request on `connection`."""
-        exchange = self._exchange
+        request = self.request
         sessions = self.pool.sessions
         self._connection = connection
         self.sent = True
-        head = exchange.head
-        body = exchange.body
+        head = request.head
+        body = request.body
         if head.block is None and logs_in_on_connection(head.values):  # a fast path's block has no such credentials
             connection.owner = self.caller
             self.caller.logged_in = True
 
         if type(sessions) is CookieSessions:  # the sticky cookie is the balancer's own
-            connection.request_head(self, head, without_cookie(exchange.fields, sessions.source.name), body, now)
-        elif exchange.block:  # a fast path has the lines of the fields ready
-            connection.request_head(self, head, (), body, now, exchange.block)
+            connection.request_head(self, head, without_cookie(request.fields, sessions.source.name), body, now)
+        elif request.block:  # a fast path has the lines of the fields ready
+            connection.request_head(self, head, (), body, now, request.block)
         else:
-            connection.request_head(self, head, exchange.fields, body, now)
+            connection.request_head(self, head, request.fields, body, now)
         if body is None:
             self._continue_body(connection)
 
@@ -174,7 +190,7 @@ class Forward(Dispatch[Carrier]):
 
     def unavailable(self, reason: str) -> None:
         status = 504 if self.frontend.now() >= self.deadline else 503
-        self.downstream.response_abort(Failure(status, reason))
+        self.downstream.response_failed(Failure(status, reason))
 
     # Calls from the client's side
 
@@ -209,7 +225,7 @@ class Forward(Dispatch[Carrier]):
 
     def client_is_reading(self) -> bool:
         """Return whether the client has taken some of the response since the last call."""
-        return self._exchange.client_is_reading()
+        return self._exchange.downstream.is_delivering()
 
     def resume_request(self) -> None:
         """Let the client go on with its body, since the backend has caught up."""
@@ -259,7 +275,7 @@ class Forward(Dispatch[Carrier]):
             return
 
         has_timed_out = failure.status == 504 or fault is Fault.SILENT_CONNECTION
-        if has_timed_out and self._exchange.head.method in IDEMPOTENT_WRITES:
+        if has_timed_out and self.request.head.method in IDEMPOTENT_WRITES:
             self.repeatable = False  # the backend may still execute it, even after the client's next write
         if fault is Fault.BACKEND:
             self.suspect(failure.reason, now, silent=has_timed_out)
@@ -268,11 +284,11 @@ class Forward(Dispatch[Carrier]):
         if another_backend_may_help and self._spend_retry(now):
             self.choose_backend(now)
         else:
-            self.downstream.response_abort(failure)
+            self.downstream.response_failed(failure)
 
     def is_response_due(self) -> bool:
         """Return whether the request is complete.  An unfinished upload waits for its client, and not for the backend."""
-        return self._exchange.body is not None or self._trailers is not None
+        return self.request.body is not None or self._trailers is not None
 
     def _attempt_succeeded(self) -> None:
         """End the attempt, and reset the backend's count of consecutive failures."""
@@ -285,4 +301,4 @@ class Forward(Dispatch[Carrier]):
         """Return whether a request that has been sent may be sent again, and take that retry from the budget."""
         if not self.repeatable or not self.has_attempts_left(now):
             return False
-        return self.pool.budget.spend(self.settings.retry, self.pool.requests, self._exchange.client)
+        return self.pool.budget.spend(self.settings.retry, self.pool.requests, self.request.client)

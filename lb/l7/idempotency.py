@@ -41,18 +41,19 @@ class IdempotentRequest:
         """Return whether a request has to pass this step."""
         return head.method in (b"POST", b"PATCH") and (settings.required or b"idempotency-key" in head.values)
 
-    def __init__(self, exchange: Exchange, settings: Idempotency, authority: bytes) -> None:
+    def __init__(self, exchange: Exchange, settings: Idempotency) -> None:
+        request = exchange.request
         self._exchange = exchange
         self._bytes_max = settings.max_body
-        self._handler = exchange.frontend.shared.stores.handler(settings)
+        self._handler = request.frontend.shared.stores.handler(settings)
 
         # A key belongs to one user of one host.
         self._who = settings.who
-        who = exchange.value_of(settings.who)
+        who = request.value_of(settings.who)
         self._has_owner = bool(who) or settings.who.kind == "anyone"
-        head = exchange.head
-        owner = b"%b %b" % (authority.lower(), who or b"")
-        target = exchange.original_head.target  # two routes may turn different paths into the same one
+        head = request.head
+        owner = b"%b %b" % (request.original_head.authority.lower(), who or b"")
+        target = request.original_head.target  # two routes may turn different paths into the same one
         self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
 
         self._gathered = bytearray()  # first the body of the request, then that of the response
@@ -72,11 +73,11 @@ class IdempotentRequest:
         if isinstance(key, Answer):
             self._respond(key)
         elif not self._has_owner:  # all such clients would count as one user, and get each other's responses
-            exchange.response_abort(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
-        elif (exchange.head.length or 0) > self._bytes_max:
+            exchange.response_failed(Failure(400, f"an Idempotency-Key needs {self._who}, which says whose key it is"))
+        elif (exchange.request.head.length or 0) > self._bytes_max:
             self._respond(self._handler.too_large())
-        elif exchange.body is not None:
-            self._gathered += exchange.body
+        elif exchange.request.body is not None:
+            self._gathered += exchange.request.body
             self.request_end(())
         else:
             exchange.response_interim(CONTINUE)  # this is sent only to a client that waits for it
@@ -89,14 +90,14 @@ class IdempotentRequest:
 
     def request_end(self, trailers: Fields) -> None:
         """Turn the request into one with a whole body, and look its key up in the background."""
-        exchange = self._exchange
+        request = self._exchange.request
         body = bytes(self._gathered)
         self._gathered.clear()
-        exchange.head = replace(exchange.head, length=len(body), upgrade=b"")
-        exchange.body = body
-        exchange.fields = without(exchange.fields, {b"content-length", b"expect", b"trailer"})
-        exchange.fields += ((b"Content-Length", b"%d" % len(body)),)
-        exchange.frontend.shared.background.start(self._decide(body), "a request with an idempotency key")
+        request.head = replace(request.head, length=len(body), upgrade=b"")
+        request.body = body
+        request.fields = without(request.fields, {b"content-length", b"expect", b"trailer"})
+        request.fields += ((b"Content-Length", b"%d" % len(body)),)
+        request.frontend.shared.background.start(self._decide(body), "a request with an idempotency key")
 
     def request_abort(self) -> None:
         self._client_left = True
@@ -128,10 +129,10 @@ class IdempotentRequest:
         """Forward the request whose key has been acquired, and store its outcome."""
         exchange = self._exchange
         # A write invalidates cached pages.
-        downstream = Bypass(exchange, self, None) if exchange.frontend.caches else self
+        downstream = Bypass(exchange, self, None) if exchange.request.frontend.caches else self
         forward = exchange.new_forward(downstream)
         self._forward = forward
-        forward.choose_backend(exchange.frontend.now())
+        forward.start()
         await self._enough.wait()
 
         # Without a response, the key is free again only if no backend can have seen the request.
@@ -144,7 +145,7 @@ class IdempotentRequest:
                 if failure.status == 504:  # that would tell the client that the outcome is unknown
                     failure = Failure(503, failure.reason)
             if not self._client_left:
-                exchange.response_abort(failure)
+                exchange.response_failed(failure)
             return
 
         # The response is stored before the client sees it.  Of a response that is too long, only the status is.
@@ -161,9 +162,9 @@ class IdempotentRequest:
     def _respond(self, response: Answer) -> None:
         """Send a response that comes from the handler of the keys, unless the client has left."""
         if not self._client_left:
-            frontend = self._exchange.frontend
-            head, body = own_responses.whole(frontend, response.status, response.headers, response.body or b"")
-            self._exchange.respond(head, body)
+            frontend = self._exchange.request.frontend
+            own = own_responses.whole(frontend, response.status, response.headers, response.body or b"")
+            self._exchange.send_own_response(own)
 
     def _pass_on(self, head: ResponseHead, forward: Forward) -> None:
         """Give the client what has been held back, and let the rest of the response follow directly."""
@@ -176,7 +177,7 @@ class IdempotentRequest:
             exchange.response_data(bytes(self._gathered))
             self._gathered.clear()
         if isinstance(self._end, Failure):
-            exchange.response_abort(self._end)
+            exchange.response_failed(self._end)
         elif self._end is not None:
             exchange.response_end(self._end)
 
@@ -200,7 +201,7 @@ class IdempotentRequest:
         self._end = trailers
         self._enough.set()
 
-    def response_abort(self, failure: Failure) -> None:
+    def response_failed(self, failure: Failure) -> None:
         self._end = failure
         self._enough.set()
 

@@ -4,14 +4,14 @@
                     ─────────────────────────────────────────────────────────────────────────▶
     ClientConnection      Exchange      IdempotentRequest, if there is a key      Forward      BackendConnection
                     ◀─────────────────────────────────────────────────────────────────────────
-                      response_head, response_data, response_end, response_abort; pause_request, resume_request
+                      response_head, response_data, response_end, response_failed; pause_request, resume_request
 
 The client's side is *downstream*, and the backend's side is *upstream*.  Each step sees its upstream neighbour as an
 `Upstream`, and the other one as a `Downstream`.  Only the two connections know HTTP/1.  The folder http2/ makes the
 same calls for each stream.  A cache (cache/step.py) is one more step before Forward.
 
 A head comes with its `body` if all of that is at hand, as it mostly is, and the message is then complete.  If `body` is None,
-the message is streamed: data follows any number of times, and then either the end or an abort.
+the message is streamed: data follows any number of times, and then either the end, or a call that says why it will not come.
 """
 
 from typing import NamedTuple, Protocol
@@ -30,6 +30,9 @@ class Failure(NamedTuple):
 
 class Upstream(Protocol):
     """The upstream neighbour of a step.  It takes the request, whose head it gets when it is created."""
+
+    def start(self) -> None:
+        """Begin to work on the request.  The response may come before this returns."""
 
     def request_data(self, data: bytes) -> None:
         """Take the next piece of the request's body, which is not empty."""
@@ -65,7 +68,7 @@ class Downstream(Protocol):
     def response_end(self, trailers: Fields) -> None:
         """Take the end of a streamed response."""
 
-    def response_abort(self, failure: Failure) -> None:
+    def response_failed(self, failure: Failure) -> None:
         """Learn that there will be no response, or no end of it."""
 
     def pause_request(self) -> None:

@@ -9,19 +9,25 @@ from collections.abc import Iterable
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from ..config.pools import FixedResponse
 from ..frontend import Frontend
 from ..wire.heads import Field, ResponseHead, without
 from .interfaces import Failure
+from .request import Request
 from .routes import host_of
 
 if TYPE_CHECKING:
-    from .exchange import Exchange
+    from .forward import Forward
 
-Response = tuple[ResponseHead, bytes]
 REASONS = {status.value: status.phrase for status in HTTPStatus}
+
+
+class OwnResponse(NamedTuple):
+    head: ResponseHead
+    body: bytes
+    error: str = ""  # for the access log
 
 
 @lru_cache(1)
@@ -30,7 +36,7 @@ def date_field(seconds: int) -> Field:
     return b"Date", formatdate(seconds, usegmt=True).encode()
 
 
-def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes) -> Response:
+def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes, error: str = "") -> OwnResponse:
     """Return a response with the given fields, and with its length and the date."""
     date = date_field(frontend.shared.wall_ms() // 1000)
     fields = (*without(tuple(fields), {b"content-length", b"date"}), date)
@@ -40,11 +46,19 @@ def whole(frontend: Frontend, status: int, fields: Iterable[Field], body: bytes)
         fields += ((b"Content-Length", b"%d" % len(body)),)
     values = {name.lower(): value for name, value in fields}
     reason = REASONS.get(status, "").encode()
-    return ResponseHead(status, reason, fields, values, len(body)), body
+    return OwnResponse(ResponseHead(status, reason, fields, values, len(body)), body, error)
 
 
-def error(frontend: Frontend, failure: Failure, fallback: FixedResponse | None = None) -> Response:
-    """Return the response for `failure`: the `fallback`, the listener's error page, or a line of text."""
+def error(request: Request, failure: Failure, forward: Forward | None) -> OwnResponse:
+    """Return the response for `failure`.  The pool of `forward` may have a page for 503, when no backend is available."""
+    fallback = None
+    if forward is not None and failure.status == 503:
+        fallback = forward.settings.fallback_answer
+    return _error_page(request.frontend, failure, fallback)._replace(error=failure.reason)
+
+
+def _error_page(frontend: Frontend, failure: Failure, fallback: FixedResponse | None = None) -> OwnResponse:
+    """Return the `fallback`, or else the listener's error page for `failure`, or else a line of text."""
     status = failure.status
     page = fallback or frontend.config.error_pages.get(status)
     if page is None:
@@ -55,20 +69,20 @@ def error(frontend: Frontend, failure: Failure, fallback: FixedResponse | None =
     return whole(frontend, page.status, fields, page.body)
 
 
-def in_place_of_a_backend(exchange: Exchange) -> Response:
+def in_place_of_a_backend(request: Request) -> OwnResponse:
     """Return the response to a request that is not to be forwarded."""
-    frontend = exchange.frontend
-    handling = exchange.handling
-    head = exchange.head
-    if handling.redirect is not None:
+    frontend = request.frontend
+    route_settings = request.route_settings
+    head = request.head
+    if route_settings.redirect is not None:
         # A browser would take a Location that begins with two slashes for another site.
         target = b"/" + head.target.lstrip(b"/\\")
-        location = handling.redirect.replace(b"{host}", host_of(head)).replace(b"{target}", target)
-        return whole(frontend, handling.redirect_status, [(b"Location", location)], b"")
-    if (fixed := handling.answer) is not None:
+        location = route_settings.redirect.replace(b"{host}", host_of(head)).replace(b"{target}", target)
+        return whole(frontend, route_settings.redirect_status, [(b"Location", location)], b"")
+    if (fixed := route_settings.answer) is not None:
         return whole(frontend, fixed.status, [(b"Content-Type", fixed.content_type)], fixed.body)
-    if handling.pool is None:
-        return error(frontend, Failure(404, "no route matches this request"))
+    if route_settings.pool is None:
+        return _error_page(frontend, Failure(404, "no route matches this request"))
     if head.method == b"OPTIONS":  # Max-Forwards has run out, so the request is meant for the balancer
         return whole(frontend, 200, [], b"")
-    return error(frontend, Failure(501, "the balancer does not answer TRACE itself"))
+    return _error_page(frontend, Failure(501, "the balancer does not answer TRACE itself"))

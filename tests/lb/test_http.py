@@ -7,8 +7,7 @@ from unittest.mock import Mock
 import h11
 import pytest
 
-from lb.l7.exchange import Exchange
-from lb.l7.handling import HOP_DIGITS_MAX
+from lb.l7.request import HOP_DIGITS_MAX, Request
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
@@ -390,6 +389,6 @@ async def test_a_response_keeps_the_request_id_of_its_backend_and_gets_the_edits
 
 
 def test_a_request_can_look_up_the_pool_of_another_route_than_its_own():
-    exchange = Mock(handling=Mock(pool="own", split=None))
-    assert Exchange.chosen_pool(exchange) == "own"
-    assert Exchange.chosen_pool(exchange, Mock(pool="other", split=None)) == "other"
+    routed = Mock(route_settings=Mock(pool="own", split=None))
+    assert Request.chosen_pool(routed) == "own"
+    assert Request.chosen_pool(routed, Mock(pool="other", split=None)) == "other"

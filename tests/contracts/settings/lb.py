@@ -16,8 +16,8 @@ SOURCE = Code(
 HARMLESS, VALUES, RUNNING = {}, {}, {}
 
 HOLDERS = {
-    "ListenerSettings": "lb/.*: (settings|listener|handling)",
-    "Route": "lb/.*: (route|handling)|lb/config/listeners.py: self",
+    "ListenerSettings": "lb/.*: (settings|listener|handling|route_settings)",
+    "Route": "lb/.*: (route|handling|route_settings)|lb/config/listeners.py: self",
     "Edits": "lb/.*: edits|lb/config/listeners.py: self",
     "Split": "lb/.*: split",
     "Idempotency": "lb/l7/(idempotency|stores).py: settings",
