@@ -127,7 +127,7 @@ BUGS = [
         Change(Freshness.serves_on_error, "window > 0", "False"),
         verdict="no progress during an outage", needs=under("robust", "kill site"), seed=1),
     Bug("nobody-waits", "Each miss has a fetch of its own.",
-        Change(CachedRequest._on_miss, "shared_fetch(self, varies_by) if may_wait(self) else None", "None"),
+        Change(CachedRequest._on_miss, "fetch_to_wait_for(self)", "None"),
         verdict="a crowd has caused", needs=under("long", "reload"), seed=1),
 ]
 # fmt: on

@@ -42,7 +42,7 @@ class BaseRequest:
 
     __slots__ = (
         "_delivery", "_upstream", "cache", "control_fields", "directives", "exchange", "fetch", "is_head", "lines",
-        "miss_reason", "scope", "store", "times_waited", "url",
+        "miss_reason", "scope", "store", "times_waited", "url", "vary_seen",
     )  # fmt: skip
     miss_reason: bytes  # for Cache-Status, once the store has not answered
 
@@ -58,6 +58,7 @@ class BaseRequest:
         self._delivery: Delivery | None = None  # sends a large body in pieces
         self._upstream: Upstream | None = None  # the source of a response that is passed on without being stored
         self.times_waited = 0  # for the fetch of another request
+        self.vary_seen: Names = ()  # the Vary of the wrong variant, if it has waited for one
 
     def is_cacheable(self) -> bool:
         """Return whether a cache may answer the request.  A body could change the response, and is not part of the key."""
@@ -84,6 +85,10 @@ class BaseRequest:
         """Return False if the response may belong to the user of this request, and others would find it (personal.py)."""
         return freshness.is_for_shared_caches or self._credentials().issubset(pick_fields(self.lines, varies_by))
 
+    def can_refresh(self, entry: Entry) -> bool:
+        """Return whether the response to this request could take the place of `entry`.  That to a HEAD has no body."""
+        return not self.is_head and self.may_share(entry.freshness, entry.varies_by)
+
     # What the store has for it
 
     def find_entry(self) -> Entry | None:
@@ -103,11 +108,6 @@ class BaseRequest:
         else:
             is_fresh = age < entry.freshness.lifetime  # then only the request's own directives rule it out
             self.miss_reason = b"request" if is_fresh else b"stale"
-
-    def newest_vary(self, default: Names) -> Names:
-        """Return the names in the Vary of the newest entry for this URL, or `default` if there is no entry."""
-        variants = self.store.entries.get(self.url)
-        return variants[-1].varies_by if variants else default
 
     def is_url_shareable(self) -> bool:
         """Return False if an earlier response for this URL could not be shared, so that waiting would be useless."""

@@ -24,10 +24,17 @@ COLLAPSE_TIMEOUT_SECONDS = 5.0
 """For how long a request waits for a fetch that may be a long poll or an endless stream."""
 
 
-def may_wait(request: CachedRequest) -> bool:
-    """Return whether `request` may wait for the fetch of another request."""
+def fetch_to_wait_for(request: CachedRequest) -> Fetch | None:
+    """Return the running fetch that `request` should wait for, or None if it needs one of its own."""
     wants_own_response = request.directives.max_age <= 0  # as with no-cache
-    return not wants_own_response and request.is_url_shareable() and request.times_waited < WAITS_MAX
+    if wants_own_response or not request.is_url_shareable() or request.times_waited >= WAITS_MAX:
+        return None
+
+    # Two requests want the same variant if they agree in the fields that Vary names.  The Vary of a coming response is
+    # unknown, so take that of the URL's newest entry, or else the one that this request has seen while it waited.
+    variants = request.store.entries.get(request.url)
+    varies_by = variants[-1].varies_by if variants else request.vary_seen
+    return shared_fetch(request, varies_by)
 
 
 def shared_fetch(request: CachedRequest, varies_by: Names) -> Fetch | None:
@@ -102,7 +109,8 @@ class Waiter:
         """Stop waiting for a fetch that brings nothing for this request, and look for another one."""
         self.stop_timer()
         self._request.fetch = None
-        self._request.start(varies_by)
+        self._request.vary_seen = varies_by
+        self._request.start()
 
     def _start_timer(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(COLLAPSE_TIMEOUT_SECONDS, self._check_timeout)
