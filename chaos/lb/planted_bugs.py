@@ -71,7 +71,7 @@ BUGS = [
         Change(BackendConnection.give_up, "self._forward = None", "return self._response_read(self._forward, self.now())"),
         verdict="answer to another request", needs=under("slow", "plain", "leaves", large=0), seed=1),
     Bug("no-backpressure", "The balancer reads on from a backend although the client is slow.",
-        Change(BackendConnection.pause_response, "self.hold(NO_CONSUMER, deaf=True)", "pass"),
+        Change(BackendConnection.pause_response, "self.pause_reading(NO_CONSUMER)", "pass"),
         verdict="one connection buffers", needs=under("slow", "slow_reader"), seed=1),
 
     # Connections to clients

@@ -27,7 +27,7 @@ class FastClientConnection(ClientConnection):
     # A Shortcut can pause and resume a response as an Exchange does.  The two methods at the end need a real Exchange.
     _exchange: Exchange | Shortcut | None  # type: ignore[assignment]
 
-    def received(self, data: bytes) -> None:
+    def consume(self, data: bytes) -> None:
         """Do in fewer steps what the plain method does, if `data` is exactly one small, usual request."""
         frontend = self.port.frontend
         settings = frontend.settings
@@ -38,7 +38,7 @@ class FastClientConnection(ClientConnection):
         head = None if is_busy or size > settings.max_head else usual_request(data)
         # The bytes after the head must be its whole body, and nothing more.
         if head is None or size - head.size != head.length or len(head.target) > settings.max_target:
-            ClientConnection.received(self, data)
+            ClientConnection.consume(self, data)
             return
 
         self._head = head

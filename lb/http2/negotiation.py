@@ -32,7 +32,7 @@ class EitherConnection(ClientConnection):
             if self.tls.protocol == "h2":
                 self._session = Session(self)
 
-    def received(self, data: bytes) -> None:
+    def consume(self, data: bytes) -> None:
         """Choose the version as soon as the first bytes show it, and hand the bytes to that version."""
         if self._first_bytes is not None and not self.eof_written:
             data = self._first_bytes + data
@@ -43,15 +43,15 @@ class EitherConnection(ClientConnection):
                 return  # a "P" may also begin "POST"
             self._first_bytes = None
         if self._session is None:
-            super().received(data)
+            super().consume(data)
         else:
-            self._session.received(data)
+            self._session.consume(data)
 
     def go_on(self) -> None:
         if self._session is None:
             super().go_on()
         else:
-            self._session.received(b"")
+            self._session.consume(b"")
             ClientLeg.go_on(self)
 
     def crowded(self) -> None:

@@ -13,7 +13,7 @@ client that sends such requests in quick succession.
 A busy connection would stay at its address forever.  So a backend's name is resolved again from time to time, and the
 connection is closed if the name has moved.  No request waits for that lookup, and a failed one changes nothing.
 
-The base class in legs/leg.py has the deadline and the backpressure.  A connection `is_crowded` while too much of its output
+The base classes in legs/ have the deadline and the backpressure.  A connection `is_crowded` while too much of its output
 waits, and `held` while its reading is paused.  To `give_way` is to leave the rest of the input for the loop's next turn.
 """
 
@@ -214,7 +214,7 @@ class BackendConnection(Leg):
 
     def pause_response(self) -> None:
         """Stop reading, so that TCP holds the backend back."""
-        self.hold(NO_CONSUMER, deaf=True)
+        self.pause_reading(NO_CONSUMER)
 
     def resume_response(self) -> None:
         """Go on reading."""
@@ -247,7 +247,7 @@ class BackendConnection(Leg):
             if is_incomplete and not self._has_acknowledged and not self.closing:
                 self._acknowledge_at_once()
         elif self.partner is not None:
-            self.plain_received(data)
+            Leg.data_received(self, data)
         else:  # nobody has asked for these bytes
             self.retire()
 

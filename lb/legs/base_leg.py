@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from math import inf
 
@@ -13,6 +13,7 @@ from serving.open_connections import OpenConnections
 
 from ..config.pools import BackendTls, Timeouts
 from ..config.values import Address, UnixAddress
+from ..wire.tls import Tls
 from .dialling import TlsLayer, dial
 
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)
@@ -32,16 +33,16 @@ class BaseLeg(Connection):
     """A connection with a deadline.  `Leg` is its only direct subclass."""
 
     __slots__ = (
-        "_active_at", "_next_check_at", "_send_to_partner", "_timeouts", "_timer", "deadline", "early_input", "giving_way",
-        "now", "relayed",
+        "_next_check_at", "_timer", "active_at", "deadline", "early_input", "giving_way", "now", "relayed",
+        "tunnel_timeouts",
     )  # fmt: skip
     half_closable = True
     partner: BaseLeg | None
+    tls: Tls | None = None  # only of a client's leg; a backend's TLS is a layer below its leg (dialling.py)
 
     # `Leg.join` sets these for a tunnel.
-    _timeouts: Timeouts
-    _active_at: float  # when this side last showed a sign of life
-    _send_to_partner: Callable[[bytes], None]
+    tunnel_timeouts: Timeouts
+    active_at: float  # when this side last showed a sign of life
 
     def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
         Connection.__init__(self, connections)
@@ -68,7 +69,21 @@ class BaseLeg(Connection):
             self.connection_lost(None)  # uvloop closes a connection that was just made, and does not say so
             raise
 
+    def pause_reading(self, reason: str) -> None:
+        """Read nothing until `resume(reason)`.  The bytes stay in the kernel, so TCP slows the sender down."""
+        self.hold(reason, deaf=True)
+
     # Hooks
+
+    def input_ended(self) -> None:
+        """Called when the peer of a leg without a partner has sent its FIN."""
+
+    def drain(self) -> None:
+        """Called at a shutdown.  By default the leg goes on, since only the two ends of a tunnel know where it may end."""
+
+    def is_pooled_for(self, backends: Container[object]) -> bool:
+        """Return whether this connection is kept for further requests to one of `backends`.  A tunnel never is."""
+        return False
 
     def timed_out(self) -> None:
         """Called when the deadline has passed."""
@@ -109,7 +124,7 @@ class BaseLeg(Connection):
         if self.closing:
             return
         if self.partner is not None:
-            self._arm_idle_timer(self.partner)
+            self.arm_idle_timer(self.partner)
         elif self.now() < self.deadline:
             self.expire_at(self.deadline)
         else:
@@ -117,15 +132,15 @@ class BaseLeg(Connection):
 
     # The deadline of a tunnel
 
-    def _arm_idle_timer(self, partner: BaseLeg) -> None:
+    def arm_idle_timer(self, partner: BaseLeg) -> None:
         """End a tunnel that has been silent for too long, or else set the deadline for the next check."""
         # A socket is no longer read after its FIN, so nobody would notice if its peer died.  Then a shorter limit counts.
-        silent_seconds_max = self._timeouts.tunnel
+        silent_seconds_max = self.tunnel_timeouts.tunnel
         if self.peer_ended or partner.peer_ended:
-            silent_seconds_max = min(silent_seconds_max, self._timeouts.idle)
+            silent_seconds_max = min(silent_seconds_max, self.tunnel_timeouts.idle)
 
         now = self.now()
-        deadline = max(self._active_at, partner._active_at) + silent_seconds_max
+        deadline = max(self.active_at, partner.active_at) + silent_seconds_max
         if now >= deadline:  # a slow reader may get more time, in steps of the same length
             deadline = min(now + silent_seconds_max, self._slow_reader_deadline(partner, now))
         if now < deadline:
@@ -147,10 +162,10 @@ class BaseLeg(Connection):
         is_delivering = self.is_delivering()  # both legs are asked, since each call also updates `_unsent`
         partner_is_delivering = partner.is_delivering()
         if is_delivering or partner_is_delivering:
-            self._active_at = now  # reading is a sign of life
+            self.active_at = now  # reading is a sign of life
         elif not self._unsent and not partner._unsent:
             return now
-        return max(self._active_at, partner._active_at) + self._timeouts.tunnel
+        return max(self.active_at, partner.active_at) + self.tunnel_timeouts.tunnel
 
     # Fairness
 
@@ -161,7 +176,7 @@ class BaseLeg(Connection):
         """
         if not self.giving_way:
             self.giving_way = True
-            self.hold(GIVING_WAY, deaf=True)
+            self.pause_reading(GIVING_WAY)
             self.loop.call_soon(self._take_turn)
 
     def _take_turn(self) -> None:

@@ -102,9 +102,9 @@ class ClientLeg(Leg):
         if self._step is not None:
             self._step(data)
         elif self.partner is None:
-            self.received(data)
+            self.consume(data)
         else:
-            self.plain_received(data)
+            Leg.data_received(self, data)
 
     def _read_proxy_header(self, data: bytes) -> None:
         """Gather the PROXY header, and take the client's real address from it."""
@@ -159,7 +159,7 @@ class ClientLeg(Leg):
         self._step = None
         self.opened()
         if data and not self.closing:
-            self.plain_received(data)
+            Leg.data_received(self, data)
 
     def _decrypt(self, data: bytes) -> None:
         """Pass bytes through TLS: they advance the handshake, and after it they yield bytes of the stream."""
@@ -182,7 +182,7 @@ class ClientLeg(Leg):
         if tls.established and not was_established:
             self.opened()
         if data and not self.closing:
-            self.plain_received(data)
+            Leg.data_received(self, data)
         if tls.ended:
             self.eof_received()
         elif tls.has_more or was_large:
@@ -234,9 +234,6 @@ class ClientLeg(Leg):
         if type(self.transport) is Accepted:  # the fast transport can send them in one packet with the FIN
             self.transport.expect_end()
         self.write(data)
-
-    def sender(self) -> Callable[[bytes], None]:
-        return self.write if self.tls is None else self.post
 
     def write_eof(self) -> None:
         self._notify_close()

@@ -342,7 +342,7 @@ class LegWithoutSocket(Leg):
 
     def __init__(self):
         super().__init__(Mock(), lambda: 100.0)
-        for name in ("loop", "sender", "hold", "resume", "abort", "go_on"):
+        for name in ("loop", "write", "hold", "resume", "abort", "go_on"):
             setattr(self, name, Mock())
         self.is_delivering = lambda: False
 
@@ -360,7 +360,7 @@ async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure
     client.early_input = b"hello"
     backend.is_crowded = True
     client.join(backend, Mock(tunnel=10))
-    backend.sender().assert_called_once_with(b"hello")
+    backend.write.assert_called_once_with(b"hello")
     client.hold.assert_called_once_with(PARTNER_CROWDED, deaf=True)
     assert client.early_input == b""
 
@@ -379,7 +379,7 @@ async def test_a_silent_tunnel_stays_open_while_either_peer_is_still_reading(rea
     client.join(backend, Mock(tunnel=10))
     legs[reader].is_delivering = lambda: True
     client.now = lambda: 110.0
-    client._arm_idle_timer(backend)
+    client.arm_idle_timer(backend)
     assert (client.deadline, client.abort.called) == (120, False)
 
 
