@@ -87,13 +87,13 @@ class Frontend:
         "caches",
         "config",
         "forward_types",
+        "has_address_lists",
         "has_http2_pool",
         "is_simple",
         "now",
         "pools",
         "proxies",
         "rate_limits",
-        "restricts",
         "settings",
         "shared",
         "sticky_cookies",
@@ -108,14 +108,13 @@ class Frontend:
         self.rate_limits = config.rules
         self.caches = shared.caches.of_listener(config.settings)
         self.proxies = Proxies(network.text for network in config.settings.trusted_proxies)
-
-        # Whether a request may be refused before its route is known.  Other listeners skip all those checks at once.
-        self.restricts = bool(config.rules is not None or self.settings.allow or self.settings.deny)
+        self.has_address_lists = bool(self.settings.allow or self.settings.deny)
 
         pool_settings = {name: settings for name, (_, settings) in pools.items()}
         self.sticky_cookies = sticky_cookies(pool_settings)
         self.has_http2_pool = any(pool_settings[name].http2 for name in pools_used(self.settings, pool_settings))
-        self.is_simple = not (self.restricts or self.has_http2_pool) and _has_only_simple_keys(self.settings)
+        may_refuse = self.has_address_lists or self.rate_limits is not None
+        self.is_simple = not (may_refuse or self.has_http2_pool) and _has_only_simple_keys(self.settings)
         self.forward_types: dict[str, type[Forward]] = {}  # of the pools that speak HTTP/2; server.py fills it
         self._variants: dict[RouteTimeouts, Frontend] = {}  # what `with_timeouts` has returned
 

@@ -64,7 +64,7 @@ class UdpListener(asyncio.DatagramProtocol):
         """Hand a client's datagram to the session of its address `source`, or begin one."""
         frontend = self.port.frontend
         session = self.sessions.get(source)
-        if frontend.restricts and not frontend.settings.admits(source[0]):
+        if frontend.has_address_lists and not frontend.settings.admits(source[0]):
             frontend.shared.refusals["address not allowed"] += 1
             return
         if session is not None and session.stranded:

@@ -52,7 +52,7 @@ class Exchange:
         """Check the client's address and the rate limits, and then route the request."""
         request = self.request
         frontend = request.frontend  # the listener at which the request has arrived
-        if frontend.restricts and not frontend.settings.admits(request.client.decode()):
+        if frontend.has_address_lists and not frontend.settings.admits(request.client.decode()):
             self.refuse(ADDRESS_NOT_ALLOWED)
         elif frontend.rate_limits is None:
             self.route()
@@ -70,22 +70,22 @@ class Exchange:
     # 2. Route it
 
     def route(self) -> None:
-        """Follow the first route that matches the request's host, path and so on.  The route usually names a pool."""
+        """Follow the first route that matches the host, the path and so on.  A route usually names a pool of backends."""
         request = self.request
         if request.frontend.settings.routes:
-            route = request.find_route()
-            refusal = request.follow_route(route)  # without a route, the listener's own settings apply
+            matching_route = request.find_route()  # None leaves the request to the listener's own pool
+            refusal = request.follow_route(matching_route)  # takes on its `route_settings`, unless it refuses
             if refusal is not None:
                 self.refuse(refusal)
                 return
 
-        body_bytes = request.head.length or len(
-            request.body or b""
-        )  # a stream of unknown length is checked as it comes
+        # A streamed body of unknown length counts as 0 here, and `request_data` checks it as it comes.
+        body_bytes = request.head.length or len(request.body or b"")
         if body_bytes > request.max_body:
             self.refuse(request.body_too_long())
             return
 
+        # A TRACE or OPTIONS request may say how many more proxies it is to pass.
         is_last_hop = request.head.method in HOP_COUNTING_METHODS and request.max_forwards() == 0
         if request.route_settings.pool is None or is_last_hop:
             self.send_own_response(own_responses.in_place_of_a_backend(request))  # such as a redirect, or 404
@@ -96,7 +96,11 @@ class Exchange:
     # 3. Hand it upstream
 
     def send_upstream(self) -> None:
-        """Start the next step.  The first two kinds may have a stored response, and call `new_forward` if they do not."""
+        """Start the next step, which usually is a Forward.
+
+        A request with an Idempotency-Key, or one for a cache, may get a stored response instead.  So it takes another step
+        first, which calls `new_forward` only if it needs a backend.
+        """
         request = self.request
         if request.idempotency is not None and IdempotentRequest.applies(request.head, request.idempotency):
             self.upstream = IdempotentRequest(self, request.idempotency)
@@ -119,9 +123,8 @@ class Exchange:
             return
         self._received_bytes += len(data)
         if self._received_bytes > self.request.max_body:
-            self.refuse(
-                self.request.body_too_long()
-            )  # the backend gets no end, so it cannot take the part for the whole
+            # The backend never gets the end of the body, so it cannot take the part for the whole.
+            self.refuse(self.request.body_too_long())
         else:
             self.upstream.request_data(data)
 
@@ -156,12 +159,12 @@ class Exchange:
             trailers = response_fields.allowed(self.request, trailers)
         self.downstream.send_end(trailers)
 
-    def response_upgrade(self, head: ResponseHead, upstream: Leg, timeouts: Timeouts) -> None:
+    def response_upgrade(self, head: ResponseHead, backend_leg: Leg, timeouts: Timeouts) -> None:
         """Send 101 Switching Protocols.  From then on, bytes are only copied, as at layer 4, until `client_left`."""
         self.status = head.status
-        self._tunnel = upstream
+        self._tunnel = backend_leg
         fields = response_fields.for_client(self.request, head, self.forward)
-        self.downstream.send_upgrade(head, fields, upstream, timeouts)
+        self.downstream.send_upgrade(head, fields, backend_leg, timeouts)
 
     def response_failed(self, failure: Failure) -> None:
         """Send an error response.  If a response has begun, it is too late for that, and it is broken off."""
@@ -204,6 +207,7 @@ class Exchange:
             self.finish()
 
     def cancel_work(self) -> None:
+        """Stop whatever works on the request: the wait for a rate limit, or the next step."""
         if self._limit_task is not None:
             self._limit_task.cancel()
         if self.upstream is not None:

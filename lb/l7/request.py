@@ -78,9 +78,8 @@ class Request:
 
     def find_route(self) -> Route | None:
         """Return the first route of the listener that matches the request, or None."""
-        candidates = routes.candidates(
-            self.frontend.settings, self.head
-        )  # of many routes, an index rules most out at once
+        # Of many routes, an index rules most out at once.
+        candidates = routes.candidates(self.frontend.settings, self.head)
         return routes.match(candidates, self.head, self.value_of)
 
     def follow_route(self, route: Route | None) -> Failure | None:

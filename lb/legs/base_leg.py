@@ -33,15 +33,14 @@ class BaseLeg(Connection):
     """A connection with a deadline.  `Leg` is its only direct subclass."""
 
     __slots__ = (
-        "_next_check_at", "_timer", "active_at", "deadline", "early_input", "giving_way", "now", "relayed",
-        "tunnel_timeouts",
+        "_next_check_at", "_timer", "active_at", "deadline", "early_input", "giving_way", "now", "relayed", "timeouts",
     )  # fmt: skip
     half_closable = True
     partner: BaseLeg | None
     tls: Tls | None = None  # only of a client's leg; a backend's TLS is a layer below its leg (dialling.py)
 
     # `Leg.join` sets these for a tunnel.
-    tunnel_timeouts: Timeouts
+    timeouts: Timeouts
     active_at: float  # when this side last showed a sign of life
 
     def __init__(self, connections: OpenConnections, now: Callable[[], float]) -> None:
@@ -135,9 +134,9 @@ class BaseLeg(Connection):
     def arm_idle_timer(self, partner: BaseLeg) -> None:
         """End a tunnel that has been silent for too long, or else set the deadline for the next check."""
         # A socket is no longer read after its FIN, so nobody would notice if its peer died.  Then a shorter limit counts.
-        silent_seconds_max = self.tunnel_timeouts.tunnel
+        silent_seconds_max = self.timeouts.tunnel
         if self.peer_ended or partner.peer_ended:
-            silent_seconds_max = min(silent_seconds_max, self.tunnel_timeouts.idle)
+            silent_seconds_max = min(silent_seconds_max, self.timeouts.idle)
 
         now = self.now()
         deadline = max(self.active_at, partner.active_at) + silent_seconds_max
@@ -165,7 +164,7 @@ class BaseLeg(Connection):
             self.active_at = now  # reading is a sign of life
         elif not self._unsent and not partner._unsent:
             return now
-        return max(self.active_at, partner.active_at) + self.tunnel_timeouts.tunnel
+        return max(self.active_at, partner.active_at) + self.timeouts.tunnel
 
     # Fairness
 

@@ -33,6 +33,7 @@ class Leg(BaseLeg):
     early_input: bytes  # what the peer has sent before there was a partner
     relayed: int  # the number of bytes that have gone from here to the partner
     active_at: float  # when the peer last showed a sign of life; a tunnel ends if both peers are silent for too long
+    timeouts: Timeouts  # they say how long that is
     peer_ended: bool  # whether the peer has sent its FIN
 
     # Copying
@@ -67,7 +68,7 @@ class Leg(BaseLeg):
         both_directions = (self, other), (other, self)
         for leg, partner in both_directions:
             leg.partner = partner
-            leg.tunnel_timeouts = timeouts
+            leg.timeouts = timeouts
             leg.active_at = self.now()
         self.arm_idle_timer(other)  # one timer watches both legs
 
@@ -96,9 +97,7 @@ class Leg(BaseLeg):
         if partner is None:
             self.input_ended()  # a hook for HTTP; for a tunnel, `join` passes the FIN on later
         elif partner.peer_ended:
-            pause_seconds_max = min(
-                self.tunnel_timeouts.tunnel, LAST_BYTES_SECONDS
-            )  # while a peer reads its last bytes
+            pause_seconds_max = min(self.timeouts.tunnel, LAST_BYTES_SECONDS)  # while a peer reads its last bytes
             for leg in self, partner:
                 leg.close(why="", seconds=pause_seconds_max)
         else:
