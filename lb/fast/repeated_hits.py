@@ -49,9 +49,9 @@ def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None
 def repeat_hit(exchange: Exchange, cache: Cache) -> bool:
     """Answer a request if it is like one that was noted in this second, and return whether it was answered."""
     request = exchange.request
-    asked = request.original_head
+    request_head = request.original_head
     shared = request.frontend.shared
-    if asked.method != b"GET" or asked.length != 0 or asked.upgrade:
+    if request_head.method != b"GET" or request_head.length != 0 or request_head.upgrade:
         return False
 
     url, scope, lines = key_of(request, cache)

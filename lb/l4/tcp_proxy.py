@@ -90,7 +90,7 @@ class TcpClient(ClientLeg):
     def _log(self, backends_tried: tuple[Backend, ...], error: str) -> None:
         """Write the access log, which has the columns of HTTP.  So a connection gets a request line and a status too."""
         (client_host, _client_port), (_listener_host, listener_port) = self.endpoints
-        backend_leg = self._backend_leg
+        backend_leg = self._backend_leg  # None if no backend was reached
         self.port.frontend.shared.log.record(
             client=client_host,
             request_line=b"TCP %d" % listener_port,

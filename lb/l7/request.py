@@ -116,9 +116,8 @@ class Request:
 
         target, stripped = prefixes.changed_target(route, head.target)
         self.head = replace(head, target=target)
-        if (
-            stripped
-        ):  # the backend needs the prefix for its links; a trusted proxy may have stripped one of its own before
+        # The backend needs the prefix for its links.  A trusted proxy may have stripped one of its own before.
+        if stripped:
             prefix = (self.caller.value_of(head, b"x-forwarded-prefix") or b"") + stripped
             self.fields = (*without(self.fields, {b"x-forwarded-prefix"}), (b"X-Forwarded-Prefix", prefix))
         return None
