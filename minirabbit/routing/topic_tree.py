@@ -1,7 +1,10 @@
 """The bindings of a topic exchange: a trie over the words of their patterns.
 
 A routing key is a list of words between dots.  In a pattern, `*` stands for exactly one word and `#` for any number of words,
-none included.  Patterns that begin alike share the beginning of their path through the trie:
+none included.  Read `fits` first: it is the whole rule, for one pattern.  The two matchers apply it to all bindings of an
+exchange.  Their `match` returns *destinations*, which are queues (the type `Q`) or other exchanges.
+
+In the trie, patterns that begin alike share the beginning of their path:
 
     stock.eu.*      -> a              (root)
     stock.eu.bonds  -> b              ├── stock
@@ -24,9 +27,6 @@ pattern up to this node can match.  A pattern fits if it can match all words.  F
 A set is an integer with one bit for each count, so a step costs about the same for a long key as for a short one.  RabbitMQ
 follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to divide the
 words, and it tries them all.
-
-Read `fits` first: it is the whole rule, for one pattern.  The two matchers apply it to all bindings of an exchange.  Their
-`match` returns *destinations*, which are queues (the type `Q`) or other exchanges.
 
 Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
@@ -208,16 +208,17 @@ class TopicMatcher[Q: Named]:
         for word in words:
             counts_before_word[word] = counts_before_word.get(word, 0) | count_bit
             count_bit <<= 1
-        all_words = count_bit  # the set {len(words)}
+        end_bit = count_bit  # the set {len(words)}: the whole key is matched
 
         matching = []
         to_visit = [(self._root, NO_WORDS)]
         while to_visit:
             node, counts = to_visit.pop()
-            if counts & all_words:
+            if counts & end_bit:
                 matching.append(node)
 
-            # A plain word must be in both the trie and the key, so it is enough to go through the smaller table.
+            # A plain word matches at the counts where the key goes on with it.  It must be in both the trie and the key,
+            # so it is enough to go through the smaller of the two tables.
             if children := node.children:
                 candidates = children if len(children) < len(counts_before_word) else counts_before_word
                 for word in candidates:
@@ -228,13 +229,13 @@ class TopicMatcher[Q: Named]:
 
             # `*` matches the next word, if one is left.
             if node.one_word is not None:
-                continuing = counts & ~all_words
+                continuing = counts & ~end_bit
                 if continuing:
                     to_visit.append((node.one_word, continuing << 1))
 
             # `#` matches any number of words, even none.  So every count from the lowest one on is possible.
             if node.any_words is not None:
-                lowest = counts & -counts  # in two's complement, this keeps only the lowest bit that is set
-                from_lowest_on = 2 * all_words - lowest  # for 1 of 3 words: 0b10000 - 0b10 = 0b1110
+                lowest = counts & -counts  # this keeps only the lowest bit: {1, 3} becomes {1}
+                from_lowest_on = (end_bit << 1) - lowest  # with 3 words, {1} becomes {1, 2, 3}: 0b10000 - 0b10 = 0b1110
                 to_visit.append((node.any_words, from_lowest_on))
         return matching
