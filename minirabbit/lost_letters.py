@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from minirabbit.queues.dead_letters import KEY_TOO_LONG, deaths_of, is_too_long
+from minirabbit.queues.death_history import deaths_of
 from minirabbit.queues.rules import REJECT_AND_DEAD_LETTER
 from minirabbit.routing.routes import extra_keys
 from minirabbit.wire.properties import properties_of
@@ -27,6 +27,14 @@ if TYPE_CHECKING:
 logger = logging.getLogger("minirabbit")
 
 ONLY_ONCE = "This is logged only once for each queue"
+KEY_BYTES_MAX = 255
+"""The longest routing key that AMQP can carry."""
+KEY_TOO_LONG = f"its dead-letter routing key has more than {KEY_BYTES_MAX} bytes"
+
+
+def is_too_long(routing_key: str | None) -> bool:
+    """Return whether no delivery can carry this key.  As in RabbitMQ, an argument or a policy may name such a key."""
+    return routing_key is not None and len(routing_key.encode("utf-8", "surrogateescape")) > KEY_BYTES_MAX
 
 
 def warn_of_no_route(source: Queue, letter: Message, routing: Routing[Queue]) -> None:

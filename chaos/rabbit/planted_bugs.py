@@ -13,13 +13,12 @@ from minirabbit.connections.confirms import Confirms
 from minirabbit.connections.session import Session
 from minirabbit.handlers import written
 from minirabbit.handlers.publish import confirm
-from minirabbit.queues.base_queue import BaseQueue
 from minirabbit.queues.consumers import end_subscriptions
 from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
-from minirabbit.queues.limits import drop_expired
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import PagedOutNumbers, ReadyMessages
+from minirabbit.queues.work_queue import WorkQueue
 from minirabbit.routing.matchers import FanoutMatcher
 from minirabbit.routing.topic_tree import TopicMatcher
 from minirabbit.store.housekeeping import Housekeeping
@@ -128,10 +127,10 @@ BUGS = [
         Change(PagedOutNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
         verdict="came before it", needs=under(routes=("news",), workload=HASTY), seed=1),
     Bug("priorities-forgotten", "Recovery gives all messages the lowest priority.",
-        Change(Queue.recover, "min(priority, queue.max_priority)", "0"),
+        Change(Queue.recover, "min(priority, self.max_priority)", "0"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
-        Change(BaseQueue._mark_redelivered, "entry.redelivered = True", "pass"),
+        Change(WorkQueue.requeue, "entry.redelivered = True", "pass"),
         verdict="does not say `redelivered`", needs=under(), seed=1),
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._load_segment, "contents.doubtful_below if contents.clean else contents.end", "0"),
@@ -150,7 +149,7 @@ BUGS = [
 
     # Time and limits
     Bug("expired-delivered", "A message is delivered after its time to live.",
-        Change(drop_expired, "if not expires_at_ms:", "if True:"),
+        Change(Queue.drop_expired, "if not expires_at_ms:", "if True:"),
         verdict="its time to live had ended", needs=under(routes=("fresh",)), seed=1),
     Bug("ttl-extended", "A message that is read back from the disk gets five more seconds to live.",
         Change(Queue.read_back, "expires_at_ms, priority)", "expires_at_ms and expires_at_ms + 5000, priority)"),

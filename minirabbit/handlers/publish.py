@@ -24,7 +24,7 @@ from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
-from minirabbit.queues.dead_letters import marked_as_published
+from minirabbit.queues.death_history import marked_as_published
 from minirabbit.queues.expiration import parse_expiration
 from minirabbit.routing.destinations import Destination
 from minirabbit.routing.routes import extra_keys

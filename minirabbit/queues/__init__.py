@@ -2,19 +2,19 @@
 
 In reading order:
 
-    queue.py          the way of a message: published, delivered, settled
-    base_queue.py     its bookkeeping: memory, the log on the disk, statistics
+    work_queue.py     the way of a message: ready, delivered, settled
+    queue.py          a classic queue: publishing, dead letters, consumers, policies and deletion
+    tracked_queue.py  its bookkeeping: memory, and the log on the disk
     consumers.py      prefetch limits and round-robin dispatch
-    entry.py          one message in one queue;  declared.py: a queue's declaration and statistics
+    entry.py          one message in one queue
     ready_messages.py the ready messages, in order: ten million of them take 80 MB
     paged_out.py      the messages that only the log holds, when memory is short
     rules.py          limits, from the declaration and from policies;  limits.py: what exceeds them is dropped
     sparing.py        the messages that a length limit leaves out, because a consumer has room for them
-    dead_letters.py   the history of a dead letter, and the end of cycles
+    dead_letters.py   the history of a dead letter, and the end of cycles;  death_history.py: the entries of that history
     quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
     timers.py         what has to be done at a certain moment
-    lifecycle.py      the queue as a whole: a policy, a purge, its deletion
     host.py           what a queue asks of the server around it;  queue_types.py: which class a declaration makes
 """

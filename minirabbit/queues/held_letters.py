@@ -76,7 +76,7 @@ class HeldLetters(Queue):
         entry = Entry(letter, self, priority=HELD)
         self.log(entry)
         self.large_headers.add(entry)
-        self._append(entry)
+        self.enqueue(entry)
         self.forward_soon()
 
     def recover(self, recovered: Recovered) -> None:
@@ -110,7 +110,7 @@ class HeldLetters(Queue):
                 may_go_on = False
             elif is_done:
                 timers.work_left -= len(entry.message.body) + DEAD_LETTER_WORK
-                self._forget(entry)
+                self.forget(entry)
                 self.forwarded_ms = self.host.now_ms
                 self._pause_ms = RETRY_MIN_MS
             else:

@@ -3,8 +3,9 @@
     head [ expired | expired | lives | expired | lives ] tail
            dropped   dropped   a timer is set for its end; the one behind it waits until it is the head
 
-The two types of queue differ in what is too long.  A requeue into a full classic queue drops messages, whereas a quorum queue
-first serves its consumers.  Neither counts the messages that wait only because a consumer is paused (sparing.py).
+`Queue.drop_expired` finds the expired ones.  The two types of queue differ in what is too long.  A requeue into a full
+classic queue drops messages, whereas a quorum queue first serves its consumers.  Neither counts the messages that wait only
+because a consumer is paused (sparing.py).
 
 There may be a million messages to drop at once, for example after a policy has lowered the limit.  So one turn of the
 event loop does only a certain amount of this work (`Timers.work_left`).  If it is used up, a function here returns False,
@@ -15,24 +16,17 @@ Source: https://www.rabbitmq.com/docs/maxlength and https://www.rabbitmq.com/doc
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from minirabbit.queues.arguments import CLASSIC
-from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
-from minirabbit.queues.declared import DeclaredQueue
+from minirabbit.queues.dead_letters import MAXLEN
 from minirabbit.queues.rules import DROP_HEAD
-from minirabbit.queues.sparing import UNSENT_MAX, Room, counted_bytes
+from minirabbit.queues.sparing import Room
 from minirabbit.queues.timers import WORK_FOR_CLIENTS
 
 if TYPE_CHECKING:
     from minirabbit.message import Message
-    from minirabbit.queues.consumers import Consumer
-    from minirabbit.queues.held_letters import HeldLetters
-    from minirabbit.queues.host import QueueHost
     from minirabbit.queues.queue import Queue
-    from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
-    from minirabbit.queues.weighted_messages import WeightedMessages
 
 DROP_WORK = 4096
 DEAD_LETTER_WORK = 32768
@@ -44,74 +38,6 @@ TRICKLE_WORK = 16 * DEAD_LETTER_WORK
 altogether: the pile may come from another queue, and may never end."""
 
 
-class LimitedQueue(DeclaredQueue):
-    """The part of `Queue` that says which messages count against its length limit."""
-
-    __slots__ = ("expiry_at_ms", "held_letters", "may_expire", "spared")
-
-    # `Queue` sets these.
-    host: QueueHost
-    ready: ReadyMessages | PriorityMessages | WeightedMessages
-    ready_count: int
-    ready_bytes: int
-
-    def __init__(
-        self,
-        name: str,
-        durable: bool,
-        owner: object | None,
-        auto_delete: bool,
-        arguments: Mapping[str, Any],
-        number: int,
-    ) -> None:
-        super().__init__(name, durable, owner, auto_delete, arguments, number)
-        self.spared: Room | None = None  # only for a queue that has reached its maximum length: see sparing.py
-        self.may_expire = False  # whether a ready message may have a time to live
-        self.expiry_at_ms = 0  # the moment for which the timer `on_expiry` is set
-        self.held_letters: HeldLetters | None = None  # dead letters that a quorum queue keeps until they have arrived
-
-    def accepts(self, message: Message) -> bool:
-        """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
-        if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
-            return True
-        messages = self.ready_count
-        size_bytes = self.ready_bytes
-
-        # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
-        if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
-            messages += 1
-            size_bytes += len(message.body)
-        if self.held_letters is not None:
-            messages += self.held_letters.ready_count
-            size_bytes += self.held_letters.ready_bytes
-        return not self.rules.exceeded_by(messages, size_bytes)
-
-    @property
-    def spares_consumers(self) -> bool:
-        """Whether the length limit spares all messages that consumers have room for.  Only a quorum queue does."""
-        return False
-
-    def spared_for(self, consumer: Consumer) -> int:
-        """Return how many ready messages the length limit spares for a consumer (sparing.py)."""
-        if not consumer.paused or consumer.is_closing:
-            return 0
-        if consumer.no_ack:
-            return UNSENT_MAX
-        channel_limit = 0 if consumer.channel_prefetch is None else consumer.channel_prefetch.limit
-        free_places = [max(0, limit - consumer.unacked) for limit in (consumer.prefetch, channel_limit) if limit]
-        return min([UNSENT_MAX, *free_places])
-
-    def recount_spared(self, consumer: Consumer) -> None:
-        """Update the sum of the spared messages, because a consumer has come, changed or gone."""
-        if self.spared is not None:
-            spared = self.spared_for(consumer) if consumer.queue is self else 0
-            self.spared.set(consumer, spared)
-
-    def bytes_without(self, spared: int) -> int:
-        """Return the bytes of the ready messages that the length limit does not spare."""
-        return counted_bytes(self.ready.all_lines(), self.ready_count, self.ready_bytes, spared)
-
-
 # -- dropping messages ----------------------------------------------------------------------------------------------------
 
 
@@ -121,9 +47,12 @@ def enforce(queue: Queue, spare: int = 0) -> bool:
     if rules.overflow == DROP_HEAD and rules.exceeded_by(queue.ready_count, queue.ready_bytes):
         spared = _count_spared(queue)
         while queue.ready_count > spared and _is_too_long(queue, spared):
-            if not _drop_head(queue, MAXLEN, spare):
+            if not drop_head(queue, MAXLEN, spare):
                 return False
-    return not queue.may_expire or drop_expired(queue, spare)
+    if not queue.may_expire:
+        return True
+    has_live_message = queue.drop_expired(spare)
+    return has_live_message or not queue.ready_count
 
 
 def _count_spared(queue: Queue) -> int:
@@ -151,26 +80,7 @@ def _is_too_long(queue: Queue, spared: int) -> bool:
     return queue.rules.exceeded_by(queue.ready_count - spared, size_bytes)
 
 
-def drop_expired(queue: Queue, spare: int = 0) -> bool:
-    """Drop expired messages from the head, and set a timer for the next one.  Return whether all of them are dropped."""
-    now_ms = queue.host.now_ms
-    if queue.expiry_at_ms <= now_ms:
-        queue.expiry_at_ms = 0  # that timer is due, so none is set for the future
-    while queue.ready_count:
-        expires_at_ms = queue.ready.first().expires_at_ms
-        if not expires_at_ms:
-            break
-        if expires_at_ms > now_ms:
-            if not queue.expiry_at_ms or expires_at_ms < queue.expiry_at_ms:
-                queue.expiry_at_ms = expires_at_ms
-                queue.timers.at(expires_at_ms, queue, on_expiry)
-            break
-        if not _drop_head(queue, EXPIRED, spare):
-            return False
-    return True
-
-
-def _drop_head(queue: Queue, reason: str, spare: int) -> bool:
+def drop_head(queue: Queue, reason: str, spare: int) -> bool:
     """Drop the first ready message.  If this turn has done enough work, set a timer instead and return False."""
     timers = queue.timers
     if timers.work_left <= spare:

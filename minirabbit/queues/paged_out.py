@@ -1,6 +1,6 @@
 """Messages that are paged out, which means that only the log holds them: after a restart, or if memory is short.
 
-Of a ready message, the queue keeps just the number (`recover`, `read_back`).  Of an unacknowledged one, it keeps the entry.
+Of a ready message, the queue keeps just the number (`Queue.read_back`).  Of an unacknowledged one, it keeps the entry.
 
 A consumer without a prefetch limit takes a whole backlog at once.  Stopping its deliveries is no remedy, because one that
 acknowledges in batches would wait forever.  So deliveries are paged out when memory is short (resources/paging.py).
@@ -16,53 +16,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, cast
 
 from minirabbit.message import Message
-from minirabbit.queues import limits
-from minirabbit.queues.entry import ENTRY_BYTES, Entry
-from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
+from minirabbit.queues.entry import Entry
 from minirabbit.wire.properties import EMPTY
 from serving.background import report
 
 if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
-    from minirabbit.store.contract import Recovered, Store
+    from minirabbit.store.contract import Store
 
 NUMBER_BYTES = 8
 """The memory of a ready message that only the log holds.  The queue keeps just its number."""
-
-
-def recover(queue: Queue, recovered: Recovered) -> None:
-    """Take over what the log held for the queue when the server stopped."""
-    for priority, numbers in recovered.numbers.items():
-        queue.ready.recover(numbers, min(priority, queue.max_priority))
-        queue.ready_count += len(numbers)
-    queue.ready_bytes = recovered.bytes
-    queue.paged_out_bytes = recovered.bytes
-    queue.persistent_count = queue.ready_count
-    queue.may_expire = queue.ready_count > 0  # a message's time to live is unknown until it is read back
-    limits.catch_up(queue)  # drops the messages that have expired meanwhile
-
-
-def read_back(queue: Queue, message: Message, expires_at_ms: int, delivery_count: int, priority: int) -> Entry:
-    """Return the entry for a ready message that was read back from the log."""
-    entry = Entry(message, queue, expires_at_ms, priority)
-    entry.log_number = message.number
-    entry.delivery_count = delivery_count
-    if len(message.header) > SMALL_HEADER_BYTES:
-        queue.large_headers.add(entry)
-
-    # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
-    # Those are the messages with a number below `doubtful_below`.
-    may_have_been_delivered = message.number < queue.store.doubtful_below
-    entry.redelivered = delivery_count > 0 or may_have_been_delivered
-    return entry
-
-
-def memory_bytes(queue: Queue) -> int:
-    """An estimate of the bytes that the queue's ready and unacknowledged messages take, without large headers."""
-    only_in_log = queue.ready.count_paged_out()
-    in_memory = queue.ready_count - only_in_log + queue.unacked
-    body_bytes = queue.ready_bytes - queue.paged_out_bytes + queue.unacked_bytes - queue.paged_unacked.size_bytes
-    return body_bytes + in_memory * ENTRY_BYTES + only_in_log * NUMBER_BYTES
 
 
 class PagedDeliveries:

@@ -1,31 +1,20 @@
-"""A queue keeps each message until a consumer has finished with it.
+"""A classic queue: what it was declared as, which messages it lets in, and by which rules they leave.
 
-    publish ──▶ ready ── a consumer has room ──▶ unacknowledged ── acknowledge ──▶ forgotten
-                │   ▲                               │     │
-                │   └─────────── requeue ───────────┘     │ reject
-                │ expired, or too many                    ▼
-                └─────────────────────────────────────▶ dropped, perhaps as a dead letter
+Read work_queue.py first, which has the way of a message from its delivery to its acknowledgement.  The class is built in
+layers, and each one has its own state:
 
-A delivery stays in the queue as an `Entry`.  The client's channel files it under a delivery tag, and hands it back to
-`acknowledge`, `reject` or `requeue`.  If the channel closes first, all its deliveries are requeued, so none is lost.
+    WorkQueue      work_queue.py     ready, unacknowledged, and settled; prefetch
+    TrackedQueue   tracked_queue.py  the bookkeeping of memory and of the log on the disk
+    Queue          this file         publishing, dead letters, consumers, policies and deletion
+    QuorumQueue    quorum_queue.py   a delivery limit
 
-A consumer has *room* while it holds fewer unacknowledged messages than its prefetch limit allows, and reads its socket.
-The consumers take turns: `subscribers.next()` returns the next one with room, or None.  It marks those that it skips as
-*stalled*, and they get no further turn until `wake` or a requeue gives them room again.
-
-The rule: a message waits only while no consumer has room.  So each step that makes room ends with `deliver_ready`; after
-acknowledgements and rejections, the caller does that by `wake`.  A new message goes straight through if none is ready.
-
-A message that must survive a restart is also *logged* on the disk.  Counters such as `acked` only serve statistics.
-
-The first three sections follow a message: it is published, delivered, and settled.  consumers.py says whose turn it is,
-ready_messages.py keeps the ready messages in order, and limits.py enforces the maximum length and the time to live.
-The subclass in quorum_queue.py adds a delivery limit.
+The rule: a message waits only while no consumer has room.  So a new message goes straight through if none is ready, and
+each step that makes room ends with `deliver_ready`.  limits.py enforces the maximum length and the time to live.
 
 The `host` is the queue's virtual host, which publishes its dead letters.  One may come back to this same queue, so the
 queue updates its counts before it hands one over.
 
-Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
+Source: RabbitMQ 3.13, `rabbit_amqqueue_process`.
 """
 
 from __future__ import annotations
@@ -35,34 +24,49 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.errors import AccessRefused
 from minirabbit.message import Message
-from minirabbit.queues import lifecycle, limits, paged_out
+from minirabbit.queues import limits
 from minirabbit.queues.arguments import CLASSIC
-from minirabbit.queues.base_queue import BaseQueue
 from minirabbit.queues.consumers import Consumer, Subscribers
-from minirabbit.queues.dead_letters import MAXLEN, REJECTED
+from minirabbit.queues.dead_letters import EXPIRED, MAXLEN
 from minirabbit.queues.entry import Entry
 from minirabbit.queues.host import QueueHost
 from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.paged_out import read_paged_out
 from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
-from minirabbit.queues.rules import REJECT_AND_DEAD_LETTER
+from minirabbit.queues.rules import DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER, Rules
+from minirabbit.queues.tracked_queue import TrackedQueue
+from serving.garbage import count_ended
 
 if TYPE_CHECKING:
+    from minirabbit.queues.held_letters import HeldLetters
+    from minirabbit.store.contract import Recovered
     from minirabbit.wire.properties import Properties
 
 
-class Queue(BaseQueue):
-    """A classic queue.  It wraps each message in an `Entry`, which has the state of that message in this queue.
+class Queue(TrackedQueue):
+    """A classic queue.
 
-    ready        the messages that wait for a consumer, in the order in which they leave
-    subscribers  the consumers
-    rules        the maximum length, the time to live and the dead-letter exchange, from its arguments and its policy
-
-    The base class (base_queue.py) keeps the books of memory and disk.  `_count_unacked` enters a delivery there.
-    `_end_delivery` takes it out, which gives its consumer room again.  `_forget` says that a message is gone for good.
+    name, durable, auto_delete, arguments   as Queue.Declare gave them
+    owner         the session that an exclusive queue belongs to, or None
+    max_priority  0 in a queue without priorities
+    rules         the maximum length, the time to live and the dead-letter exchange, from its arguments and its policy
+    published, got, got_no_ack, get_empty, dead_lettered
+                  counted since the declaration
+    has_unrouted_letter, has_refused_letter
+                  whether the log has warned that a dead letter of this queue found no route, or that it refused one
     """
 
-    __slots__ = ("_last_position",)
+    kind = CLASSIC
+    overflows: tuple[str, ...] = (DROP_HEAD, REJECT, REJECT_AND_DEAD_LETTER)
+    """The overflow modes that this type of queue supports.  The first one replaces an unsupported mode."""
+    policy_wins: tuple[str, ...] = ()
+    """The settings for which a policy replaces the queue's own argument."""
+
+    __slots__ = (
+        "arguments", "auto_delete", "dead_lettered", "durable", "expiry_at_ms", "get_empty", "got", "got_no_ack",
+        "has_refused_letter", "has_unrouted_letter", "held_letters", "host", "max_priority", "name", "owner", "published",
+        "rules", "timers", "used_at",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -75,11 +79,27 @@ class Queue(BaseQueue):
         arguments: Mapping[str, Any] | None = None,
         number: int = 0,
     ) -> None:
-        super().__init__(host, name, durable, owner, auto_delete, arguments or {}, number)
-        self.ready = PriorityMessages(self) if self.max_priority else ReadyMessages(self)
+        self.host = host
+        self.timers = host.timers
+        self.name = name
+        self.durable = durable
+        self.owner = owner
+        self.auto_delete = auto_delete
+        self.arguments = dict(arguments or {})
+        self.max_priority = int(self.arguments.get("x-max-priority", 0))
+        self.rules = self._rules_with({})
+
+        ready = PriorityMessages(self) if self.max_priority else ReadyMessages(self)
         single_active = bool(self.arguments.get("x-single-active-consumer"))
-        self.subscribers = Subscribers(single_active, by_priority=self.kind == CLASSIC)
-        self._last_position = 0  # delivered messages get the positions 1, 2, 3, ... in the queue's order
+        subscribers = Subscribers(single_active, by_priority=self.kind == CLASSIC)
+        super().__init__(ready, subscribers, host, number, survives_restart=durable and owner is None)
+
+        self.published = self.got = self.got_no_ack = self.get_empty = self.dead_lettered = 0
+        self.has_unrouted_letter = False
+        self.has_refused_letter = False
+        self.held_letters: HeldLetters | None = None  # dead letters that a quorum queue keeps until they have arrived
+        self.expiry_at_ms = 0  # the moment for which the timer `limits.on_expiry` is set
+        self.used_at = host.now_ms
         self.delete_when_unused()  # sets a timer, if the queue has the argument `x-expires`
 
     # -- a message is published ---------------------------------------------------------------------------------------
@@ -102,12 +122,29 @@ class Queue(BaseQueue):
         if entry is None:
             return False
         if consumer is not None:
-            self._deliver_unacked(entry, consumer)
+            self.begin_delivery(entry, consumer)
+            consumer.deliver(message, False, entry)
         else:
-            self._append(entry)
+            self.enqueue(entry)
             if entry.expires_at_ms or self.rules.has_message_limits:
                 limits.after_publish(self, message)
         return True
+
+    def accepts(self, message: Message) -> bool:
+        """Return whether the queue would accept the message.  Dead letters that it holds count against its limits."""
+        if self.rules.overflow == DROP_HEAD:  # the oldest message will make room
+            return True
+        messages = self.ready_count
+        size_bytes = self.ready_bytes
+
+        # The new message counts too, except in a quorum queue of RabbitMQ 4, which overshoots its limit by one message.
+        if self.kind == CLASSIC or not self.host.version.overshoots_max_length:
+            messages += 1
+            size_bytes += len(message.body)
+        if self.held_letters is not None:
+            messages += self.held_letters.ready_count
+            size_bytes += self.held_letters.ready_bytes
+        return not self.rules.exceeded_by(messages, size_bytes)
 
     def _admit(self, message: Message, properties: Properties) -> Entry | None:
         """Return the entry for a new message, and log it if it must survive a restart.  Return None if the disk is full."""
@@ -130,82 +167,50 @@ class Queue(BaseQueue):
             self.large_headers.add(entry)
         return entry
 
-    def _append(self, entry: Entry) -> None:
-        """Let a message wait behind all others."""
-        self.ready_count += 1
-        self.ready_bytes += len(entry.message.body)
-        if entry.expires_at_ms:
-            self.may_expire = True
-        self.ready.add(entry)
+    def _effective_priority(self, priority: int) -> int:
+        """Return the priority with which a new message waits."""
+        return min(priority, self.max_priority)
 
-    # -- it is delivered ----------------------------------------------------------------------------------------------
+    # -- it is fetched, or requeued ------------------------------------------------------------------------------------
 
-    def deliver_ready(self) -> None:
-        """Deliver as long as messages are ready and a consumer has room."""
-        while self.ready_count:
-            if self.may_expire:
-                has_dropped_all = limits.drop_expired(self)  # if there are too many, a timer drops the rest later
-                if not has_dropped_all or not self.ready_count:
-                    return
-            consumer = self.subscribers.next()
-            if consumer is None:
-                return
-            entry = self.take()
-            if consumer.no_ack:
-                self.delivered_no_ack += 1
-                self._forget(entry)
-                consumer.deliver(entry.message, entry.redelivered, None)
-            else:
-                self._deliver_unacked(entry, consumer)
+    def get(self, no_ack: bool) -> Entry | None:
+        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
 
-    def take(self) -> Entry:
-        """Remove the first ready message, and return it."""
-        entry = self.ready.take()
-        self.ready_count -= 1
-        self.ready_bytes -= len(entry.message.body)
+        The result is None too if more messages have expired than may be dropped at once.  Then `ready_count` is not 0.
+        """
+        self.touch()
+        if self.may_expire:
+            has_live_message = self.drop_expired()
+            if self.ready_count and not has_live_message:
+                return None
         if not self.ready_count:
-            self.may_expire = False
+            self.get_empty += 1
+            return None
+        entry = self.take()
+        if no_ack:
+            self.got_no_ack += 1
+            self.forget(entry)
+        else:
+            self.got += 1
+            self.begin_delivery(entry, None)
+        if self.may_expire:  # the new head may have expired, or needs a timer
+            self.drop_expired()
         return entry
 
-    def _deliver_unacked(self, entry: Entry, consumer: Consumer | None) -> None:
-        """Deliver a message and track it as unacknowledged.  `consumer` is None for Basic.Get."""
-        # The first delivery sets the message's position in the queue.  A requeue puts the message back there.
-        if not entry.position:
-            self._last_position += 1
-            entry.position = self._last_position
+    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
+        """Make messages ready again, and deliver them at once.  That cannot wait for `wake`: a closed channel calls none."""
+        returned = list(entries)
+        consumers = {entry.consumer: None for entry in returned}  # in order, so that a simulation can be repeated
+        super().requeue(returned, channel_closed=channel_closed)
 
-        if consumer is None:
-            self._count_unacked(entry, None)
-            return
-        entry.consumer = consumer
-        consumer.unacked += 1
-        if consumer.channel_prefetch is not None:  # a limit that all consumers of its channel share
-            consumer.channel_prefetch.unacked += 1
-        self._count_unacked(entry, consumer)
-        consumer.deliver(entry.message, entry.redelivered, entry)
-
-    # -- it is settled: acknowledged, rejected or requeued ------------------------------------------------------------
-
-    def acknowledge(self, entry: Entry) -> None:
-        """Forget a delivery that the client has finished.  The caller calls `wake` later, once for a whole run of acks."""
-        self.acked += 1
-        self._end_delivery(entry)
-        self._forget(entry)
-
-    def wake(self, *consumers: Consumer) -> None:
-        """Let stalled consumers take turns again if they have room, and let deliveries go on.
-
-        Consumers that share the limit of a channel are woken together, so that each gets its share.
-        """
+        # Their consumers compete for them too.  If one has no room after all, `subscribers.next()` stalls it again.
         for consumer in consumers:
-            if consumer.stalled and consumer.queue is self and consumer.has_room():
+            if consumer is not None and consumer.stalled and consumer.queue is self:
                 self.subscribers.join(consumer)
+        limits.after_requeue(self)  # the returned messages may have expired, or may make the queue too long
         self.deliver_ready()
 
-    def reject(self, entry: Entry) -> None:
-        """Drop a delivery that the client rejected without requeue.  The caller calls `wake` later, as after an ack."""
-        self._end_delivery(entry)
-        self.drop(entry, REJECTED)
+    # -- it is dropped -------------------------------------------------------------------------------------------------
 
     def drop(self, entry: Entry, reason: str) -> None:
         """Remove a message for good, and dead-letter it if the queue has a dead-letter exchange."""
@@ -214,7 +219,7 @@ class Queue(BaseQueue):
                 self._drop_paged_out(entry, reason)
                 return
             self._dead_letter(entry.message, reason)
-        self._forget(entry)
+        self.forget(entry)
 
     def _dead_letter(self, message: Message, reason: str) -> None:
         """Hand a message to the host, which publishes it to the dead-letter exchange."""
@@ -222,36 +227,37 @@ class Queue(BaseQueue):
             self.dead_lettered += 1
             self.host.dead_letter(self, message, reason)
 
-    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
-        """Put deliveries back in their old positions, and deliver them to consumers that have room.
+    def _drop_paged_out(self, entry: Entry, reason: str) -> None:
+        """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
+        message = read_paged_out(entry)
+        if message is None:
+            # A quorum queue's `handle_failure` might drop the message again, so the plain one counts the failure.
+            TrackedQueue.handle_failure(self, entry, channel_closed=False)
+            self.enqueue(entry)
+        else:
+            self._dead_letter(message, reason)
+            self.forget(entry)
 
-        channel_closed   the client did not ask for the requeue.  Only a quorum queue treats such messages differently
+    def drop_expired(self, spare: int = 0) -> bool:
+        """Drop expired messages from the head, and set a timer for the next one.  Return whether a live one is first now.
+
+        If too many have expired for one turn, a timer drops the rest later.  limits.py explains that, and `spare`.
         """
-        stalled: dict[Consumer, None] = {}  # a dict keeps the order, so that a simulation can be repeated
-        for entry in entries:
-            self._end_delivery(entry)
-            if entry.consumer is not None and entry.consumer.stalled:
-                stalled[entry.consumer] = None
-            if self.deleted:
-                self._forget(entry)
-            else:
-                self._put_back(entry, channel_closed)
-            entry.consumer = None
-
-        for consumer in stalled:  # they may have room now; if not, `subscribers.next()` stalls them again
-            if consumer.queue is self:  # otherwise it was cancelled
-                self.subscribers.join(consumer)
-        limits.after_requeue(self)  # the returned messages may have expired, or may make the queue too long
-        self.deliver_ready()
-
-    def _put_back(self, entry: Entry, channel_closed: bool) -> None:
-        """Put a failed delivery back, ahead of all messages that were never delivered."""
-        self._mark_redelivered(entry)
-        self.ready_count += 1
-        self.ready_bytes += len(entry.message.body)
-        if entry.expires_at_ms:
-            self.may_expire = True
-        self.ready.put_back(entry)
+        now_ms = self.host.now_ms
+        if self.expiry_at_ms <= now_ms:
+            self.expiry_at_ms = 0  # that timer is due, so none is set for the future
+        while self.ready_count:
+            expires_at_ms = self.ready.first().expires_at_ms
+            if not expires_at_ms:
+                return True
+            if expires_at_ms > now_ms:
+                if not self.expiry_at_ms or expires_at_ms < self.expiry_at_ms:
+                    self.expiry_at_ms = expires_at_ms
+                    self.timers.at(expires_at_ms, self, limits.on_expiry)
+                return True
+            if not limits.drop_head(self, EXPIRED, spare):
+                break
+        return False
 
     # -- consumers come and go ----------------------------------------------------------------------------------------
 
@@ -261,7 +267,7 @@ class Queue(BaseQueue):
             raise AccessRefused(f"queue '{self.name}' in vhost '{self.host.name}' in exclusive use")
         consumer.queue = self
         self.subscribers.add(consumer)
-        self.recount_spared(consumer)  # the maximum length allows for the room of consumers (sparing.py)
+        self.recount_spared(consumer)  # a full queue does not drop the messages that this consumer has room for
         self.deliver_ready()
 
     def remove_consumer(self, consumer: Consumer) -> None:
@@ -280,45 +286,113 @@ class Queue(BaseQueue):
             else:
                 self.delete_when_unused()
 
-    def get(self, no_ack: bool) -> Entry | None:
-        """Take the first message for Basic.Get, or None if no message is ready.  With `no_ack` it is settled already.
+    @property
+    def consumers(self) -> list[Consumer]:
+        """A new list of all consumers, in the order in which they came."""
+        return list(self.subscribers.consumers)
 
-        The result is None too if more messages have expired than may be dropped at once.  Then `ready_count` is not 0.
-        """
+    @property
+    def consumer_count(self) -> int:
+        """The number of consumers that Queue.DeclareOk reports."""
+        return len(self.subscribers.consumers)
+
+    @property
+    def active(self) -> Consumer | None:
+        """The consumer that gets all messages, if `x-single-active-consumer` is set."""
+        return self.subscribers.active
+
+    # -- the queue as a whole ------------------------------------------------------------------------------------------
+
+    def use_policy(self, definition: Mapping[str, Any]) -> None:
+        """Apply a policy's definition ({} for none) together with the queue's own arguments."""
+        old_rules = self.rules
+        self.rules = self._rules_with(definition)
+        if self.rules.expires != old_rules.expires:
+            self.touch()
+        limits.catch_up(self)  # drops the messages that the new limits do not allow
+        self.delete_when_unused()
+
+    def _rules_with(self, policy: Mapping[str, Any]) -> Rules:
+        """Return the rules that follow from the queue's arguments and the definition of a policy."""
+        rules = Rules(self.arguments, policy, self.policy_wins)
+        if rules.overflow not in self.overflows:
+            rules.overflow = self.overflows[0]
+        return rules
+
+    @property
+    def dead_letter_exchange(self) -> str | None:
+        """The exchange to which this queue dead-letters messages, or None."""
+        return self.rules.dead_letter_exchange
+
+    @property
+    def dead_letter_routing_key(self) -> str | None:
+        """The routing key of dead letters, or None if they keep their own."""
+        return self.rules.dead_letter_routing_key
+
+    def touch(self) -> None:
+        """Record that the queue was used: `x-expires` counts from now."""
+        self.used_at = self.host.now_ms
+
+    def redeclare(self) -> None:
+        """Record that a client has declared the queue again, which counts as a use."""
         self.touch()
-        if self.may_expire and not limits.drop_expired(self):
-            return None
-        if not self.ready_count:
-            self.get_empty += 1
-            return None
-        entry = self.take()
-        if no_ack:
-            self.got_no_ack += 1
-            self._forget(entry)
+
+    def delete_when_unused(self) -> None:
+        """Delete the queue if it was unused for as long as `x-expires` says; otherwise set a timer to check again."""
+        if self.rules.expires is None or self.consumers or self.deleted:
+            return
+        due_at = self.used_at + self.rules.expires
+        if due_at <= self.host.now_ms:
+            self.host.remove_queue(self, "expired")
         else:
-            self.got += 1
-            self._deliver_unacked(entry, None)
-        if self.may_expire:  # the new head may have expired, or needs a timer
-            limits.drop_expired(self)
+            self.timers.at(due_at, self, Queue.delete_when_unused)
+
+    def delete(self) -> int:
+        """Forget the messages and cancel the consumers of a queue that is gone.  Return how many messages were ready."""
+        ready_count = self.ready_count
+        self.deleted = True
+        self.ready.clear()
+        self.ready_count = 0
+        self.ready_bytes = 0
+        self.store.drop_queue(self.number)
+
+        for callback in (limits.on_expiry, limits.catch_up, Queue.delete_when_unused):
+            self.timers.cancel(self, callback)
+        if self.held_letters is not None:
+            self.held_letters.delete()
+
+        consumers = self.consumers
+        self.subscribers = Subscribers()
+        self.spared = None
+        for consumer in consumers:
+            consumer.queue = None
+            consumer.cancelled()
+        count_ended()  # tells the garbage collector that there is work
+        return ready_count
+
+    # -- messages that only the log holds (paged_out.py) ---------------------------------------------------------------
+
+    def recover(self, recovered: Recovered) -> None:
+        """Take over what the log held for the queue when the server stopped."""
+        for priority, numbers in recovered.numbers.items():
+            self.ready.recover(numbers, min(priority, self.max_priority))
+            self.ready_count += len(numbers)
+        self.ready_bytes = recovered.bytes
+        self.paged_out_bytes = recovered.bytes
+        self.persistent_count = self.ready_count
+        self.may_expire = self.ready_count > 0  # a message's time to live is unknown until it is read back
+        limits.catch_up(self)  # drops the messages that have expired meanwhile
+
+    def read_back(self, message: Message, expires_at_ms: int, delivery_count: int, priority: int) -> Entry:
+        """Return the entry for a ready message that was read back from the log."""
+        entry = Entry(message, self, expires_at_ms, priority)
+        entry.log_number = message.number
+        entry.delivery_count = delivery_count
+        if len(message.header) > SMALL_HEADER_BYTES:
+            self.large_headers.add(entry)
+
+        # A first delivery is not logged.  So after a crash, any message from before it may have been delivered.
+        # Those are the messages with a number below `doubtful_below`.
+        may_have_been_delivered = message.number < self.store.doubtful_below
+        entry.redelivered = delivery_count > 0 or may_have_been_delivered
         return entry
-
-    # -- rare cases, and the queue as a whole --------------------------------------------------------------------------
-
-    def _drop_paged_out(self, entry: Entry, reason: str) -> None:
-        """Dead-letter a delivery that only the log holds.  If the log cannot be read now, the message stays in the queue."""
-        message = read_paged_out(entry)
-        if message is None:
-            # Not `self._put_back`: a quorum queue's drops a message that was delivered too often, and would come here again.
-            Queue._put_back(self, entry, channel_closed=False)
-        else:
-            self._dead_letter(message, reason)
-            self._forget(entry)
-
-    # These methods are functions of other files, which take the queue as their first argument.
-    use_policy = lifecycle.use_policy
-    purge = lifecycle.purge
-    delete = lifecycle.delete
-    delete_when_unused = lifecycle.delete_when_unused
-    recover = paged_out.recover
-    read_back = paged_out.read_back
-    memory_bytes = property(paged_out.memory_bytes)

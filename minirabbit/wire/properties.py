@@ -188,6 +188,16 @@ def changed(header: bytes, body_size: int | None = None, **changes: object) -> b
     return b"".join([header[:BODY_SIZE_AT], size, flags.to_bytes(2, "big"), *in_order])
 
 
+def cc_keys(properties: Properties) -> list[str]:
+    """Return the further routing keys in the header CC."""
+    if b"\x02CC" not in properties.encoded_headers:  # its key and the length before it; most messages need no decoding
+        return []
+    keys = properties.headers.get("CC")
+    if not isinstance(keys, list):
+        return []
+    return [key for key in keys if isinstance(key, str)]
+
+
 def without_bcc(header: bytes) -> bytes:
     """Return the header without the entry BCC of its `headers`.  No client may see those routing keys."""
     # Most messages need no decoding, because they lack the key with its length before it.  `find` is faster than `in`.

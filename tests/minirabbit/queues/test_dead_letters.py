@@ -2,16 +2,11 @@
 
 import pytest
 
+from minirabbit.lost_letters import is_too_long
 from minirabbit.message import Message, address_of
-from minirabbit.queues import dead_letters
-from minirabbit.queues.dead_letters import (
-    addressed,
-    dead_letter_of,
-    deaths_of,
-    is_cycle,
-    is_too_long,
-    marked_as_published,
-)
+from minirabbit.queues import death_history
+from minirabbit.queues.dead_letters import addressed, dead_letter_of, is_cycle
+from minirabbit.queues.death_history import deaths_of, marked_as_published
 from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
 from minirabbit.wire.types import Timestamp
@@ -186,11 +181,11 @@ def test_the_routing_key_of_a_dead_letter_has_at_most_255_bytes():
 
 
 def test_the_cache_of_histories_is_bounded(monkeypatch):
-    monkeypatch.setattr(dead_letters, "CACHED_HISTORIES_MAX", 3)
-    monkeypatch.setattr(dead_letters, "_histories", {})
+    monkeypatch.setattr(death_history, "CACHED_HISTORIES_MAX", 3)
+    monkeypatch.setattr(death_history, "_histories", {})
     for number in range(10):
         die(a_message(), (f"queue-{number}", "expired"))
-    assert 0 < len(dead_letters._histories) <= 3
+    assert 0 < len(death_history._histories) <= 3
 
 
 def test_deaths_are_counted_apart_by_their_queue_and_their_reason():

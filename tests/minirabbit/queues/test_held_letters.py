@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from minirabbit.definitions.policies import Policy
-from minirabbit.queues.dead_letters import deaths_of
+from minirabbit.queues.death_history import deaths_of
 from minirabbit.queues.held_letters import FAILURES_MAX
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
