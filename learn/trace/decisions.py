@@ -53,7 +53,7 @@ DECIDING = {
     "Gossip._probe":              "(target, helpers)",
     "Tombstones.round":           "REAP",
     # RabbitMQ
-    "drop_expired":               "_drop_head(",
+    "Queue.drop_expired":         "drop_head(",
     "gives_up":                   "return",
     "Queue.drop":                 "",
     "end_subscriptions":          "queue.requeue(",
@@ -61,7 +61,7 @@ DECIDING = {
     "FanoutMatcher.match":        "return",
     "DirectMatcher.match":        "return",
     "Routing.route":              "",
-    "Queue.deliver_ready":        "consumer is None",
+    "WorkQueue.deliver_ready":    "consumer is None",
     # Kafka
     "is_lagging":                 YES,
     "Partition.shrink_isr":       "self._propose(",

@@ -233,7 +233,7 @@ class Queue(TrackedQueue):
         if message is None:
             # A quorum queue's `handle_failure` might drop the message again, so the plain one counts the failure.
             TrackedQueue.handle_failure(self, entry, channel_closed=False)
-            self.enqueue(entry)
+            self.enqueue(entry)  # `read_back` will mark it as redelivered
         else:
             self._dead_letter(message, reason)
             self.forget(entry)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.consumers import Consumer, Subscribers
     from minirabbit.queues.entry import Entry
     from minirabbit.queues.host import QueueHost
-    from minirabbit.queues.work_queue import Line
+    from minirabbit.queues.work_queue import Ready
 
 
 class TrackedQueue(WorkQueue):
@@ -37,7 +37,7 @@ class TrackedQueue(WorkQueue):
     )  # fmt: skip
 
     def __init__(
-        self, ready: Line, subscribers: Subscribers, host: QueueHost, number: int, survives_restart: bool
+        self, ready: Ready, subscribers: Subscribers, host: QueueHost, number: int, survives_restart: bool
     ) -> None:
         super().__init__(ready, subscribers)
         self.store = host.store

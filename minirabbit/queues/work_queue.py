@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages
     from minirabbit.queues.weighted_messages import WeightedMessages
 
-    type Line = ReadyMessages | PriorityMessages | WeightedMessages
+    type Ready = ReadyMessages | PriorityMessages | WeightedMessages
 
 
 class WorkQueue:
@@ -43,7 +43,7 @@ class WorkQueue:
         "_last_position", "acked", "delivered_no_ack", "may_expire", "ready", "ready_bytes", "ready_count", "subscribers",
     )  # fmt: skip
 
-    def __init__(self, ready: Line, subscribers: Subscribers) -> None:
+    def __init__(self, ready: Ready, subscribers: Subscribers) -> None:
         self.subscribers = subscribers  # the consumers, which take turns
         self.ready = ready  # the messages that wait for a consumer, in the order in which they leave
         self.ready_count = 0
