@@ -10,6 +10,7 @@ from chaos.redis_ha.simulated import Shape, judge_shape
 from miniredis.commands import server
 from miniredis.replication.full_resync import FullResync
 from miniredis.replication.history import History, may_continue
+from miniredis.replication.liveness import Liveness
 from miniredis.replication.master import Master
 from miniredis.replication.replica import Replica
 from miniredis.replication.shutdown import Shutdown
@@ -68,7 +69,7 @@ BUGS = [
         Change(server.waitaof, "bool(engine.settings.appendonly) and ", ""),
         verdict="in the master's log by WAITAOF", needs=under("kill", waitaof=True, change_s=0.2), seed=1),
     Bug("silent-replica-counts", "A replica counts for `min-replicas-to-write`, however long it has been silent.",
-        Change(Master.good_replicas, "self.lag_s(replica) <= self.settings.min_replicas_max_lag", "1"),
+        Change(Liveness.count_good, "self.lag_s(replica) <= self.settings.min_replicas_max_lag", "1"),
         verdict="had no replica", needs=under("split", min_replicas=1), seed=1),
     Bug("snapshot-dies-with-link", "A replica throws a whole snapshot away if its master dies during the loading.",
         Change(Replica.lose, "if self.is_loading:", "if False:"),

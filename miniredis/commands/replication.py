@@ -13,8 +13,8 @@ from miniredis.command import ADMIN, ALLOW_BUSY, LOADING, NO_ASYNC_LOADING, NO_M
 from miniredis.errors import RedisError, SyntaxFault, printed
 from miniredis.numbers import integer, integer_between, parse_integer
 from miniredis.replication.connected_replica import ConnectedReplica
+from miniredis.replication.history import NO_HISTORY
 from miniredis.replication.replica import CONNECTED
-from miniredis.replication.replica_set import NO_HISTORY
 from miniredis.settings.option_kinds import HOST
 from miniredis.wire.replies import NO_REPLY, OK, Status
 
@@ -78,7 +78,8 @@ def _attach(session: Session, replication_id: str, offset: int, is_pre_psync: bo
         raise RedisError("NOMASTERLINK Can't SYNC while not connected with my master")
     replica = _replica_state(session)
     replica.is_pre_psync = is_pre_psync
-    replication.master.attach(replica, replication_id, offset)
+    session.become_replica()
+    replication.serve(replica, replication_id, offset)
     return NO_REPLY
 
 
@@ -130,6 +131,6 @@ def _apply_replconf(replica: ConnectedReplica, option: bytes, value: bytes) -> N
         parts = frozenset(value.lower().split())
         if unknown := parts - {b"functions"}:
             raise RedisError(f"ERR Unsupported rdb-filter-only option: {printed(min(unknown))}")
-        replica.parts = parts
+        replica.wanted_contents = parts
     else:
         raise RedisError(f"ERR Unrecognized REPLCONF option: {printed(option)}")

@@ -5,6 +5,7 @@ from typing import Any, Protocol
 
 from durable.disk import File
 from miniredis.monitoring.stats import Stats
+from miniredis.settings.typed_settings import RedisSettings
 
 WAITING = "waiting"
 SAVING = "saving"
@@ -12,7 +13,8 @@ SENDING = "sending"
 ONLINE = "online"
 
 
-class HasStats(Protocol):
+class ReportingEngine(Protocol):
+    settings: RedisSettings
     stats: Stats
 
 
@@ -24,10 +26,9 @@ class ReplicaSession(Protocol):
     connection: Any
 
     @property
-    def engine(self) -> HasStats: ...
+    def engine(self) -> ReportingEngine: ...
     @property
     def unsent_bytes(self) -> int: ...
-    def become_replica(self) -> None: ...
     def schedule(self) -> None: ...
     def close(self, reason: str) -> None: ...
 
@@ -47,7 +48,9 @@ class ConnectedReplica:
     port: int = 0
     capabilities: frozenset[bytes] = frozenset()  # psync2: it accepts a new id; eof: it accepts a diskless snapshot
     snapshot_only: bool = False  # it wants no stream, as `redis-cli --rdb`
-    parts: frozenset[bytes] | None = None  # it wants only these parts of a snapshot, as `redis-cli --functions-rdb`
+    wanted_contents: frozenset[bytes] | None = (
+        None  # of its snapshot: None is all; `redis-cli --functions-rdb` wants less
+    )
 
     # How far it is.
     state: str = WAITING
@@ -72,3 +75,14 @@ class ConnectedReplica:
             self.session.out.append(data)
             self.session.engine.stats.replication_output_bytes += len(data)
             self.session.schedule()
+
+    def close_snapshot(self) -> None:
+        if self.snapshot is not None:
+            self.snapshot.close()
+            self.snapshot = None
+
+    def close(self, reason: str) -> None:
+        """Close the connection, and the snapshot that was being sent on it."""
+        self.close_snapshot()
+        if not self.session.closing:
+            self.session.close(reason)

@@ -18,7 +18,10 @@ Source: Redis 7.2 `replication.c`, masterTryPartialResynchronization and shiftRe
 
 from random import Random
 
+from miniredis.persistence.aof_encoding import encode
+
 NO_ID = "0" * 40
+NO_HISTORY = "?"  # the replication id that a replica without data sends
 
 
 def may_continue(
@@ -44,11 +47,26 @@ class History:
         self.start = 0  # the offset at which the backlog begins
         self.backlog = bytearray()
         self.database = -1  # the number in the stream's last SELECT; after -1 the next command gets a SELECT
+        # The offsets around the latest run of control messages (PING and GETACK) in the stream.
+        self._control_start = 0
+        self._control_end = 0
 
     @property
     def offset(self) -> int:
         """The number of bytes in the whole stream."""
         return self.start + len(self.backlog)
+
+    @property
+    def last_write_offset(self) -> int:
+        """The offset that a replica must reach to have all changes.  Control messages at the end do not count."""
+        ends_with_control = self.offset == self._control_end
+        return self._control_start if ends_with_control else self.offset
+
+    def append_control_message(self, *words: bytes) -> None:
+        """Append PING or GETACK to the stream.  It changes no data, so it moves the offset but not `last_write_offset`."""
+        self._control_start = self.last_write_offset
+        self.backlog += encode(words)
+        self._control_end = self.offset
 
     def new_id(self) -> str:
         """Return a random replication id of 40 hexadecimal digits."""

@@ -6,6 +6,8 @@
 No server changes its role by itself, and no other server is asked.  So two masters can exist at the same time.  Deciding
 who is the master is the job of an operator, of Sentinel, or of the other nodes of a cluster.
 
+A replica can have replicas of its own.  It serves them as a master does, but adds nothing to its master's stream.
+
 Source: Redis 7.2 `replication.c`, replicationSetMaster and replicationUnsetMaster; `server.c`, processCommand.
 """
 
@@ -21,10 +23,13 @@ from miniredis.command import Flag
 from miniredis.errors import RedisError
 from miniredis.persistence.aof_encoding import NO_DATABASE
 from miniredis.persistence.rdb_format import Position
+from miniredis.replication.connected_replica import ONLINE, ConnectedReplica
 from miniredis.replication.history import History
+from miniredis.replication.liveness import Liveness
 from miniredis.replication.master import Master
 from miniredis.replication.origin import Origin
 from miniredis.replication.replica import CONNECTED, Replica
+from miniredis.replication.snapshot_sending import SnapshotSender
 
 if TYPE_CHECKING:
     from miniredis.database import Database
@@ -47,14 +52,28 @@ class Replication:
         self.engine = engine
         self.settings = engine.settings
         # The clock for a peer's silence.  The server replaces it by one that leaves out its own pauses.
-        self.running_s: Callable[[], float] = lambda: engine.clock.monotonic_us() / 1e6
+        self.running_s: Callable[[], float] = self._now_s
         self.history = History(engine.random)
         self.origin = Origin()
-        self.master = Master(engine, self.history)
+
+        # The side that sends.  The lambdas look their functions up at each call, because those can be replaced.
+        self.liveness = Liveness(self.settings, self.history, now_s=self._now_s, running_s=lambda: self.running_s())
+        sender = SnapshotSender(
+            self.settings,
+            self.liveness,
+            call_later=lambda delay_s, callback: engine.call_later(delay_s, callback),
+            is_urgent=lambda: engine.shutdown.is_waiting,
+        )
+        self.master = Master(engine, self.history, self.liveness, sender, on_change=self.update_refusals)
+        self._backlog_needed_s = self._now_s()  # when this server last had a replica, or was one
+
         self.replica: Replica | None = None
         self.may_refuse = False  # whether `check` is needed at all
         self.dial: Callable[[Replica], Timer] | None = None  # set by the server: begin to connect to the master
         self.own_keys: dict[tuple[Database, bytes], None] = OrderedDict()  # what clients wrote to a writable replica
+
+    def _now_s(self) -> float:
+        return self.engine.clock.monotonic_us() / 1e6
 
     @property
     def is_master(self) -> bool:
@@ -129,6 +148,24 @@ class Replication:
         if self.replica is not None:
             self.replica.hang_up()
 
+    # -- serving replicas -----------------------------------------------------------------------------------------
+
+    def serve(self, replica: ConnectedReplica, replication_id: str, offset: int) -> None:
+        """Answer the PSYNC of a replica.
+
+        A master that has restarted empty would wipe its replicas.  So it says so, and they refuse a full resync (origin.py).
+        A partial resync proves that no data was lost, so it ends that warning.
+        """
+        self.master.attach(replica, replication_id, offset)
+        is_partial = replica.state == ONLINE
+        if is_partial:
+            self.origin = Origin(self.origin.id, began_empty=False)
+
+    def repeat_select(self) -> None:
+        """Let the stream's next change begin with a SELECT.  A replica cannot, so its snapshots name the database."""
+        if self.is_master:
+            self.history.database = NO_DATABASE
+
     # -- the origin and the position in a snapshot ----------------------------------------------------------------
 
     def take_origin(self, origin_id: str, *, found_data: bool) -> None:
@@ -144,14 +181,6 @@ class Replication:
             # Files without keys may be those of an empty start, which ended before a replica could refuse it.
             has_keys = any(self.engine.databases)
             self.origin = Origin(origin_id, began_empty=origin_id != "" and not has_keys)
-
-    def forget_empty_start(self) -> None:
-        """Stop warning replicas that this server began without data.
-
-        A master that has restarted empty would wipe its replicas.  So it says so, and they refuse a full resync (origin.py).
-        A partial resync proves that no data was lost, so the warning is no longer needed.
-        """
-        self.origin = Origin(self.origin.id, began_empty=False)
 
     def position(self) -> Position | None:
         """Return the replication id and offset for a snapshot of this moment.
@@ -181,7 +210,10 @@ class Replication:
         Only the plain path (clients/plain_path.py) calls `check`.  A *guard*, which is an entry in `engine.guards`, sends all
         commands down that path.  The writes on a replica take it even without a guard.
         """
-        guarded = self.master.has_too_few_replicas() if self.is_master else not self.settings.replica_serve_stale_data
+        if self.is_master:
+            guarded = self.liveness.has_too_few(self.master.replicas)
+        else:
+            guarded = not self.settings.replica_serve_stale_data
         if guarded:
             self.engine.guards.add("replication")
         else:
@@ -219,7 +251,36 @@ class Replication:
             self.engine.replicate_to = None
             self.replica.tick()
             self._expire_own_keys()
-        self.master.tick()
+
+        self._drop_silent_and_slow_replicas()
+        self._send_signs_of_life()
+        self._expire_backlog()
+        self.master.begin_snapshot_if_due()
+        self.master.flush()
+        self.update_refusals()
+        self.engine.blocked_clients.check_conditions()  # those of WAIT and WAITAOF
+
+    def _drop_silent_and_slow_replicas(self) -> None:
+        for replica in list(self.master.replicas):
+            if reason := self.liveness.reason_to_drop(replica):
+                self.master.drop(replica, reason)
+
+    def _send_signs_of_life(self) -> None:
+        """Show this server's replicas that it is alive."""
+        # In a cluster's manual failover the offset must stand still, because a replica is catching up with it.
+        in_manual_failover = self.engine.cluster and self.engine.cluster.is_in_manual_failover
+        if self.master.replicas and self.is_master and not in_manual_failover:
+            self.liveness.ping_if_due()
+        self.liveness.keep_waiting_replicas_alive(self.master.replicas)
+
+    def _expire_backlog(self) -> None:
+        """Stop recording the stream if nobody has needed it for `repl-backlog-ttl`.  0 means never."""
+        now_s = self._now_s()
+        if self.master.replicas or not self.is_master:
+            self._backlog_needed_s = now_s
+        elif self.history.active and 0 < self.settings.repl_backlog_ttl < now_s - self._backlog_needed_s:
+            self.history.end()
+            self.engine.replicate_to = None
 
     def note_own_write(self, database: Database, keys: Iterable[bytes]) -> None:
         """Remember keys that a client has written to this replica.  The master will not delete them when they expire."""

@@ -58,7 +58,8 @@ class Shutdown:
             logger.info("Writes are paused, and the shutdown waits up to %d s for %s", seconds, ", ".join(awaited))
             self._deadline_s = engine.replication.running_s() + seconds
             engine.pause.set_for_shutdown(True)
-            engine.replication.master.ask_for_acknowledgements()
+            if engine.replication.is_master:  # the request is part of the stream, to which a replica adds nothing
+                engine.replication.master.ask_for_acknowledgements()
             self._timer = engine.call_later(0, lambda: self._check(end_server))
         return self.is_waiting
 
@@ -70,24 +71,31 @@ class Shutdown:
 
     def _awaited(self) -> list[str]:
         """Return the name of each thing that the shutdown should wait for."""
-        replication = self.engine.replication
-        names = [f"replica {replica.name}" for replica in replication.master.lagging()]
-        if replication.is_loading:
+        names = [f"replica {replica.name}" for replica in self.lagging()]
+        if self.engine.replication.is_loading:
             names.append("the loading of the master's snapshot")
         return names
 
+    def lagging(self) -> list[ConnectedReplica]:
+        """Return the replicas that have not acknowledged the last write, except those that never acknowledge."""
+        replication = self.engine.replication
+        offset = replication.history.last_write_offset
+        behind = [replica for replica in replication.master.replicas if replica.acked_offset < offset]
+        return [replica for replica in behind if not replica.is_pre_psync]
+
     def finish(self) -> None:
         """Stop waiting because the server ends, and log what it gives up on.  Writes stay paused."""
-        master = self.engine.replication.master
         if self.is_waiting:
-            for replica in master.lagging():
-                master.drop(replica, "the shutdown waits no longer")
+            for replica in self.lagging():
+                self.engine.replication.master.drop(replica, "the shutdown waits no longer")
         self._stop_waiting()
         for name in self._awaited():
             self.give_up_on(name)
 
-    def give_up_on_replica(self, replica: ConnectedReplica, reason: str) -> None:
-        """Go on without a replica that has not caught up, and is being dropped."""
+    def stop_waiting_for(self, replica: ConnectedReplica, reason: str) -> None:
+        """Go on without a replica that is being dropped, if a shutdown waits for it."""
+        if not self.is_waiting or replica not in self.lagging():
+            return
         self.give_up_on(f"replica {replica.name}")
         if not replica.session.connection.closing:
             replica.session.connection.abort(reason)  # a graceful close would wait for this replica again

@@ -515,7 +515,7 @@ class WithReplicas(WithLog):
         return set.intersection(*[set(await items_of(self, name)) for name in self.hosts])
 
     def is_whole(self):
-        return len(self.servers["n2"].engine.replication.master.online()) == 2
+        return len(self.servers["n2"].engine.replication.master.in_state("online")) == 2
 
 
 class WithAwaitedReplicas(WithReplicas):

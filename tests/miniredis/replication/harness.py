@@ -73,6 +73,7 @@ class Harness(Redis):
         self.files = self.engine.persistence = Files()
         self.replication = self.engine.replication
         self.master, self.history = self.replication.master, self.replication.history
+        self.liveness = self.replication.liveness
         self.dials = []
         self.replication.dial = self._dial
 

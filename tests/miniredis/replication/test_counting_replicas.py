@@ -80,7 +80,7 @@ def test_a_replica_is_behind_until_it_acknowledges_the_last_write_unless_it_neve
     harness.ask("SET k 1")
     for offset, behind in (WRITTEN - 1, [replica]), (WRITTEN, []):
         harness.acknowledge(replica, offset)
-        assert harness.master.lagging() == behind
+        assert harness.engine.shutdown.lagging() == behind
 
 
 def test_a_late_acknowledgement_takes_nothing_back():
@@ -160,7 +160,7 @@ def test_a_write_needs_enough_replicas_that_were_heard_lately(wanted, max_lag, s
     _, lively = harness.online(), harness.online()
     harness.arrive()  # it has no data yet
     harness.advance(silent_ms)
-    harness.master.record_keepalive(lively)
+    harness.liveness.record_keepalive(lively)
     harness.tick()
     assert [harness.ask("SET k 1"), harness.ask("EXISTS other")] == [reply, 0]
 

@@ -53,7 +53,7 @@ def test_a_pause_of_the_master_adds_to_the_lag_of_a_replica_but_does_not_drop_it
     paused_at_s = harness.replication.running_s()
     harness.replication.running_s = lambda: paused_at_s
     harness.tick(9500)
-    assert (harness.master.replicas, harness.master.lag_s(replica)) == ([replica], 9)
+    assert (harness.master.replicas, harness.liveness.lag_s(replica)) == ([replica], 9)
 
 
 def test_a_replica_is_not_silent_while_its_snapshot_is_written_or_while_it_takes_chunks():
@@ -74,8 +74,8 @@ def test_an_empty_line_is_a_sign_of_life_only_from_a_replica_that_has_its_snapsh
     harness = Harness()
     replica = in_state(harness, state)
     harness.advance(3500)
-    harness.master.record_keepalive(replica)
-    assert harness.master.lag_s(replica) == lag_s
+    harness.liveness.record_keepalive(replica)
+    assert harness.liveness.lag_s(replica) == lag_s
 
 
 @pytest.mark.parametrize("state", ["saving", "sending", "online"])

@@ -129,7 +129,7 @@ def test_a_replica_that_waits_for_the_child_holds_nothing_in_the_backlog():
     harness.files.state.child = "aof"
     replica = harness.arrive()
     harness.ask("SET k 1")
-    assert (harness.read(replica), len(harness.history.backlog), harness.master.unsent_bytes(replica)) == (b"", 10, 0)
+    assert (harness.read(replica), len(harness.history.backlog), harness.liveness.unsent_bytes(replica)) == (b"", 10, 0)
 
 
 def test_only_replicas_that_want_the_same_parts_share_a_snapshot():
