@@ -90,8 +90,14 @@ class ProtocolError(Exception):
         return b"-ERR Protocol error: %b\r\n" % self.args[0].encode("latin-1")
 
 
-class TooLargeBeforeAuth(ProtocolError):
-    """A request is too large for an unauthenticated client.  It is read again if an earlier request was a valid AUTH."""
+class CrossProtocol(ProtocolError):
+    """The client speaks HTTP.  The connection is closed without a reply, before the request's body is read.
+
+    A browser lets every web page send HTTP to any port of this machine, and such a body may hold inline commands.
+    """
+
+    def reply(self) -> bytes:
+        return b""
 
 
 def wrong_arity(name: str) -> RedisError:

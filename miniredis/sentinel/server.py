@@ -20,9 +20,10 @@ from miniredis.sentinel.resolver import Resolver
 from miniredis.sentinel.sentinel import Sentinel, logger
 from miniredis.sentinel.session import Session
 from miniredis.sentinel.typed_settings import SentinelSettings
+from miniredis.session import UNINTERRUPTED_COMMANDS
 from miniredis.settings.option_kinds import dialed
 from miniredis.wire.replies import encode_error
-from miniredis.wire.requests import UNINTERRUPTED_COMMANDS, Request, RequestReader
+from miniredis.wire.requests import Request, RequestReader
 from serving.background import Background
 from serving.clock import Clock
 from serving.config import SettingError

@@ -14,6 +14,7 @@ The *tokens* of `GET k` are `*2`, `$3`, `GET`, `$1`, `k`: a *count*, and then a 
 The plain reader gets the rest: values with CRLF, long values, cut requests, inline commands, and every error.
 """
 
+from miniredis.errors import ProtocolError
 from miniredis.wire.requests import CRLF_SIZE, LENGTHS, Request, RequestReader
 
 HEADERS = list(LENGTHS)
@@ -25,21 +26,19 @@ class FastReader(RequestReader):
 
     def receive(self, data: bytes) -> list[Request]:
         """Return the requests that `data` completes, in order."""
-        if not self.authenticated or self.error is not None:
+        if self.error is not None:
             return super().receive(data)
-        if self._leftover.size:
-            self._leftover.add(data)
-            if self._leftover.missing:
+        if self._unfinished.size:
+            data = self._unfinished.take_bytes(data)
+            if not data:
                 return []
-            data = self._leftover.take()
-        if self._partial.left:  # the plain reader finishes its request, and keeps the bytes after it for us
-            finished = self._read(data, 0, [], only_one=True)
-            return finished + self.receive(b"") if finished else []
+            if self._unfinished.arguments_left:
+                return self._finish_array(data)
 
         tokens = data.split(b"\r\n")
         count = COUNTS.get(tokens[0])
         if count is None:
-            return self._read(data, 0, [])
+            return self._read_requests(data, 0)
 
         # A single request has its count, a header and a word for each argument, and nothing after the last CRLF.
         # For a few words, this loop is quicker than `_lengths_match`.
@@ -55,7 +54,16 @@ class FastReader(RequestReader):
         if rest == [b""]:
             return requests
         rest_size = sum(map(len, rest)) + CRLF_SIZE * (len(rest) - 1)
-        return self._read(data, len(data) - rest_size, requests)
+        return requests + self._read_requests(data, len(data) - rest_size)
+
+    def _finish_array(self, data: bytes) -> list[Request]:
+        """Let the plain reader finish the request that it has begun, and read those after it quickly."""
+        try:
+            request, end = self._read_array(data, 0)
+        except ProtocolError as error:
+            self._fail(error)
+            return []
+        return [request, *self.receive(data[end:])] if request else []
 
 
 def _read_rows(tokens: list[bytes], first_count: int) -> tuple[list[Request], int]:

@@ -1,62 +1,52 @@
-"""What the parser of requests keeps between two reads.  Here `GET key` arrives in three:
-
-    read                          PartialRequest        Leftover
-    *2 CRLF $3 CRLF GET CRLF $3   [GET], and 1 is left  $3
-    CRLF k                        [GET], and 1 is left  $3 CRLF k, and 4 bytes are missing
-    ey CRLF                       the request is whole, and nothing is kept
+"""What the parser of requests keeps between two reads.  requests.py has a picture of it.
 
 To parse a long request from its start at each read, or to join its bytes each time, would take quadratic time.
 """
 
 
-class Leftover:
-    """The bytes that have arrived, but are not parsed yet."""
+class Unfinished:
+    """The beginning of a request: its whole arguments, and the bytes after them."""
 
-    __slots__ = ("_pieces", "missing", "size")
-
-    def __init__(self) -> None:
-        self._pieces: list[bytes] = []
-        self.size = 0
-        self.missing = 0  # how many more must arrive before it is worth parsing again; 0 if that is not known
-
-    def keep(self, data: bytes) -> None:
-        """Keep the end of a read, which the parser has seen."""
-        self._pieces = [data]
-        self.size = len(data)
-
-    def add(self, data: bytes) -> None:
-        """Add the bytes of a further read."""
-        self._pieces.append(data)
-        self.size += len(data)
-        self.missing = max(0, self.missing - len(data))
-
-    def take(self) -> bytes:
-        """Return all bytes, and forget them."""
-        data = b"".join(self._pieces)
-        self._pieces = []
-        self.size = 0
-        return data
-
-
-class PartialRequest:
-    """The whole arguments of a request whose other arguments have not arrived."""
-
-    __slots__ = ("_arguments", "left", "size")
+    __slots__ = ("_arguments", "_pieces", "arguments_left", "bytes_missing", "size")
 
     def __init__(self) -> None:
         self._arguments: list[bytes] = []
-        self.left = 0  # how many more arguments it has announced; 0 between two requests
-        self.size = 0  # the bytes of the request that are parsed
+        self._pieces: list[bytes] = []  # the bytes that are not parsed yet
+        self.arguments_left = 0  # how many more the request has announced; 0 until its count has been read
+        self.bytes_missing = 0  # how many more must arrive before it is worth parsing again; 0 if that is not known
+        self.size = 0  # all bytes of the request that have arrived, parsed or not
 
-    def add(self, arguments: list[bytes], left: int, size: int) -> None:
+    def keep_bytes(self, rest: bytes, missing: int = 0) -> None:
+        """Keep the end of a read, which cannot be parsed yet."""
+        self._pieces = [rest] if rest else []
+        self.bytes_missing = missing
+        self.size += len(rest)
+
+    def take_bytes(self, data: bytes) -> bytes:
+        """Return the kept bytes followed by `data`.  If some are still missing, keep `data` too, and return none."""
+        if not self._pieces:
+            return data
+        self._pieces.append(data)
+        self.size += len(data)
+        self.bytes_missing = max(0, self.bytes_missing - len(data))
+        if self.bytes_missing:
+            return b""
+
+        joined = b"".join(self._pieces)
+        self._pieces = []
+        self.size -= len(joined)
+        return joined
+
+    def keep_arguments(self, arguments: list[bytes], left: int, size: int) -> None:
+        """Keep further whole arguments, for which `size` bytes were parsed."""
         self._arguments += arguments
-        self.left = left
+        self.arguments_left = left
         self.size += size
 
-    def take(self) -> list[bytes]:
-        """Return the arguments, and forget the request."""
+    def take_arguments(self) -> list[bytes]:
+        """Return the kept arguments, and forget the request."""
         arguments = self._arguments
         self._arguments = []
-        self.left = 0
+        self.arguments_left = 0
         self.size = 0
         return arguments

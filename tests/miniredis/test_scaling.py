@@ -11,6 +11,7 @@ from miniredis.persistence import aof, listpack, rdb
 from miniredis.persistence.rdb_reader import RdbReader
 from miniredis.values import indexing
 from miniredis.wire import requests
+from miniredis.wire.before_auth import LimitedReader
 from miniredis.wire.fast import FastReader
 from tests.miniredis.engine_fixtures import Redis
 from tests.oracles.real_redis import request
@@ -50,10 +51,10 @@ def test_a_long_request_is_parsed_once_and_all_its_bytes_count_as_buffered(monke
 
 @pytest.mark.parametrize("kind", [requests.RequestReader, FastReader])
 def test_a_half_parsed_request_goes_on_after_authentication(kind):
-    words, reader = [b"SET", b"k", bytes(20_000)], kind()
-    reader.authenticated = False
+    words, usual = [b"SET", b"k", bytes(20_000)], kind()
+    reader = LimitedReader(usual)
     assert reader.receive(request(words)[:15]) == reader.receive(request(words)[15:]) == []
-    assert reader.lift_limits() == [words]
+    assert reader.lift_limits() == (usual, [words])
 
 
 @pytest.fixture

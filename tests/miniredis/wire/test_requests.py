@@ -7,9 +7,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from miniredis.errors import CrossProtocol
 from miniredis.numbers import parse_integer
+from miniredis.wire.before_auth import LimitedReader
 from miniredis.wire.fast import FastReader
-from miniredis.wire.requests import LINE_MAX, CrossProtocol, RequestReader
+from miniredis.wire.requests import LINE_MAX, RequestReader
 from tests.oracles.real_redis import request
 
 STREAM = (
@@ -25,12 +27,11 @@ STREAM = (
 REQUESTS = [[b"GET", b"k"], [b"PING"], [b"SET", b"a\r\nb", b""], [b"set", b"a bA", b"x"], [b"PING"]]
 
 
-def received(*pieces: bytes, **settings: bool) -> list[list[bytes]]:
+def received(*pieces: bytes, authenticated: bool = True) -> list[list[bytes]]:
     """Return the requests in `pieces`, on which the plain and the fast reader must agree."""
     found = []
-    for reader in (RequestReader(), FastReader()):
-        for name, value in settings.items():
-            setattr(reader, name, value)
+    for usual in (RequestReader(), FastReader()):
+        reader = usual if authenticated else LimitedReader(usual)
         found.append([list(one) for piece in pieces for one in reader.receive(piece)])
         assert reader.error is None
     assert found[0] == found[1]
@@ -134,7 +135,7 @@ def test_a_request_may_be_as_large_as_each_limit(stream, authenticated):
     ],
 )
 def test_an_unauthenticated_client_may_send_only_little(reader, stream, message):
-    reader.authenticated = False
+    reader = LimitedReader(reader)
     assert reader.receive(stream) == []
     assert reader.error is not None and reader.error.args == (message,)
 
@@ -152,17 +153,26 @@ def test_a_large_value_is_joined_once_and_its_size_known(reader, parsed_numbers)
 
 
 def test_a_large_request_is_read_after_authentication(reader):
-    reader.authenticated = False
+    limited = LimitedReader(reader)
     many = b"*12\r\n" + b"$1\r\nx\r\n" * 12
-    assert reader.receive(b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n" + many) == [[b"AUTH", b"p"]]
-    assert str(reader.error) == "unauthenticated multibulk length"
-    assert (reader.lift_limits(), reader.error) == ([[b"x"] * 12], None)
+    assert limited.receive(b"*2\r\n$4\r\nAUTH\r\n$1\r\np\r\n" + many) == [[b"AUTH", b"p"]]
+    assert str(limited.error) == "unauthenticated multibulk length"
+    assert (limited.lift_limits(), reader.error) == ((reader, [[b"x"] * 12]), None)
 
 
 def test_authentication_does_not_forgive_a_malformed_request(reader):
-    reader.authenticated = False
-    reader.receive(b"*x\r\n")
-    assert (reader.lift_limits(), str(reader.error)) == ([], "invalid multibulk length")
+    limited = LimitedReader(reader)
+    limited.receive(b"*x\r\n")
+    assert (limited.lift_limits(), str(reader.error)) == ((reader, []), "invalid multibulk length")
+
+
+def test_a_cut_request_and_a_changed_limit_outlast_the_changes_of_reader(reader):
+    reader.receive(b"*2\r\n$3\r\nGET\r\n$3\r\nk")
+    limited = LimitedReader(reader)
+    limited.receive(b"e")
+    limited.bulk_max = 5000
+    limited.lift_limits()
+    assert (reader.receive(b"y\r\n"), reader.bulk_max) == ([[b"GET", b"key"]], 5000)
 
 
 FORM = b"POST / HTTP/1.1\r\nHost: 127.0.0.1:6379\r\nContent-Type: text/plain\r\n\r\nSET from_a_page 1\r\n"
