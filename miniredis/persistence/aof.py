@@ -20,41 +20,91 @@ What `appendfsync` guarantees for a power failure (a killed process loses nothin
                The changes since the start of the last completed fsync are lost: about a second plus one fsync.
     no         The changes that the kernel has not yet put on the disk are lost, about 30 s of them.
 
-The disk can fail in two ways.  Both set `error`, which tells the server that the log does not work.
-
-    a write fails    The clients of that turn get no reply.  Their commands have already changed the data in memory, so the
-                     bytes stay queued, and the write is retried every second.  A good write clears the error.
-    an fsync fails   The kernel may have dropped the bytes, so no retry helps.  That file is `broken`, and takes no more
-                     bytes.  The log is `incomplete` until a *rewrite* has written all data from memory to a new file
-                     (rewriting.py).  Only that clears the error.
+If a write fails, the clients of that turn get no reply.  Their commands have already changed the data in memory, so the
+bytes stay queued, and the write is retried every second.  If an fsync fails, the kernel may have dropped the bytes, so no
+retry helps: the file is *broken*, and all data must be written to a new one (aof_repair.py).
 
 Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.conf, "appendfsync".
 """
 
+import logging
+from collections.abc import Callable
+
 from durable.appender import Appender
-from miniredis.persistence.aof_encoding import EXEC, MULTI, Unit, encode, select
-from miniredis.persistence.aof_state import LogState
+from durable.disk import File
+from miniredis.persistence.aof_encoding import EXEC, MULTI, NO_DATABASE, Unit, encode, select
+from miniredis.settings.typed_settings import RedisSettings
+from serving.clock import Clock
 
 __all__ = ["Log", "encode"]  # the manual offers `encode` from this module
 
+logger = logging.getLogger("miniredis")
+
 SYNC_EVERY_US = 1_000_000
 RETRY_EVERY_US = 1_000_000
-SLOW_FSYNC_US = 2_000_000
 
 
-class Log(LogState):
+class Log:
     """Appends commands to the log: `append` queues them, and `flush` writes and syncs them.
 
-    The owner (files.py) applies `appendfsync`.  It calls `flush` once per turn, with `sync` under `always`.  Under
-    `everysec` it also calls `sync_if_due`.
-
-    The base class (aof_state.py) opens the files, and creates these fields:
-
-        _queue       the encoded commands that are not written yet
-        _appender    writes and syncs the open file.  Of that file's bytes, it counts the `written` and the `durable` ones
-        error        the last failure of the disk, or None.  `_set_error` and `_clear_error` also tell the owner
-        incomplete   the files lack some of the data, and only a rewrite can repair that
+    The owner applies `appendfsync`.  It calls `flush` once per turn, with `sync` under `always`.  Under `everysec` it
+    also calls `sync_if_due`.
     """
+
+    def __init__(
+        self,
+        settings: RedisSettings,
+        clock: Clock,
+        *,
+        on_durable: Callable[[], None],
+        on_error: Callable[[OSError | None], None],
+    ) -> None:
+        self.settings = settings
+        self.clock = clock
+        self.queued_offset = 0
+        self.durable_offset = 0
+        self.error: OSError | None = None  # why the log does not work
+        self._on_durable = on_durable  # called when `durable_offset` advances, for the replies that wait
+        self._on_error = on_error  # called with each error, and with None when the log works again
+
+        self._queue: list[bytes] = []  # the encoded commands that are not written yet
+        self._database = NO_DATABASE  # that of the last SELECT in the log
+        self._annotated_second = 0  # that of the last #TS line
+        self._appender: Appender | None = None  # writes and syncs the open file; it counts from that file's start
+        self._file_start = 0  # the offset of the open file's first byte; without a file, where the log will go on
+        self._fsync_began_us = 0
+        self._retry_at_us = RETRY_EVERY_US  # while `error` is set, no write is tried before this time
+
+    @property
+    def flushed_offset(self) -> int:
+        if self._appender is None:
+            return self._file_start
+        return self._file_start + self._appender.written
+
+    def open(self, file: File) -> None:
+        """Continue the log at the end of `file`.  The previous file must have been flushed, unless it is no longer needed."""
+        self.close()
+
+        # The file's end gets the offset that the log has reached.  At offset 0, a file with 100 old bytes starts at -100.
+        file_start = self.flushed_offset - file.size()
+        appender = Appender(
+            file,
+            on_durable=lambda _: self._advance_durable(appender),
+            on_broken=lambda error: self._fsync_failed(appender, error),
+        )
+        self._appender = appender
+        self._file_start = file_start
+        self._database = NO_DATABASE
+        self._advance_durable(appender)  # what the file already holds is durable
+
+    def close(self) -> None:
+        """Close the current file.  The offsets keep their values."""
+        if self._appender is not None:
+            self._file_start = self.flushed_offset
+            self._appender.close()
+            self._appender = None
+
+    # -- queued, flushed, durable ---------------------------------------------------------------------------------
 
     def append(self, unit: Unit) -> None:
         """Queue the changes of one command, script or transaction.  The next `flush` writes them.
@@ -73,7 +123,7 @@ class Log(LogState):
         if is_transaction:
             pieces.append(MULTI)
         for database, request in unit:
-            if database != self._database:  # that of the last SELECT in the log
+            if database != self._database:
                 pieces.append(select(database))
                 self._database = database
             pieces.append(encode(request))
@@ -90,69 +140,70 @@ class Log(LogState):
         if appender is None:  # no file is open
             return
 
-        may_write = self.error is None or self._is_retry_due()
+        may_write = self.error is None or self.clock.monotonic_us() >= self._retry_at_us
         if self._queue and may_write and not appender.broken:
             data = b"".join(self._queue)
             try:
-                appender.append(data)  # this advances `appender.written`, and with it `flushed_offset`
+                appender.append(data)  # this advances `flushed_offset`
             except OSError as error:
-                self._keep_for_retry(data, error)
+                self._write_failed(data, error)
                 return
             self._queue.clear()
-            if not self.incomplete:  # the error, if there is one, was only a failed write
+            if self.error is not None:
                 self._clear_error()
 
         if sync and appender.durable < appender.written:
             if not appender.syncing:  # otherwise `sync` only asks for another fsync after the running one
                 self._fsync_began_us = self.clock.monotonic_us()
-            appender.sync()  # it runs in the background, and `_advance_durable` is called when it has ended
+            appender.sync()  # it runs in the background, and ends in `_advance_durable` or `_fsync_failed`
 
     def sync_if_due(self) -> None:
         """Start the fsync of `everysec` if the last one began a second ago.  Call this several times a second."""
         appender = self._appender
-        if appender is None or appender.broken or appender.durable == appender.written:
+        if appender is None or appender.broken or appender.syncing or appender.durable == appender.written:
             return
-        elapsed_us = self.clock.monotonic_us() - self._fsync_began_us
-        if elapsed_us < SYNC_EVERY_US:
-            return
-
-        if not appender.syncing:
-            self._fsync_began_us = self.clock.monotonic_us()
+        now_us = self.clock.monotonic_us()
+        if now_us - self._fsync_began_us >= SYNC_EVERY_US:
+            self._fsync_began_us = now_us
             appender.sync()
-        elif elapsed_us > SLOW_FSYNC_US:
-            self._report_slow_fsync()
 
     def flush_now(self) -> None:
         """Make all queued bytes durable, and block until they are: before a rewrite or a stop.  Raises OSError."""
-        self._write_failed_us = self.clock.monotonic_us() - RETRY_EVERY_US  # so a failed write is retried at once
+        self._retry_at_us = 0  # at once
         self.flush(sync=False)
         if self.error is not None:
             raise self.error.with_traceback(None)
         if self._appender is not None:
             self._appender.sync_now()
 
-    def _advance_durable(self, appender: Appender, offset: int) -> None:
-        """Move `durable_offset` to `offset`, up to which an fsync has just made the log durable.
-
-        An fsync does not count if a rewrite has replaced its file meanwhile, or if the log lacks earlier data.
-        """
-        if appender is self._appender and not self.incomplete and offset > self.durable_offset:
+    def _advance_durable(self, appender: Appender) -> None:
+        """Move `durable_offset` as far as the file of `appender` is durable."""
+        if appender is not self._appender:  # the log has gone on to another file during the fsync
+            return
+        offset = self._file_start + appender.durable
+        if offset > self.durable_offset:
             self.durable_offset = offset
-            self._on_durable()  # under `always`, this lets the waiting replies go
+            self._on_durable()
 
     # -- failures -------------------------------------------------------------------------------------------------
 
-    def _keep_for_retry(self, data: bytes, error: OSError) -> None:
-        """Keep the bytes of a failed write in the queue."""
+    def _write_failed(self, data: bytes, error: OSError) -> None:
         self._queue = [data]
-        self._write_failed_us = self.clock.monotonic_us()
+        self._retry_at_us = self.clock.monotonic_us() + RETRY_EVERY_US
         self._set_error(error)
 
-    def _is_retry_due(self) -> bool:
-        return self.clock.monotonic_us() - self._write_failed_us >= RETRY_EVERY_US
-
-    def _mark_broken(self, appender: Appender, error: OSError) -> None:
-        """Mark the log as incomplete.  The appender calls this when it breaks, as after a failed fsync."""
+    def _fsync_failed(self, appender: Appender, error: OSError) -> None:
         if appender is self._appender:
-            self.incomplete = True
-            self._set_error(error)
+            self._set_error(error)  # the error stays, because a broken file is never written again
+
+    def _set_error(self, error: OSError) -> None:
+        if self.error is None:
+            logger.error("cannot write the append-only file: %s", error)
+        self.error = error
+        self._on_error(error)
+
+    def _clear_error(self) -> None:
+        if self.error is not None:
+            logger.warning("the append-only file can be written again")
+            self.error = None
+            self._on_error(None)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from durable.disk import Disk, File
-from miniredis.persistence.aof import Log
+from miniredis.persistence.aof_repair import RepairableLog
 
 SnapshotWritten = Callable[[Callable[[], File] | None], None]
 """Gets a function that opens the snapshot, which works only during this call.  It gets None after a failure."""
@@ -105,7 +105,7 @@ class ReplicaStorage(Protocol):
     """What a replica needs to store its master's snapshot, and to report how much of the stream is durable."""
 
     disk: Disk
-    log: Log
+    log: RepairableLog
 
     @property
     def queued_offset(self) -> int:

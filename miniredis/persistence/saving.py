@@ -16,7 +16,7 @@ from functools import partial
 from posixpath import join
 from typing import TYPE_CHECKING
 
-from miniredis.persistence.aof import Log
+from miniredis.persistence.aof_repair import RepairableLog
 from miniredis.persistence.child import RETRY_MS, Child, snapshot_bytes
 from miniredis.persistence.contract import SnapshotWritten
 from miniredis.persistence.pairing import Pairing
@@ -35,7 +35,9 @@ UNFINISHED_RESYNC = "temp-copy-{}.rdb"
 class Saver:
     """Writes the file `dbfilename`.  `on_result` is called whenever `state.last_save_ok` has been set."""
 
-    def __init__(self, engine: Engine, log: Log, pairing: Pairing, child: Child, on_result: Callable[[], None]) -> None:
+    def __init__(
+        self, engine: Engine, log: RepairableLog, pairing: Pairing, child: Child, on_result: Callable[[], None]
+    ) -> None:
         self.engine = engine
         self.settings = engine.settings
         self.log = log

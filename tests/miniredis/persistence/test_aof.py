@@ -4,7 +4,7 @@ import errno
 
 import pytest
 
-from miniredis.persistence.aof import SLOW_FSYNC_US, Log
+from miniredis.persistence.aof_repair import SLOW_FSYNC_US, RepairableLog
 from tests.durable.broken_disk import BrokenFile
 from tests.miniredis.engine_fixtures import ManualClock, make_settings
 
@@ -18,7 +18,7 @@ class Told:
     def __init__(self, file=None, **settings):
         self.clock = ManualClock()
         self.durable, self.errors = [], []
-        self.log = Log(
+        self.log = RepairableLog(
             make_settings(**settings),
             self.clock,
             on_durable=lambda: self.durable.append(self.log.durable_offset),
@@ -254,4 +254,4 @@ async def test_an_fsync_counts_as_delayed_only_beyond_its_limit():
 
 
 def test_a_log_without_a_file_is_not_syncing():
-    assert not Log(make_settings(), ManualClock(), on_durable=print, on_error=print).syncing
+    assert not RepairableLog(make_settings(), ManualClock(), on_durable=print, on_error=print).syncing
