@@ -53,7 +53,7 @@ class ExpiryCycle:
 
         engine.refresh_time()
         self.on_cycle_start()
-        started_us = engine.clock.monotonic_us()
+        started_us = engine.clock.monotonic_us()  # only for the statistics: the limits count CPU time
         seen, expired = self._walk(period_ms)
         self._remove_fields(period_ms)
 
@@ -72,67 +72,30 @@ class ExpiryCycle:
         effort = engine.settings.active_expire_effort - 1
         sample_size = KEYS_PER_LOOP + (KEYS_PER_LOOP // 4) * effort
         acceptable_percent = ACCEPTABLE_STALE_PERCENT - effort
-        deadline = self._deadline_us(period_ms, CPU_PERCENT + 2 * effort)
+        cpu_limit_us = self._cpu_limit_us(period_ms, CPU_PERCENT + 2 * effort)
 
         all_seen = 0
         all_expired = 0
         for _ in range(min(DATABASES_PER_CYCLE, len(engine.databases))):
             database = engine.databases[self.next_database % len(engine.databases)]
             self.next_database += 1
-            while database.expires:  # the deadlines of its keys that have a time to live
+            while database.expires:  # it has keys with a time to live
                 seen, expired = self._expire_sample(database, sample_size)
                 all_seen += seen
                 all_expired += expired
-                if all_seen >= KEYS_MAX or engine.clock.spent_us() > deadline:
+                if all_seen >= KEYS_MAX or engine.clock.spent_us() > cpu_limit_us:
                     engine.stats.expired_time_cap_reached += 1
                     return all_seen, all_expired
-                if not is_worth_searching(seen, expired, acceptable_percent):
+                if not is_worth_searching(seen, expired, acceptable_percent):  # few of the sample had expired
                     break
         return all_seen, all_expired
-
-    def _deadline_us(self, period_ms: int, percent: int) -> int:
-        """Return the CPU time (`spent_us`) at which work that begins now has used `percent` of a period."""
-        period_us = 1000 * period_ms
-        return self.engine.clock.spent_us() + period_us * percent // 100
-
-    def _remove_fields(self, period_ms: int) -> None:
-        """Remove the expired fields of hashes, until there are none or the cycle reaches its limit of time or fields.
-
-        They have limits of their own, so that many expired keys cannot keep them waiting.
-        """
-        engine = self.engine
-        removed = 0
-        deadline = self._deadline_us(period_ms, CPU_PERCENT)
-        for _ in engine.databases:
-            database = engine.databases[self.next_database_for_fields % len(engine.databases)]
-            self.next_database_for_fields += 1
-            while (key := database.due_hash(engine.now_ms)) is not None:
-                try:
-                    removed += self._expire_hash(database, key)
-                except Exception as error:
-                    report("the expiry of a hash's fields failed", error)
-                    database.expiring_hashes.discard(key)  # or it would stay the first, and hide all other hashes
-                engine.end_unit()  # this passes the removal to the log and the replicas
-                if removed >= FIELDS_MAX or engine.clock.spent_us() > deadline:
-                    engine.stats.expired_time_cap_reached += 1
-                    return
-
-    def _expire_hash(self, database: Database, key: bytes) -> int:
-        """Remove some expired fields of the hash at `key`, and return how many.  A whole expired hash counts as one."""
-        if database.peek_expired(key):
-            database.expire(key)
-            return 1
-        stored = database.values[key]
-        fields = stored.remove_expired(self.engine.now_ms, FIELDS_PER_LOOP)
-        database.fields_expired(key, stored, fields)
-        return len(fields)
 
     def _expire_sample(self, database: Database, size: int) -> tuple[int, int]:
         """Scan about `size` keys and remove the expired ones.  Return how many were seen, and how many removed."""
         seen = 0
         expired = 0
         for _ in range(size * BUCKETS_PER_KEY):
-            # `expiring` is a hash table of the keys that have a time to live.  It is scanned as SCAN does it.
+            # `expiring` has the same keys as `expires`, in buckets.  So a cursor can move through them, as in SCAN.
             database.expiry_cursor, keys = database.expiring.scan(database.expiry_cursor)
             for key in keys:
                 try:
@@ -147,3 +110,42 @@ class ExpiryCycle:
             if seen >= size or scan_has_ended:
                 break
         return seen, expired
+
+    def _cpu_limit_us(self, period_ms: int, percent: int) -> int:
+        """Return the CPU time (`spent_us`) at which work that begins now has used `percent` of a period."""
+        period_us = 1000 * period_ms
+        return self.engine.clock.spent_us() + period_us * percent // 100
+
+    # -- the fields of hashes -------------------------------------------------------------------------------------
+
+    def _remove_fields(self, period_ms: int) -> None:
+        """Remove the expired fields of hashes, until there are none or the cycle reaches its limit of time or fields.
+
+        They have limits of their own, so that many expired keys cannot keep them waiting.
+        """
+        engine = self.engine
+        removed = 0
+        cpu_limit_us = self._cpu_limit_us(period_ms, CPU_PERCENT)
+        for _ in engine.databases:
+            database = engine.databases[self.next_database_for_fields % len(engine.databases)]
+            self.next_database_for_fields += 1
+            while (key := database.due_hash(engine.now_ms)) is not None:
+                try:
+                    removed += self._expire_hash(database, key)
+                except Exception as error:
+                    report("the expiry of a hash's fields failed", error)
+                    database.expiring_hashes.discard(key)  # or it would stay the first, and hide all other hashes
+                engine.end_unit()  # this passes the removal to the log and the replicas
+                if removed >= FIELDS_MAX or engine.clock.spent_us() > cpu_limit_us:
+                    engine.stats.expired_time_cap_reached += 1
+                    return
+
+    def _expire_hash(self, database: Database, key: bytes) -> int:
+        """Remove some expired fields of the hash at `key`, and return how many.  A whole expired hash counts as one."""
+        if database.peek_expired(key):
+            database.expire(key)
+            return 1
+        stored = database.values[key]
+        fields = stored.remove_expired(self.engine.now_ms, FIELDS_PER_LOOP)
+        database.fields_expired(key, stored, fields)
+        return len(fields)
