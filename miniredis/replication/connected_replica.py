@@ -48,9 +48,7 @@ class ConnectedReplica:
     port: int = 0
     capabilities: frozenset[bytes] = frozenset()  # psync2: it accepts a new id; eof: it accepts a diskless snapshot
     snapshot_only: bool = False  # it wants no stream, as `redis-cli --rdb`
-    wanted_contents: frozenset[bytes] | None = (
-        None  # of its snapshot: None is all; `redis-cli --functions-rdb` wants less
-    )
+    wanted_contents: frozenset[bytes] | None = None  # None is all data; `redis-cli --functions-rdb` wants less
 
     # How far it is.
     state: str = WAITING
