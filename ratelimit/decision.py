@@ -3,6 +3,8 @@
 Both are named tuples, because they are created for every request and Python creates tuples fastest.
 """
 
+from collections.abc import Callable
+from types import MethodType
 from typing import NamedTuple
 
 from .limit import Limit
@@ -32,6 +34,10 @@ class Decision(NamedTuple):
     """The time until everything that this key has spent is restored."""
     delay_ms: int = 0
     """How long an admitted hit must wait, if the limit is a leaking bucket used as a queue."""
+
+
+new_decision: Callable[[tuple[bool, int, int, int, int]], Decision] = MethodType(tuple.__new__, Decision)
+"""Makes a Decision from a tuple of all its fields.  It is faster than `Decision(...)`, which runs a function in Python."""
 
 
 class CostTooHigh(ValueError):

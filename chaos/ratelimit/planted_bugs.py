@@ -26,7 +26,6 @@ from ratelimit.stores.redis_link import RedisLink
 from simulation.world import Scenario, World
 
 ALGORITHMS = ROOT / "ratelimit/algorithms"
-DRIVER = ROOT / "ratelimit/stores/driver.lua"
 TOO_MANY = "admitted within"
 BUSY = Plan((), timeout_s=1.0, limiters=4, callers=4, faults=(), rounds=1, calm_s=(1.5, 2.0), think_s=0.05)
 
@@ -102,11 +101,11 @@ BUGS = [
 
     # The algorithms in Lua, which Redis runs
     Bug("key-expires-early", "A limit's key expires while its bucket still holds requests.",
-        LuaChange(DRIVER, "return expires - asked_at + TTL_SLACK_MS", "return max(1, floor((expires - asked_at) / 8))"),
+        LuaChange(ALGORITHMS / "leaking_bucket.lua", "keep_ms + TTL_SLACK_MS", "max(1, floor(keep_ms / 8))"),
         verdict=TOO_MANY, needs=busy("leaking_bucket"), seed=1),
     Bug("window-never-ends", "A window never ends and its key never expires, so a caller is locked out forever.",
-        LuaChange(ALGORITHMS / "fixed_window.lua", "if elapsed < -per or elapsed >= per then", "if false then"),
-        LuaChange(DRIVER, ", 'PX', time_to_live(expires)", ""),
+        LuaChange(ALGORITHMS / "fixed_window.lua", "if elapsed < -per or elapsed >= per then began = nil end",
+                  "call('PERSIST', key)"),
         verdict="when all is well again", needs=busy("fixed_window"), seed=1),
     Bug("full-window-admits", "A fixed window admits requests although it is full.",
         LuaChange(ALGORITHMS / "fixed_window.lua", "if left < 0 then return 0, capacity",

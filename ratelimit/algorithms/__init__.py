@@ -14,7 +14,7 @@ The first three, given the same R, P and B, admit exactly the same hits: three w
 A fast version is a pure function of a key's state, the time, and the hit's cost.  The state is one integer, packed with
 shifts.  That takes a third of the memory of a tuple, and the garbage collector need not visit it.  Only the log uses an
 array.  The state of an unknown key is None.  A denied hit changes nothing, unless the algorithm's module says so.
-`make(Decision, (...))` is a faster way to write `Decision(...)`, and `-(-a // b)` divides and rounds up.
+`new_decision((...))` is a faster way to write `Decision(...)`, and `-(-a // b)` divides and rounds up.
 
 **A clock that goes back** by a period or less is held where it was.  If it goes back further, the state is forgotten.
 Otherwise, correcting a clock that was a year ahead would lock everybody out for a year.  Only GCRA cannot hold the clock,

@@ -12,11 +12,9 @@ With `aligned=False` a key's first hit opens its window, which spreads them.
 A key's state is one integer, `(window_start << bits) | count`, because that needs a third of the memory of a tuple.
 """
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import Limit
 from .base import Algorithm
-
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class FixedWindow(Algorithm):
@@ -51,16 +49,16 @@ class FixedWindow(Algorithm):
                 remaining = capacity - count - cost
                 if remaining >= 0:
                     # The count is in the low bits, so adding to the state adds to the count.
-                    return state + cost, make(Decision, (True, remaining, 0, ends_in_ms, 0))
+                    return state + cost, new_decision((True, remaining, 0, ends_in_ms, 0))
                 remaining = capacity - count  # a denied hit is not counted
                 retry_after_ms = ends_in_ms
-                return state, make(Decision, (False, remaining, retry_after_ms, ends_in_ms, 0))
+                return state, new_decision((False, remaining, retry_after_ms, ends_in_ms, 0))
 
         # Open a new window, whose count is only this hit's cost.  The old count is forgotten.
         elapsed_ms = now_ms % period_ms if self._aligned else 0  # since the window's start
         window_start = now_ms - elapsed_ms
         state = (window_start << self._count_bits) | cost
-        return state, make(Decision, (True, capacity - cost, 0, period_ms - elapsed_ms, 0))
+        return state, new_decision((True, capacity - cost, 0, period_ms - elapsed_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         """Return the state with `cost` taken off the count, but not below 0."""

@@ -6,16 +6,17 @@
 --
 -- now * R would exceed 2^53, so only TAT - now is used: `ahead` is capped before it is multiplied.
 
-algorithms.gcra = function(key, now, cost, rate, per, capacity, options)
+algorithms.gcra = function(key, now, mode, cost, rate, per, capacity, options)
   local full = capacity * per
   local horizon = ceil(full / rate)
   local empty = find(options, 'e')
   local spent, is_new = empty and full or 0, true
-  local state, expired = call('GET', key), nil
+  local state = call('GET', key)
+  local old_reset = 0  -- before this hit
   if state then
     local tat, rest = match(state, '^(%d+):(%d+)$')
-    expired = tat + min(rest, 1)
     local ahead, beyond = tat - now, tat - now - per
+    old_reset = ahead + min(rest, 1)
     if beyond <= horizon and (beyond < 0 or beyond * rate + rest <= full) then  -- else the clock went far back
       spent = max(max(ahead, -1) * rate + rest, 0)
       is_new = false
@@ -23,13 +24,17 @@ algorithms.gcra = function(key, now, cost, rate, per, capacity, options)
   end
 
   local left = full - spent - cost * per
-  if left >= 0 then spent = spent + cost * per end
+  local allowed = left >= 0
+  if allowed and mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
+  if allowed then spent = spent + cost * per end
   local reset = ceil(spent / rate)
-  local expires, whole = now + reset + (empty and REMEMBERED_MS or 0), floor(spent / rate)
-  if left >= 0 then
-    store(key, expires, now + whole, spent - whole * rate)
-    return admitted(cost, expired, floor(left / per), reset, 0)
+
+  -- A bucket that starts empty denies its first hit, but must begin to fill.
+  if allowed or (is_new and mode ~= 'peek') then
+    local whole = floor(spent / rate)
+    local keep_ms = reset + (empty and REMEMBERED_MS or 0)
+    call('SET', key, format('%d:%d', now + whole, spent - whole * rate), 'PX', keep_ms + TTL_SLACK_MS)
   end
-  if is_new then store_even_if_dry(key, expires, now + whole, spent - whole * rate) end
+  if allowed then return 1, floor(left / per), 0, reset, 0 end
   return 0, max(0, floor((full - spent) / per)), ceil(-left / rate), reset, 0
 end

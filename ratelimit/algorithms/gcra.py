@@ -21,11 +21,9 @@ If the clock goes back, it cannot be held at the last hit, because only TAT is k
 A TAT beyond now + B·T is a debt, which `overdraw` can cause too.  If it is more than a period beyond, the state is forgotten.
 """
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
-
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class GCRA(Algorithm):
@@ -69,12 +67,12 @@ class GCRA(Algorithm):
         if left >= 0:
             remaining = left // per
             reset_ms = -(-spent_after // rate)
-            return now + spent_after, make(Decision, (True, remaining, 0, reset_ms, 0))
+            return now + spent_after, new_decision((True, remaining, 0, reset_ms, 0))
 
         remaining = (self._burst_span - spent) // per if spent < self._burst_span else 0
         retry_after_ms = -(left // rate)  # `left` is negative, so this rounds up too
         reset_ms = -(-spent // rate)
-        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
+        return state, new_decision((False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         return state - cost * self._per

@@ -15,12 +15,10 @@ Two algorithms share the name:
 The level is counted in units of 1/P of a hit: R units leak every millisecond, a hit pours in P.
 """
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
 from .debt import Balance, overdrawn
-
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class LeakingBucket(Algorithm):
@@ -75,12 +73,12 @@ class LeakingBucket(Algorithm):
             remaining = (full - new_level) // per
             reset_ms = -(-new_level // rate)
             delay_ms = -(-level // rate) if self._queue else 0
-            return (now_ms << self._level_bits) | new_level, make(Decision, (True, remaining, 0, reset_ms, delay_ms))
+            return (now_ms << self._level_bits) | new_level, new_decision((True, remaining, 0, reset_ms, delay_ms))
 
         remaining = (full - level) // per
         retry_after_ms = held_ms - ((full - new_level) // rate)  # until the excess has leaked out, rounded up
         reset_ms = held_ms - (-level // rate)
-        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
+        return state, new_decision((False, remaining, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: int, cost: int) -> int:
         level = state & self._level_mask

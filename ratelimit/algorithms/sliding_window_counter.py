@@ -16,11 +16,9 @@ implementations do, and lets one more in.  Multiplied by P, the rule needs no fr
     prev·(P − elapsed) + (cur + cost)·P  ≤  R·P
 """
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import Limit
 from .base import Algorithm
-
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 
 
 class SlidingWindowCounter(Algorithm):
@@ -77,12 +75,12 @@ class SlidingWindowCounter(Algorithm):
             state = (window_start << self._start_shift) | (previous << self._count_bits) | current
             remaining = left // per
             reset_ms = 2 * per - elapsed  # this hit counts until the end of the next window
-            return state, make(Decision, (True, remaining, 0, reset_ms, 0))
+            return state, new_decision((True, remaining, 0, reset_ms, 0))
 
         remaining = max(0, room // per)
         retry_after_ms = self._retry_after_ms(current, previous, elapsed, cost)
         reset_ms = (2 * per - elapsed) if current else (per - elapsed)  # the end of the next window, or of this one
-        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
+        return state, new_decision((False, remaining, retry_after_ms, reset_ms, 0))
 
     def _retry_after_ms(self, current: int, previous: int, elapsed: int, cost: int) -> int:
         """Return the time until `cost` fits.  This solves the formula above for the overlap with the older window."""

@@ -34,8 +34,9 @@ local function append(key, now, cost)
   end
 end
 
-algorithms.sliding_window_log = function(key, now, cost, rate, per, capacity, options)
+algorithms.sliding_window_log = function(key, now, mode, cost, rate, per, capacity, options)
   local log_denied = find(options, 'd')
+  local asked_at = now  -- `now` is held at the newest entry if the clock went back
   local length, newest = 0, tonumber(call('LINDEX', key, -1) or nil)
   local forget = newest and newest - now > per
   if newest and not forget then
@@ -46,18 +47,19 @@ algorithms.sliding_window_log = function(key, now, cost, rate, per, capacity, op
   local cut = old > 16 and old or 0
   local free = capacity - (length - old)
   local allowed = cost <= free
+  if allowed and mode ~= 'hit' then return 1, free, 0, newest and max(0, newest + per - asked_at) or 0, 0 end
   local log_it = allowed or log_denied
   local in_the_way = not allowed and moment_at(key, length, length + cost - capacity - 1 + (log_denied and cost or 0), now)
 
-  if not dry or (log_denied and not allowed and MODE ~= 'peek') then  -- no second run follows a denial
+  if mode == 'hit' or (mode == 'try' and log_denied) then  -- no hit follows a try that is denied
     if forget then call('DEL', key) elseif cut > 0 then call('LTRIM', key, cut, -1) end
     if log_it then
       append(key, now, cost)
       if not allowed then call('LTRIM', key, -capacity, -1) end
-      call('PEXPIRE', key, time_to_live(now + per))
+      call('PEXPIRE', key, now + per - asked_at + TTL_SLACK_MS)
     end
   end
 
-  if allowed then return admitted(cost, newest and newest + per, free - cost, per, 0) end
+  if allowed then return 1, free - cost, 0, per, 0 end
   return 0, log_denied and 0 or free, in_the_way + per - now, (log_denied and now or newest) + per - now, 0
 end

@@ -17,11 +17,10 @@ up half of the array.  So each entry is moved at most once on average, instead o
 from array import array
 from bisect import bisect_right
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import Limit
 from .base import Algorithm
 
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
 EXPIRED_KEPT_MAX = 16
 """Up to this many expired entries are not worth cutting off."""
 
@@ -67,7 +66,7 @@ class SlidingWindowLog(Algorithm):
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
             remaining = free - cost
-            return log, make(Decision, (True, remaining, 0, period_ms, 0))
+            return log, new_decision((True, remaining, 0, period_ms, 0))
 
         # The hit is denied.
         if self._log_denied:
@@ -79,7 +78,7 @@ class SlidingWindowLog(Algorithm):
         last_to_leave = log[-(capacity - cost) - 1]
         retry_after_ms = last_to_leave - window_start
         reset_ms = log[-1] - window_start
-        return log, make(Decision, (False, free, retry_after_ms, reset_ms, 0))
+        return log, new_decision((False, free, retry_after_ms, reset_ms, 0))
 
     def give_back(self, state: array[int], cost: int) -> array[int] | None:
         """Return the log without its newest `cost` entries, or None if that leaves it empty."""

@@ -5,15 +5,16 @@
 --
 -- elapsed * R could exceed 2^53 for an idle key.  So a bucket that had enough time to fill is simply set to full.
 
-algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
+algorithms.token_bucket = function(key, now, mode, cost, rate, per, capacity, options)
   local full, empty = capacity * per, find(options, 'e')
   local credit = empty and 0 or full
-  local state, expired = call('GET', key), nil
+  local state = call('GET', key)
+  local old_reset = 0  -- before this hit
   local held = 0  -- the clock went back by so much, or the bucket is in debt for so long
   if state then
     local last, stored = match(state, '^(%d+):(%d+)$')
-    expired = last + ceil((full - stored) / rate)
     local elapsed = now - last
+    old_reset = ceil((full - stored) / rate) - elapsed
     if elapsed >= 0 then
       credit = elapsed > ceil(full / rate) and full or min(stored + elapsed * rate, full)
     elseif elapsed >= -per then
@@ -25,13 +26,16 @@ algorithms.token_bucket = function(key, now, cost, rate, per, capacity, options)
   end
 
   local left = credit - cost * per
-  if left >= 0 then credit = left end
+  local allowed = left >= 0
+  if allowed and mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
+  if allowed then credit = left end
   local reset = ceil((full - credit) / rate)
-  local expires = now + reset + (empty and REMEMBERED_MS or 0)
-  if left >= 0 then
-    store(key, expires, now, credit)
-    return admitted(cost, expired, floor(left / per), reset, 0)
+
+  -- A bucket that starts empty denies its first hit, but must begin to fill.
+  if allowed or (empty and not state and mode ~= 'peek') then
+    local keep_ms = held + reset + (empty and REMEMBERED_MS or 0)
+    call('SET', key, format('%d:%d', now, credit), 'PX', keep_ms + TTL_SLACK_MS)
   end
-  if empty and not state then store_even_if_dry(key, expires, now, credit) end
+  if allowed then return 1, floor(left / per), 0, reset, 0 end
   return 0, floor(credit / per), held + ceil(-left / rate), held + reset, 0
 end

@@ -7,39 +7,39 @@ This is the fast version of `TokenBucket` in plain.py, and the memory store runs
 
 - It uses integers.  Rounding each refill down to whole tokens would starve a steady caller, so it counts in a smaller
   unit, *credit*.  With 5 tokens in 1,000 ms, a token is 1,000 credit, and each millisecond adds 5.
-- A key's state is one integer, which saves memory: `(time of the last hit << credit_bits) | credit`.
-
-A bucket that starts empty (`start_full=False`) makes a new key wait, so that nobody gains by changing names.  It begins
-to fill at its first hit, and is kept for a day after it is full.
+- A key's state is the time of its last hit and its credit then.  To save memory, both are packed into one integer, with
+  the time in the high bits and the credit in the low bits.
 """
 
-from ..decision import CostTooHigh, Decision
+from ..decision import CostTooHigh, Decision, new_decision
 from ..limit import REMEMBERED_MS, Limit
 from .base import Algorithm
 from .debt import Balance, overdrawn
 
-make = tuple.__new__  # a fast way to call Decision(allowed, remaining, retry_after_ms, reset_ms, delay_ms)
-
 
 class TokenBucket(Algorithm):
-    """One limit, for any number of keys.  The caller keeps their states, and passes None for a new key."""
-
-    keeps_denied = True  # tells the store to keep a new key's state even if its first hit is denied
+    """One limit, for any number of keys.  The store keeps each key's state, and passes None for a new key."""
 
     def __init__(self, limit: Limit) -> None:
-        rate, period_ms = limit.reduced_rate  # as configured, such as 5 and 1,000; only huge numbers are reduced
+        rate, period_ms = limit.reduced_rate  # such as 5 and 1,000
         self.limit = limit
         self.capacity = limit.capacity  # the burst, in tokens
         self._period_ms = period_ms
         self._credit_per_token = period_ms
         self._credit_per_ms = rate
+        self._round_up = rate - 1  # add this before dividing by the rate, so that a wait is rounded up
         self._full_credit = limit.capacity * self._credit_per_token
-        self._initial_credit = self._full_credit if limit.start_full else 0
+
+        # The low bits of a state, which hold the credit.
         self._credit_bits = self._full_credit.bit_length()
         self._credit_mask = (1 << self._credit_bits) - 1
-        self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS  # how long a full bucket is kept
-        fill_ms = self._ms_to_gain(self._full_credit)
-        self.horizon_ms = fill_ms + self.remembered_ms  # the store sizes its expiry timer by this
+
+        # A bucket usually starts full, so a full one is as good as new, and the store may forget it.  A bucket that starts
+        # empty makes a new key wait, so that nobody gains by changing names.  It must be remembered even when it is full.
+        self._initial_credit = self._full_credit if limit.start_full else 0
+        self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS
+        self.keeps_denied = True  # save a new bucket even if its hit is denied, or an empty one would never fill
+        self.horizon_ms = self.expires_ms(state=0)  # no bucket is kept longer than an empty one
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
@@ -49,10 +49,11 @@ class TokenBucket(Algorithm):
         credit_per_token = self._credit_per_token
         full = self._full_credit
 
+        # Unpack the state.
         if state is None:  # a new key's bucket begins now
             state = (now_ms << self._credit_bits) | self._initial_credit
-        credit = state & self._credit_mask
         last_ms = state >> self._credit_bits
+        credit = state & self._credit_mask
 
         # Refill.
         if now_ms > last_ms:
@@ -62,32 +63,31 @@ class TokenBucket(Algorithm):
         elif now_ms < last_ms:  # this is rare
             return self._take_before_last_hit(state, last_ms, now_ms, cost)
 
-        # Admit the hit if the credit suffices.  Each `-(-a // b)` is `_ms_to_gain`, without the cost of a call.
+        # Take the tokens if they are there.  A denied hit leaves the state as it is, and loses no refill by that.
         credit_left = credit - cost * credit_per_token
         if credit_left >= 0:
-            remaining = credit_left // credit_per_token
-            missing = full - credit_left
-            reset_ms = -(-missing // credit_per_ms)  # the wait until the bucket is full
-            state = (now_ms << self._credit_bits) | credit_left
-            return state, make(Decision, (True, remaining, 0, reset_ms, 0))  # the zeros: no retry, and no delay
+            allowed = True
+            credit = credit_left
+            state = (now_ms << self._credit_bits) | credit
+            retry_after_ms = 0
+        else:
+            allowed = False
+            shortfall = -credit_left
+            retry_after_ms = (shortfall + self._round_up) // credit_per_ms
 
-        # Deny it, and take nothing.  The state keeps its old time, so the next hit computes the whole refill from there.
+        # Report the tokens that remain, and the time until the bucket is full.
         remaining = credit // credit_per_token
         missing = full - credit
-        reset_ms = -(-missing // credit_per_ms)
-        shortfall = -credit_left
-        retry_after_ms = -(-shortfall // credit_per_ms)  # the wait until the bucket has `cost` tokens
-        return state, make(Decision, (False, remaining, retry_after_ms, reset_ms, 0))
-
-    def _ms_to_gain(self, credit: int) -> int:
-        """Return how long the bucket takes to gain `credit`, rounded up."""
-        return -(-credit // self._credit_per_ms)  # `//` rounds down, so dividing the negative rounds up
+        reset_ms = (missing + self._round_up) // credit_per_ms
+        delay_ms = 0  # an admitted hit need not wait
+        return state, new_decision((allowed, remaining, retry_after_ms, reset_ms, delay_ms))
 
     def expires_ms(self, state: int) -> int:
-        """Return the moment from which the bucket is full and may be forgotten."""
+        """Return the moment from which the store may forget `state`, if no further hit comes."""
         last_ms = state >> self._credit_bits
-        missing = self._full_credit - (state & self._credit_mask)
-        fill_ms = -(-missing // self._credit_per_ms)
+        credit = state & self._credit_mask
+        missing = self._full_credit - credit
+        fill_ms = (missing + self._round_up) // self._credit_per_ms
         return last_ms + fill_ms + self.remembered_ms
 
     # Rare cases
@@ -107,13 +107,13 @@ class TokenBucket(Algorithm):
         return new_state, Decision(False, decision.remaining, retry_after_ms, reset_ms)
 
     def give_back(self, state: int, cost: int) -> int:
-        """Return the state with `cost` tokens put back, as far as they fit."""
+        """Return the state with `cost` tokens put back, as far as they fit.  This undoes a hit whose work has failed."""
         credit = state & self._credit_mask
         new_credit = min(self._full_credit, credit + cost * self._credit_per_token)
         return state - credit + new_credit  # the time in the high bits stays
 
     def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
-        """Return the state with `cost` tokens taken even if they are not there.  debt.py has that rule."""
+        """Return the state with `cost` tokens taken even if they are not there, for work that is done already."""
         stored = None if state is None else Balance(state >> self._credit_bits, state & self._credit_mask)
         after = overdrawn(self.limit, stored, now_ms, cost)
         return (after.at_ms << self._credit_bits) | after.credit

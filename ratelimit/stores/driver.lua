@@ -1,106 +1,101 @@
 -- Shared limits: this script checks and counts hits inside Redis, so that all servers use the same counts.
 -- Redis runs a script to its end before it serves another client, so no lock is needed.
 --
--- A limit is `rate` hits in `per` milliseconds, with bursts of up to `capacity`.  An *ask* is one question: may this key
--- spend `cost` hits of this limit?  A request that falls under several limits has an ask for each.
+-- A request may fall under several limits, such as one for its user and one for its address.  Each has its own key.
 --
---   KEYS   one for each ask, all different
---   ARGV   now in ms, or '' for the clock of Redis; then a group for each ask: algorithm, cost, rate, per, capacity,
---          options; or a single group, if it is the same for all
---   reply  five integers for each ask: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
+--   KEYS   the keys that hold the counts, all different
+--   ARGV   the time in ms, or '' for the clock of Redis; then a limit for each key, or one for all keys
+--   reply  a decision of five integers for each key: allowed (1 or 0), remaining, retry_after_ms, reset_ms, delay_ms
 --
--- This file is a template.  A gap looks like a block comment with one word, and `script` in redis_script.py replaces it:
--- the three below by two numbers and a string, and the one in part 2 by an algorithm, such as algorithms/fixed_window.lua.
-
--- Lua finds a local name faster than a global one.  The algorithms use these names too.
-local floor, ceil, min, max = math.floor, math.ceil, math.min, math.max
-local match, format, find, call, tonumber = string.match, string.format, string.find, redis.call, tonumber
-
-local TTL_SLACK_MS = --[[slack]]        -- is added to each TTL, so that no key expires too early
-local REMEMBERED_MS = --[[remembered]]  -- how long a bucket that started empty is kept after it is full
-local MODE = --[[mode]]                 -- 'hit' counts a request; 'peek' and 'try' only report what a hit would get
-
--- In a *dry run*, the algorithms decide but consume nothing.
-local dry = MODE == 'peek' or MODE == 'try'
-
--- The moment of all decisions, in ms.  The clock of Redis is the default, because the callers' clocks may differ.
-local asked_at = tonumber(ARGV[1])
-if not asked_at then
-  local time = call('TIME')  -- seconds and microseconds
-  asked_at = time[1] * 1000 + floor(time[2] / 1000)
-end
-
-
--- Part 1: the functions that the algorithms call.
+-- redis_script.py puts these definitions before this file:
 --
--- Except for the sliding log, which has a list, a key's state is two or three integers, stored as "first:second" or
--- "first:second:third".  A token bucket, for example, stores the time of its last hit and its tokens.
--- `expires` is the moment from which the state may be forgotten.
+--   algorithms  a table of functions by name, such as the one in algorithms/fixed_window.lua
+--   IS_BATCH    true if the keys belong to unrelated requests, and false if they belong to one request
+--   MODE        'hit'   decide, and count the hit
+--               'peek'  decide, and write nothing
+--               'try'   decide, and write only after a denial, which some algorithms record (see case 2)
 
--- Every key gets a TTL, so that Redis forgets idle keys.
-local function time_to_live(expires)
-  return expires - asked_at + TTL_SLACK_MS
+
+-- Read the clock.  That of Redis is the default, because the servers' clocks may differ.
+local now = tonumber(ARGV[1])
+if not now then
+  local time = redis.call('TIME')  -- seconds and microseconds
+  now = time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
--- Store a state, unless the mode is 'peek'.  An algorithm calls this directly only for the first hit on a bucket
--- that starts empty.  That hit is denied, but the bucket must begin to fill.
-local function store_even_if_dry(key, expires, first, second, third)
-  if MODE == 'peek' then return end
-  -- Lua's numbers are doubles.  %d writes all their digits, which `..` would not.
-  local layout = third and '%d:%d:%d' or '%d:%d'
-  call('SET', key, format(layout, first, second, third), 'PX', time_to_live(expires))
+-- Read the limits, which have six words each.  Adding 0 turns a word into a number, and is faster than `tonumber`.
+local limits = {}
+for first = 2, #ARGV, 6 do
+  limits[#limits + 1] = {
+    algorithm = algorithms[ARGV[first]],
+    cost = ARGV[first + 1] + 0,      -- this request counts as so many hits
+    rate = ARGV[first + 2] + 0,      -- so many hits are allowed
+    per = ARGV[first + 3] + 0,       -- in so many milliseconds
+    capacity = ARGV[first + 4] + 0,  -- the largest burst
+    options = ARGV[first + 5],       -- letters that choose a variant of the algorithm
+  }
 end
 
--- Store the state after an admitted hit, unless this is a dry run.
-local function store(key, expires, first, second, third)
-  if not dry then store_even_if_dry(key, expires, first, second, third) end
+-- Return the decision for key number `i`.  The algorithm reads the key, decides, and writes it back if `mode` says so.
+local function decide(i, mode)
+  local limit = limits[i] or limits[1]  -- if all keys have the same limit, it is sent only once
+  return limit.algorithm(KEYS[i], now, mode, limit.cost, limit.rate, limit.per, limit.capacity, limit.options)
 end
 
--- Return the five integers for an admitted hit.  `old_expires` belongs to the state before it, and is nil for a new key.
-local function admitted(cost, old_expires, remaining, reset_ms, delay_ms)
-  if dry then  -- nothing was consumed, so report the numbers from before the hit
-    remaining = remaining + cost
-    reset_ms = old_expires and max(0, old_expires - asked_at) or 0
+
+-- Case 1: a request with one limit.  This is the usual case.
+if #KEYS == 1 then return {decide(1, MODE)} end
+
+
+-- With several keys, the reply is one flat list of all their decisions.
+local reply = {}
+
+local function put_in_reply(i, allowed, remaining, retry_after_ms, reset_ms, delay_ms)
+  local before = 5 * (i - 1)
+  reply[before + 1] = allowed
+  reply[before + 2] = remaining
+  reply[before + 3] = retry_after_ms
+  reply[before + 4] = reset_ms
+  reply[before + 5] = delay_ms
+end
+
+
+-- Case 2: a request with several limits.  It counts in all of them or in none, since a request that one limit denies must
+-- not use up the others.
+if not IS_BATCH then
+  -- Put the decisions of all keys in the reply, and return whether all allow the request.
+  local function decide_all(mode)
+    local all_allow = true
+    for i = 1, #KEYS do
+      local allowed, remaining, retry_after_ms, reset_ms, delay_ms = decide(i, mode)
+      put_in_reply(i, allowed, remaining, retry_after_ms, reset_ms, delay_ms)
+      if allowed == 0 then all_allow = false end
+    end
+    return all_allow
   end
-  return 1, remaining, 0, reset_ms, delay_ms
-end
 
-
--- Part 2: the algorithms.  The gap becomes the text of those that the call needs, such as algorithms/token_bucket.lua.
--- Each adds a function to this table, which decides one ask and returns its five integers.  The fixed window, in short:
---
---   read `began` and `count` from the key, or begin a new window
---   if count + cost > capacity then return 0, capacity - count, rest_ms, rest_ms, 0 end
---   store(key, began + per, began, count + cost)
---   return admitted(cost, old_expires, capacity - count - cost, rest_ms, 0)
-local algorithms = {}
-
---[[algorithms]]
-
-
--- Part 3: deciding the asks.
-
-local GROUP_SIZE = 6
-local has_single_group = #ARGV == 1 + GROUP_SIZE
-
--- The group that was read last.  It is kept between the calls of `decide`, so that a single group is parsed only at ask 1.
-local algorithm, cost, rate, per, capacity, options
-
--- Decide ask number `ask`, counted from 1, and return its five integers.
-local function decide(ask)
-  if ask == 1 or not has_single_group then
-    local group = 2 + GROUP_SIZE * (ask - 1)  -- where it begins; ARGV[1] is the time
-    algorithm = algorithms[ARGV[group]]
-    cost = tonumber(ARGV[group + 1])
-    rate = tonumber(ARGV[group + 2])
-    per = tonumber(ARGV[group + 3])
-    capacity = tonumber(ARGV[group + 4])
-    options = ARGV[group + 5]
+  -- Try all limits first, and count the hit only if all allow it.
+  if MODE == 'hit' then
+    local all_allow = decide_all('try')
+    if all_allow then decide_all('hit') end  -- no other client has run since the try, so all allow it again
+  else
+    decide_all(MODE)  -- the caller only asks
   end
-  return algorithm(KEYS[ask], asked_at, cost, rate, per, capacity, options)
+  return reply
 end
 
--- The usual case: a single ask is decided and stored at once.
-if #KEYS == 1 then return {decide(1)} end
 
--- For more asks, the script goes on with several_asks.lua.
+-- Case 3: a batch of unrelated requests, which share a call because starting a script is costly.  If one of them fails, as
+-- on a key of the wrong type, the others are still decided.
+for i = 1, #KEYS do
+  -- `pcall` catches errors.  It returns true and the decision, or false and the error.
+  local succeeded, allowed_or_error, remaining, retry_after_ms, reset_ms, delay_ms = pcall(decide, i, MODE)
+  if succeeded then
+    put_in_reply(i, allowed_or_error, remaining, retry_after_ms, reset_ms, delay_ms)
+  else
+    local failure = allowed_or_error
+    if type(failure) ~= 'table' then failure = {err = tostring(failure)} end  -- Redis sends such a table as an error
+    put_in_reply(i, failure, 0, 0, 0, 0)
+  end
+end
+return reply

@@ -5,10 +5,9 @@
 
 R, P and B are the limit's rate, period and burst.
 
-The script is driver.lua and several_asks.lua, plus the algorithms that a call needs.
-It has one of four modes.  `hit` consumes from all asks
-or from none.  `try` consumes nothing, but stores what a denied hit would store.  `peek` changes nothing.  `each`
-decides every ask by itself.
+The script is a few constants, prelude.lua, the algorithms that a call needs, and driver.lua.
+It has one of four modes.  `hit` consumes from all asks or from none.  `try` consumes nothing, but stores what a denied hit
+would store.  `peek` changes nothing.  `each` is a batch of hits, and decides every ask by itself.
 
 A limit's arguments are the same at every hit, so they are packed once and cached.  Only the key is built
 each time.  Next: redis_link.py sends the calls.
@@ -21,10 +20,9 @@ from importlib import resources
 from typing import Any, Literal, NamedTuple
 
 from ..algorithms import ALGORITHMS, algorithm
-from ..decision import Ask, CostTooHigh, Decision
+from ..decision import Ask, CostTooHigh, Decision, new_decision
 from ..limit import REMEMBERED_MS, Limit
 
-make = tuple.__new__  # a fast way to make a Decision from its fields
 DECISION_VALUES = len(Decision._fields)
 """How many values a script's reply has for each ask."""
 PREFIX = "ratelimit:"
@@ -39,7 +37,7 @@ OPTIONS = (
     ("f", "rounding", "floor"),
     ("d", "log_denied", True),
 )
-"""A letter for each option that is not at its default, as driver.lua reads them."""
+"""A letter for each option that is not at its default, as the algorithms in Lua read them."""
 
 ALONE = {name: frozenset([name]) for name in ALGORITHMS}
 """A ready set for each single algorithm, since most calls need only one."""
@@ -65,11 +63,16 @@ def text_of(name: str) -> str:
 @cache
 def script(algorithms: frozenset[str], mode: Mode, client_time: bool) -> Script:
     """Return the driver with only the needed algorithms, because each one in the text costs time at every call."""
-    parts = "\n".join(text_of(f"algorithms/{name}.lua") for name in sorted(algorithms))
-    slack_ms = CLIENT_SLACK_MS if client_time else SERVER_SLACK_MS
-    text = text_of("driver.lua").replace("--[[algorithms]]", parts) + text_of("several_asks.lua")
-    for name, value in (("slack", slack_ms), ("mode", f"'{mode}'"), ("remembered", REMEMBERED_MS)):
-        text = text.replace(f"--[[{name}]]", str(value))
+    is_batch = mode == "each"
+    constants = {
+        "MODE": "'hit'" if is_batch else f"'{mode}'",
+        "IS_BATCH": "true" if is_batch else "false",
+        "TTL_SLACK_MS": CLIENT_SLACK_MS if client_time else SERVER_SLACK_MS,
+        "REMEMBERED_MS": REMEMBERED_MS,
+    }
+    definitions = [f"local {name} = {value}" for name, value in constants.items()]
+    files = ["prelude.lua", *(f"algorithms/{name}.lua" for name in sorted(algorithms)), "driver.lua"]
+    text = "\n".join([*definitions, *map(text_of, files)])
     return Script(hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest(), text)
 
 
@@ -184,8 +187,8 @@ def decision_of(reply: Sequence[Any], first: int = 0) -> Decision:
     allowed = reply[first]
     if type(allowed) is not int:
         raise allowed  # it is the error with which this ask has failed
-    other_fields = reply[first + 1 : first + DECISION_VALUES]
-    return make(Decision, (allowed == 1, *other_fields))
+    remaining, retry_after_ms, reset_ms, delay_ms = reply[first + 1 : first + DECISION_VALUES]
+    return new_decision((allowed == 1, remaining, retry_after_ms, reset_ms, delay_ms))
 
 
 # Several asks at once
