@@ -72,7 +72,7 @@ BUGS = [
         Change(Handler.finish, "len(self.in_flight) + len(self.backlog)", "0"),
         verdict="and there was no fault", needs=partial(NO_FAULTS, stops="all"), seed=7),
     Bug("response-not-replayed", "A retry is told to wait, although the response is stored.",
-        Change(Handler.response_to_duplicate, "if outcome.verdict == Verdict.CONSUMED:", "if False:"),
+        Change(Handler.response_to_duplicate, "if outcome.verdict == Verdict.ANSWERED:", "if False:"),
         verdict="have no answer", needs=partial(four_workers, timeout_s=20.0), seed=1),
     Bug("order-not-executed", "The shop confirms an order without executing it.",
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),

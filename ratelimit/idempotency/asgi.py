@@ -69,12 +69,12 @@ class IdempotencyMiddleware:
 
         # Only a request with a guarded method and a valid key goes on.
         handler = self.handler
-        if scope["type"] != "http" or not handler.guards(scope["method"]):
+        if scope["type"] != "http" or scope["method"] not in handler.policy.methods:
             return await self.app(scope, receive, send)
         request = request_of(scope)
-        key = handler.key(request)
-        if key is None:
+        if not handler.guards(request):
             return await self.app(scope, receive, send)
+        key = handler.key(request)
         if isinstance(key, Answer):
             return await say(key, send)
 

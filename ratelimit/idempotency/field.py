@@ -32,6 +32,7 @@ KEY_BYTES_MAX = 255
 STRING = re.compile(rb'"((?:[ !#-\[\]-~]|\\["\\])*)"(?: *;[ -+\--~]*)?')
 BARE = re.compile(rb"[!#-+\--:<-\[\]-~]+")  # visible ASCII but " , ; \
 ESCAPED = re.compile(rb"\\(.)")
+HOST_SEPARATOR = re.compile(rb"[,\n]")
 PORT = re.compile(rb":\d*$")
 BOUNDARY = re.compile(rb';\s*boundary\s*=\s*(?:"([^"]+)"|([^\s;"]+))', re.IGNORECASE)
 
@@ -66,6 +67,11 @@ class KeyMissing(Exception):
 
 class KeyMalformed(Exception):
     """The Idempotency-Key cannot be read.  The text says why."""
+
+
+def has_key(headers: Iterable[tuple[bytes, bytes]]) -> bool:
+    """Return whether a request has the field, even if it is malformed."""
+    return FIELD in [name for name, _ in headers]
 
 
 def key_of(headers: Iterable[tuple[bytes, bytes]]) -> bytes:
@@ -120,14 +126,6 @@ def fingerprint_of(request: Request, content: bytes) -> bytes:
     return digest.digest()[:16]
 
 
-def holder_name(number: int, request: Request) -> bytes:
-    """Return the name by which the store knows the holder of a key: a random `number`, "@", and a digest of the host.
-
-    The fingerprint lacks the host, so record.py reads it from this name to refuse the same key for another host.
-    """
-    return b"%016x@%b" % (number, host_digest_of(request))
-
-
 def host_digest_of(request: Request) -> bytes:
     """Return a digest of the host that the client asked for: 16 hexadecimal digits.
 
@@ -135,7 +133,7 @@ def host_digest_of(request: Request) -> bytes:
     """
     # A proxy may write each worker's own address into Host.  It then passes the client's on in X-Forwarded-Host.
     hosts = header("x-forwarded-host")(request) or header("host")(request)
-    first = re.split(rb"[,\n]", hosts)[0].strip()  # further proxies append theirs
+    first = HOST_SEPARATOR.split(hosts)[0].strip()  # further proxies append theirs
     name = PORT.sub(b"", first).removesuffix(b".").lower()
     return sha256(name).hexdigest()[:16].encode()
 

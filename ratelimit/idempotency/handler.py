@@ -3,7 +3,7 @@
 The first request *claims* its key in a store that all workers share.  It then *holds* the key for a limited time, its
 *lease*, so that a worker that dies does not seem to be at work forever.  The handler only decides, and its caller acts:
 
-    handler.begin(request) ──┬─ None         not guarded: pass it on
+    handler.begin(request) ──┬─ None         execute without protection
                              ├─ Answer       send this HTTP response, and do not execute
                              └─ Execution    execute, then one of:
                                    .complete(answer) ─▶ what to tell the client, now that it is stored
@@ -14,14 +14,15 @@ The response is stored *before* the client sees its first byte, so all duplicate
 Next: record.py has the store's side, execution.py renews the lease and stores the response, and asgi.py is the middleware.
 """
 
+import math
 from random import Random, SystemRandom
 
 from ..callbacks import awaited
-from . import problems
+from . import field, problems
 from .answer import REPLAYED, Answer
 from .base_handler import BaseHandler, log_replay
 from .execution import Execution
-from .field import KeyMalformed, KeyMissing, Request, Who, anyone, fingerprint_of, holder_name, key_of, name_of
+from .field import KeyMalformed, KeyMissing, Request, Who, anyone
 from .policy import Policy
 from .problems import Problem
 from .record import Claim, Outcome, Verdict
@@ -51,49 +52,53 @@ class Handler(BaseHandler):
     # Read the key, and claim it
 
     async def begin(self, request: Request) -> Execution | Answer | None:
-        """Return an Execution if the request is to run, an Answer to send instead, or None if it is not guarded."""
-        if not self.guards(request.method):
+        """Return an Execution if the request holds its key, an Answer to send instead, or None if it runs unguarded."""
+        if not self.guards(request):
             return None
-        key = self.key(request)
-        if not isinstance(key, bytes):  # it is an error response, or None for a request that needs no key
-            return key
+        key_or_error = self.key(request)
+        if isinstance(key_or_error, Answer):
+            return key_or_error
         if len(request.body) > self.policy.request_bytes:
             return self.too_large()
-        return await self.acquire(request, key)
+        return await self.acquire(request, key_or_error)
 
-    def guards(self, method: str) -> bool:
-        """Return whether requests of this method are guarded.  If not, there is no need to call `begin`."""
-        return method in self.policy.methods
+    def guards(self, request: Request) -> bool:
+        """Return whether the request has one of the policy's methods, and has a key or must have one."""
+        if request.method not in self.policy.methods:
+            return False
+        return field.has_key(request.headers) or self.policy.requires_key(request)
 
-    def key(self, request: Request) -> bytes | Answer | None:
-        """Return the request's key, an error response, or None if it may pass without a key.  The body is not needed."""
+    def key(self, request: Request) -> bytes | Answer:
+        """Return the key of a guarded request, or an error response if it has no valid one."""
         try:
-            return key_of(request.headers)
+            return field.key_of(request.headers)
         except KeyMissing:
-            return self.problem(problems.MISSING) if self.policy.requires_key(request) else None
+            return self.problem(problems.MISSING)
         except KeyMalformed as error:
             return self.problem(problems.MALFORMED, detail=problems.MALFORMED.detail.format(why=error))
 
     async def acquire(self, request: Request, key: bytes) -> Execution | Answer | None:
-        """Try to acquire `key`.  This is the second half of `begin`, for a caller that read the key before the body."""
+        """Claim `key`, and return as `begin` does.  A caller that reads the key before the body calls this directly."""
         user = await awaited(self.who(request))  # `who` may be a plain or an async function
         if not user and self.who is not anyone:  # otherwise anonymous callers would get each other's responses
             return self.problem(problems.NO_OWNER)
 
         # The fingerprint is a hash that tells a retry from another request with the same key.
         content = await awaited(self.policy.fingerprint(request))  # by default, the body
-        holder = holder_name(self._random.getrandbits(64), request)
-        claim = Claim(holder=holder, fingerprint=fingerprint_of(request, content), lease_ms=self.policy.lease_ms)
+        fingerprint = field.fingerprint_of(request, content)
+        holder = b"%016x" % self._random.getrandbits(64)
+        claim = Claim(holder, fingerprint, self.policy.lease_ms, field.host_digest_of(request))
 
-        # The Execution is made before the store is asked, so that by its own clock the lease ends no later than in the store.
-        record_name = name_of(user, key)
+        # An Execution times its lease from the moment it is made.  So it is made before the store is asked, and never
+        # counts on a lease that has ended in the store.
+        record_name = field.name_of(user, key)
         execution = Execution(self, record_name, key, claim, request.target)
         try:
-            outcome = await self._send_claim(execution, claim)  # atomic: of simultaneous claims, only one gets ACQUIRED
+            outcome = await self._send_claim(execution, claim)  # atomic: of simultaneous claims, only one gets the key
         except StoreUnavailable as error:
             return self._decide_without_store(execution, error)
 
-        if outcome.verdict != Verdict.ACQUIRED:
+        if outcome.verdict != Verdict.TO_EXECUTE:
             response = self.response_to_duplicate(outcome)
             if REPLAYED in response.headers:  # this header marks a stored response
                 log_replay(request, response)
@@ -119,8 +124,8 @@ class Handler(BaseHandler):
 
     def response_to_duplicate(self, outcome: Outcome) -> Answer:
         """Return the response for a request that does not hold its key."""
-        if outcome.verdict == Verdict.CONSUMED:  # the request was executed, and its response is stored
-            return self.replay(outcome.answer)
+        if outcome.verdict == Verdict.ANSWERED:  # the request was executed, and its response is stored
+            return self.replay(stored=outcome.answer)
         if outcome.verdict == Verdict.MISMATCH:  # the key belongs to another request
             return self.problem(problems.MISMATCH)
         if outcome.verdict == Verdict.ABANDONED:  # the holder's lease ran out, and it may have done part of the work
@@ -129,7 +134,7 @@ class Handler(BaseHandler):
         # Another worker is executing the request, so the client is told to ask again: when the lease ends (`wait_ms`),
         # or after `poll_ms` if that is sooner.
         wait_ms = min(max(outcome.wait_ms, 1), self.policy.poll_ms)
-        return self.problem(problems.IN_PROGRESS, retry_after_s=-(-wait_ms // 1000))  # rounded up
+        return self.problem(problems.IN_PROGRESS, retry_after_s=math.ceil(wait_ms / 1000))
 
     def replay(self, stored: bytes) -> Answer:
         """Return the stored response, or an error response that says why it cannot be repeated."""

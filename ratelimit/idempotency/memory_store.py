@@ -53,7 +53,7 @@ class MemoryStore:
             record = self._load(name, now_ms)
             if record is None:
                 if self._has_tombstone(name, now_ms):
-                    return Outcome(Verdict.CONSUMED)
+                    return Outcome(Verdict.ANSWERED)
                 self._refuse_without_room_for_a_tombstone(now_ms)
                 self._refuse_when_full(takeover, now_ms)
             return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)

@@ -7,27 +7,16 @@
                               │  ▼ release
                              RELEASED
 
-If the lease of an ACQUIRED key runs out, the state stays, and `begin` decides what that means.
+A worker that wants to execute a request calls `begin`.  If it gets the key, it is the key's *holder* for a limited time, its
+*lease*, which it renews while it works.  The lease bounds how long a dead worker blocks the key.
 
-What `begin` answers for a key that has a record:
+A lease cannot tell a dead worker from a slow one.  So by default nobody else gets a key whose lease has run out, and a
+request is executed at most once.  With the setting `takeover`, a *successor* gets it, although the old holder may still
+run.  Two things limit the harm:
 
-    the key was used for another request         MISMATCH
-    it is consumed                               CONSUMED, with the response once more
-    the lease runs                               IN_PROGRESS
-    the lease has run out                        ABANDONED: the outcome is unknown, so a request is executed at most once
-    the same with `takeover`, or it is released  ACQUIRED, by a *successor*
-
-A *lease* bounds how long a dead worker blocks its key.  It cannot tell a dead worker from a slow one, so `takeover` is off by
-default.  With it, a successor may begin while its predecessor still runs.  Three things limit the harm:
-
-    the lease is renewed      while the worker lives and reaches the store, nobody else begins
-    the holder is checked     a worker that has a successor can no longer store its response: `complete` tells it what
-                              became of the key instead
-    the fence is handed on    a fencing token, which grows with each holder; a database that remembers the highest it
-                              has seen can refuse the writes of a predecessor.  It is one more than the last, and at
-                              least the store's clock, so that it grows even across a store that lost its memory.
-
-Another request is one with another *fingerprint* (its method, target and body), or for another host.
+- The old holder can no longer store its response.
+- Each holder gets a higher *fence*, a fencing token.  A database that remembers the highest fence it has seen can refuse
+  the writes of the old holder.
 
 Source: draft-ietf-httpapi-idempotency-key-header-07 §2; Gray and Cheriton 1989, "Leases"; fencing as in Chubby (Burrows
 2006, §2.4, "sequencers").  Next: record.lua does the same inside Redis, memory_store.py keeps records in a process.
@@ -46,15 +35,15 @@ class State(IntEnum):
 
 
 class Verdict(IntEnum):
-    """What the store says.  The numbers are those that record.lua replies."""
+    """What the store tells a worker.  The numbers are those that record.lua replies."""
 
-    ACQUIRED = 1  # execute; the claim is yours
-    IN_PROGRESS = 2  # another holds it, for `wait_ms` more unless it renews
-    ABANDONED = 3  # its holder's lease ran out and nobody may take over
-    CONSUMED = 4  # `answer` is the stored response, or empty if that was evicted
+    TO_EXECUTE = 1  # you hold the key, so execute the request
+    IN_PROGRESS = 2  # another worker holds the key, for `wait_ms` more unless it renews
+    ABANDONED = 3  # the holder's lease ran out and nobody may take over, so the outcome is unknown
+    ANSWERED = 4  # the request was executed; `answer` is its response, or empty if that was evicted
     MISMATCH = 5  # the key belongs to another request
-    KEPT = 6  # renewed, completed, or released, as was asked
-    LOST = 7  # not the holder any more
+    KEPT = 6  # your renewal, response or release is stored
+    LOST = 7  # you do not hold the key any more
 
 
 class Outcome(NamedTuple):
@@ -67,33 +56,29 @@ class Outcome(NamedTuple):
     answer: bytes = b""
 
 
-class Record(NamedTuple):
-    """All that is stored for a key."""
-
-    state: State
-    holder: bytes  # `worker@digest`: the worker that acquired it last, and a digest of the request's Host field
-    fence: int
-    attempt: int
-    fingerprint: bytes  # of the request: method, target, body
-    lease_ms: int
-    until_ms: int  # end of the lease
-    answer: bytes = b""
-
-
 class Claim(NamedTuple):
-    """A worker's claim to a key.  It passes one to `begin`, and then fills in the fence and the attempt of the outcome."""
+    """What a worker tells the store about itself and its request, in every call."""
 
-    holder: bytes
-    fingerprint: bytes
+    holder: bytes  # a random name for the worker
+    fingerprint: bytes  # a hash of the request's method, target and body
     lease_ms: int
-    fence: int = 0
+    host: bytes = b""  # a hash of the host name that the request is for, since each name may be another tenant
+    fence: int = 0  # the worker copies this and `attempt` from the outcome of `begin`
     attempt: int = 0
 
 
-KEPT = Outcome(Verdict.KEPT)
-LOST = Outcome(Verdict.LOST)
-MISMATCH = Outcome(Verdict.MISMATCH)
-ABANDONED = Outcome(Verdict.ABANDONED)
+class Record(NamedTuple):
+    """All that is stored for a key: its state, the claim of its latest holder, and the response."""
+
+    state: State
+    holder: bytes
+    fence: int
+    attempt: int
+    fingerprint: bytes
+    lease_ms: int
+    until_ms: int  # the end of the lease
+    host: bytes = b""
+    answer: bytes = b""
 
 
 def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> tuple[Record | None, Outcome]:
@@ -101,19 +86,19 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if _is_other_request(record, claim):
-        # The response is passed along, so that base_handler.py can tell whether the client is following a redirect.
+        # The caller may excuse this if the stored response is a redirect, which the client follows with the same key.
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
-        return record, Outcome(Verdict.CONSUMED, answer=record.answer)
+        return record, Outcome(Verdict.ANSWERED, answer=record.answer)
     if record.state == State.ACQUIRED:
         if record.until_ms > now_ms + record.lease_ms:  # the clock went back: cap the lease at its length
             record = record._replace(until_ms=now_ms + record.lease_ms)
         if record.until_ms > now_ms:  # the holder's lease still runs
             return record, Outcome(Verdict.IN_PROGRESS, wait_ms=record.until_ms - now_ms)
         if not takeover:
-            return record, ABANDONED
+            return record, Outcome(Verdict.ABANDONED)
 
-    # The key was released, or its holder's lease has run out.
+    # The key was released, or it is taken over.
     return _acquired(claim, record.fence, record.attempt, now_ms)
 
 
@@ -122,16 +107,18 @@ def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> 
     fence = max(last_fence + 1, now_ms)  # the clock makes it grow even if the store has lost the last fence
     attempt = last_attempt + 1
     until_ms = now_ms + claim.lease_ms
-    record = Record(State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms)
-    return record, Outcome(Verdict.ACQUIRED, fence, attempt)
+    record = Record(
+        State.ACQUIRED, claim.holder, fence, attempt, claim.fingerprint, claim.lease_ms, until_ms, claim.host
+    )
+    return record, Outcome(Verdict.TO_EXECUTE, fence, attempt)
 
 
 def renew(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | None, Outcome]:
     """Restart the lease.  This also works after it has run out, if no other worker has taken over."""
     if not _holds(record, claim):
-        return record, LOST
+        return record, Outcome(Verdict.LOST)
     assert record is not None
-    return record._replace(until_ms=now_ms + record.lease_ms), KEPT
+    return record._replace(until_ms=now_ms + record.lease_ms), Outcome(Verdict.KEPT)
 
 
 def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) -> tuple[Record | None, Outcome]:
@@ -139,7 +126,7 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
 
     KEPT         it is stored.  That also happens if the store has forgotten the key, since nobody else holds it then
     MISMATCH     the key now belongs to another request
-    CONSUMED     a successor was faster, and this is its response
+    ANSWERED     a successor was faster, and this is its response
     IN_PROGRESS  a successor executes
     LOST         a successor has failed and released the key: it may be tried again
     """
@@ -153,28 +140,29 @@ def complete(record: Record | None, claim: Claim, answer: bytes, now_ms: int) ->
             claim.fingerprint,
             claim.lease_ms,
             until_ms,
+            claim.host,
             answer,
         )
-        return consumed, KEPT
+        return consumed, Outcome(Verdict.KEPT)
 
     # The worker does not hold the key any more.
     if _is_other_request(record, claim):
-        return record, MISMATCH
+        return record, Outcome(Verdict.MISMATCH)
     if record.state == State.CONSUMED:
         if record.holder == claim.holder:  # a repeated call, since the reply to the first was lost
-            return record, KEPT
-        return record, Outcome(Verdict.CONSUMED, answer=record.answer)
+            return record, Outcome(Verdict.KEPT)
+        return record, Outcome(Verdict.ANSWERED, answer=record.answer)
     if record.state == State.ACQUIRED:
         return record, Outcome(Verdict.IN_PROGRESS, wait_ms=max(0, record.until_ms - now_ms))
-    return record, LOST
+    return record, Outcome(Verdict.LOST)
 
 
 def release(record: Record | None, claim: Claim) -> tuple[Record | None, Outcome]:
     """Release the key without a response, so that the next request is executed.  The fence stays."""
     if not _holds(record, claim):
-        return record, LOST
+        return record, Outcome(Verdict.LOST)
     assert record is not None
-    return record._replace(state=State.RELEASED), KEPT
+    return record._replace(state=State.RELEASED), Outcome(Verdict.KEPT)
 
 
 def _is_other_request(record: Record, claim: Claim) -> bool:
@@ -187,17 +175,7 @@ def _is_other_request(record: Record, claim: Claim) -> bool:
         return True
     if record.state == State.RELEASED:
         return False
-    first_host = _host_of(record.holder)
-    return first_host not in (b"", _host_of(claim.holder))  # a record without a host is for any
-
-
-def _host_of(holder: bytes) -> bytes:
-    """Return the digest of the host that a holder's request was for.  A holder's name has the form `worker@digest`.
-
-    To add the host to the fingerprint would make the stored records of earlier releases match no retry.
-    """
-    _, _, host = holder.partition(b"@")
-    return host
+    return record.host not in (b"", claim.host)  # a record without a host is for any
 
 
 def _holds(record: Record | None, claim: Claim) -> bool:

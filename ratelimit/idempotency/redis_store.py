@@ -73,9 +73,12 @@ class RedisStore:
 
     async def _run_script(self, operation: bytes, name: str, claim: Claim, *rest: bytes) -> Outcome:
         key = self._prefix.encode() + name.encode()
+        # Redis has the host in the holder's field.  If it were a part of the fingerprint, the stored records of
+        # earlier releases would match no retry.
+        holder = b"%b@%b" % (claim.holder, claim.host) if claim.host else claim.holder
         lease_ms = b"%d" % claim.lease_ms
         now_ms = b"" if self._now_ms is None else b"%d" % self._now_ms()
-        arguments = (b"1", key, operation, now_ms, self._ttl_ms, claim.holder, claim.fingerprint, lease_ms, *rest)
+        arguments = (b"1", key, operation, now_ms, self._ttl_ms, holder, claim.fingerprint, lease_ms, *rest)
         try:
             reply = await self._call(key, b"EVALSHA", DIGEST, *arguments)
         except StoreUnavailable as error:

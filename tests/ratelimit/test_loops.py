@@ -247,7 +247,7 @@ def test_of_threads_with_the_same_idempotency_key_one_executes():
         for key in range(2000):
             together.wait(TIMEOUT_MS / 1000)
             outcome = await store.begin(str(key), claim, takeover=True)
-            acquired += outcome.verdict == Verdict.ACQUIRED
+            acquired += outcome.verdict == Verdict.TO_EXECUTE
         return acquired
 
     assert sum(in_threads(lambda number: asyncio.run(begin_each(number)))) == 2000

@@ -28,9 +28,9 @@ async def test_an_answer_is_kept_for_its_time_and_then_forgotten():
     store = Store(ttl_ms=60_000)
     await store.consume("a")
     store.time += 59_999
-    assert await store.verdict("a") == Verdict.CONSUMED
+    assert await store.verdict("a") == Verdict.ANSWERED
     store.time += 1
-    assert await store.verdict("a") == Verdict.ACQUIRED
+    assert await store.verdict("a") == Verdict.TO_EXECUTE
 
 
 async def test_the_ttl_begins_at_completion():
@@ -39,7 +39,7 @@ async def test_the_ttl_begins_at_completion():
     store.time += 50_000
     await store.complete("a", CLAIM, b"done")
     store.time += 50_000
-    assert await store.verdict("a") == Verdict.CONSUMED
+    assert await store.verdict("a") == Verdict.ANSWERED
 
 
 async def test_a_duplicate_does_not_extend_the_ttl():
@@ -49,7 +49,7 @@ async def test_a_duplicate_does_not_extend_the_ttl():
     await store.begin("a", CLAIM, True)
     await store.renew("a", CLAIM)
     store.time += 10_000
-    assert await store.verdict("a") == Verdict.ACQUIRED
+    assert await store.verdict("a") == Verdict.TO_EXECUTE
 
 
 async def test_what_has_expired_is_swept_out_though_nobody_asks_for_it():
@@ -67,7 +67,7 @@ async def test_past_the_bound_of_keys_the_oldest_answer_goes_and_its_key_stays_c
         await store.consume(name)
     assert len(store) == 3
     outcomes = [await store.begin(name, CLAIM, True) for name in "abcd"]
-    assert [outcome.verdict for outcome in outcomes] == [Verdict.CONSUMED] * 4
+    assert [outcome.verdict for outcome in outcomes] == [Verdict.ANSWERED] * 4
     assert [outcome.answer for outcome in outcomes] == [b"", b"done", b"done", b"done"]
 
 
@@ -76,7 +76,7 @@ async def test_past_the_bound_of_bytes_the_oldest_answers_go():
     for name in "abcd":
         await store.consume(name, bytes(400))
     assert (len(store), store.bytes_held) == (2, 800)
-    assert await store.verdict("a") == Verdict.CONSUMED
+    assert await store.verdict("a") == Verdict.ANSWERED
 
 
 async def test_a_store_that_is_full_of_tombstones_refuses_new_keys_until_some_expire():
@@ -86,10 +86,10 @@ async def test_a_store_that_is_full_of_tombstones_refuses_new_keys_until_some_ex
         store.time += 1
     with pytest.raises(StoreUnavailable, match="3 keys have not expired yet"):
         await store.verdict("d")
-    assert [await store.verdict(name) for name in "abc"] == [Verdict.CONSUMED] * 3
+    assert [await store.verdict(name) for name in "abc"] == [Verdict.ANSWERED] * 3
     store.time += 60_000 - 3
-    assert await store.verdict("d") == Verdict.ACQUIRED
-    assert await store.verdict("b") == Verdict.CONSUMED
+    assert await store.verdict("d") == Verdict.TO_EXECUTE
+    assert await store.verdict("b") == Verdict.ANSWERED
 
 
 async def test_a_released_key_leaves_no_tombstone():
@@ -97,7 +97,7 @@ async def test_a_released_key_leaves_no_tombstone():
     await store.verdict("a")
     await store.release("a", CLAIM)
     await store.consume("b")
-    assert await store.verdict("a") == Verdict.ACQUIRED
+    assert await store.verdict("a") == Verdict.TO_EXECUTE
 
 
 async def test_an_operator_may_have_a_tombstone_forgotten():
@@ -105,12 +105,12 @@ async def test_an_operator_may_have_a_tombstone_forgotten():
     for name in "ab":
         await store.consume(name)
     assert await store.forget("a")
-    assert await store.verdict("a") == Verdict.ACQUIRED
+    assert await store.verdict("a") == Verdict.TO_EXECUTE
 
 
 async def test_a_key_that_is_held_is_never_pushed_out():
     store = Store(keys=2)
-    assert await store.verdict("held") == Verdict.ACQUIRED
+    assert await store.verdict("held") == Verdict.TO_EXECUTE
     for name in "abc":
         await store.consume(name)
     assert await store.verdict("held") == Verdict.IN_PROGRESS
@@ -131,7 +131,7 @@ async def test_a_holder_that_is_gone_makes_room_where_it_may_be_succeeded():
     store.time += CLAIM.lease_ms
     with pytest.raises(StoreUnavailable):
         await store.verdict("b", takeover=False)
-    assert await store.verdict("b") == Verdict.ACQUIRED
+    assert await store.verdict("b") == Verdict.TO_EXECUTE
     assert len(store) == 1
 
 
@@ -139,7 +139,7 @@ async def test_a_store_that_is_full_of_abandoned_keys_takes_new_ones_when_those_
     store = Store(keys=1, ttl_ms=60_000)
     await store.verdict("a", takeover=False)
     store.time += 60_000
-    assert (await store.verdict("b", takeover=False), len(store)) == (Verdict.ACQUIRED, 1)
+    assert (await store.verdict("b", takeover=False), len(store)) == (Verdict.TO_EXECUTE, 1)
 
 
 async def test_an_operator_may_have_it_forgotten():

@@ -3,10 +3,6 @@
 import pytest
 
 from ratelimit.idempotency.record import (
-    ABANDONED,
-    KEPT,
-    LOST,
-    MISMATCH,
     Claim,
     Outcome,
     Record,
@@ -17,6 +13,11 @@ from ratelimit.idempotency.record import (
     release,
     renew,
 )
+
+ABANDONED = Outcome(Verdict.ABANDONED)
+KEPT = Outcome(Verdict.KEPT)
+LOST = Outcome(Verdict.LOST)
+MISMATCH = Outcome(Verdict.MISMATCH)
 
 NOON = 1_000_000
 LEASE = 10_000
@@ -32,7 +33,7 @@ def acquired(claim=FIRST, now_ms=NOON):
 
 def test_the_first_to_begin_holds_the_key():
     record, outcome = begin(None, FIRST, True, NOON)
-    assert outcome == Outcome(Verdict.ACQUIRED, fence=NOON, attempt=1)
+    assert outcome == Outcome(Verdict.TO_EXECUTE, fence=NOON, attempt=1)
     assert record == Record(State.ACQUIRED, b"first", NOON, 1, b"order of a book", LEASE, NOON + LEASE)
 
 
@@ -45,7 +46,7 @@ def test_the_answer_is_given_to_every_duplicate():
     record, claim = acquired()
     record, outcome = complete(record, claim, b"201", NOON + 5)
     assert outcome == KEPT
-    assert begin(record, SECOND, True, NOON + 10**9) == (record, Outcome(Verdict.CONSUMED, answer=b"201"))
+    assert begin(record, SECOND, True, NOON + 10**9) == (record, Outcome(Verdict.ANSWERED, answer=b"201"))
 
 
 @pytest.mark.parametrize("settle", [None, complete, release])
@@ -61,7 +62,7 @@ def test_another_request_under_the_same_key_is_refused_in_every_state(settle):
 
 @pytest.mark.parametrize(
     ("after_ms", "verdict"),
-    [(LEASE - 1, Verdict.IN_PROGRESS), (LEASE, Verdict.ACQUIRED), (LEASE + 1, Verdict.ACQUIRED)],
+    [(LEASE - 1, Verdict.IN_PROGRESS), (LEASE, Verdict.TO_EXECUTE), (LEASE + 1, Verdict.TO_EXECUTE)],
 )
 def test_a_lease_expires_exactly_at_its_deadline(after_ms, verdict):
     record, _ = acquired()
@@ -71,13 +72,13 @@ def test_a_lease_expires_exactly_at_its_deadline(after_ms, verdict):
 def test_a_successor_has_a_larger_fence_and_knows_that_it_is_the_second():
     record, _ = acquired()
     _, outcome = begin(record, SECOND, True, NOON + LEASE)
-    assert outcome == Outcome(Verdict.ACQUIRED, fence=NOON + LEASE, attempt=2)
+    assert outcome == Outcome(Verdict.TO_EXECUTE, fence=NOON + LEASE, attempt=2)
 
 
 def test_the_fence_grows_though_the_clock_stands_still():
     record, claim = acquired()
     record, _ = release(record, claim)
-    assert begin(record, SECOND, True, NOON)[1] == Outcome(Verdict.ACQUIRED, fence=NOON + 1, attempt=2)
+    assert begin(record, SECOND, True, NOON)[1] == Outcome(Verdict.TO_EXECUTE, fence=NOON + 1, attempt=2)
 
 
 def test_the_fence_grows_though_the_store_forgot_the_key():
@@ -115,7 +116,7 @@ def test_a_holder_that_was_succeeded_is_given_its_successors_answer():
     record, late = acquired()
     record, outcome = begin(record, SECOND, True, NOON + LEASE)
     record, _ = complete(record, SECOND._replace(fence=outcome.fence), b"in time", NOON + LEASE)
-    assert complete(record, late, b"late", NOON + LEASE) == (record, Outcome(Verdict.CONSUMED, answer=b"in time"))
+    assert complete(record, late, b"late", NOON + LEASE) == (record, Outcome(Verdict.ANSWERED, answer=b"in time"))
 
 
 def test_a_holder_whose_successor_failed_is_told_to_try_again():
@@ -146,4 +147,4 @@ def test_a_clock_that_goes_back_makes_no_lease_longer_than_itself():
     record, _ = acquired()
     record, outcome = begin(record, SECOND, True, NOON - 3_600_000)
     assert outcome == Outcome(Verdict.IN_PROGRESS, wait_ms=LEASE)
-    assert begin(record, SECOND, True, NOON - 3_600_000 + LEASE)[1].verdict == Verdict.ACQUIRED
+    assert begin(record, SECOND, True, NOON - 3_600_000 + LEASE)[1].verdict == Verdict.TO_EXECUTE

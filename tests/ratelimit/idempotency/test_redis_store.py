@@ -42,14 +42,16 @@ async def stored(link, name):
     fields = dict(zip(flat[::2], flat[1::2], strict=True))
     if not fields:
         return None
+    holder, _, host = fields[b"holder"].partition(b"@")
     return Record(
         State(int(fields[b"state"])),
-        fields[b"holder"],
+        holder,
         int(fields[b"fence"]),
         int(fields[b"attempt"]),
         fields[b"fingerprint"],
         int(fields[b"lease_ms"]),
         int(fields[b"until_ms"]),
+        host,
         fields.get(b"answer", b""),
     )
 
@@ -60,8 +62,8 @@ def next_claim(random, claims):
         claim = random.choice(claims)
         return claim if random.random() < 0.8 else claim._replace(fence=0, attempt=0)
     fingerprint = random.choices((b"\x00same", b"other"), (9, 1))[0]
-    host = random.choices((b"@acme", b"@bolt", b""), (8, 1, 1))[0]
-    return Claim(b"%x%b" % (random.getrandbits(32), host), fingerprint, random.choice((1000, 10_000)))
+    host = random.choices((b"acme", b"bolt", b""), (8, 1, 1))[0]
+    return Claim(b"%x" % random.getrandbits(32), fingerprint, random.choice((1000, 10_000)), host)
 
 
 @pytest.mark.heavy
@@ -80,7 +82,7 @@ async def test_lua_decides_as_python_on_random_traces(redis_port):
                 if act == "begin":
                     expected = model.act("begin", claim, takeover, now_ms)
                     outcome = await store.begin(name, claim, takeover)
-                    if outcome.verdict == Verdict.ACQUIRED:
+                    if outcome.verdict == Verdict.TO_EXECUTE:
                         claims.append(claim._replace(fence=outcome.fence, attempt=outcome.attempt))
                 elif act == "renew":
                     expected, outcome = model.act("renew", claim, now_ms), await store.renew(name, claim)
@@ -100,7 +102,7 @@ async def test_by_the_servers_clock_a_lease_ends_and_a_fence_grows(redis_port):
         first = await store.begin("a", short, True)
         while (second := await store.begin("a", CLAIM, True)).verdict == Verdict.IN_PROGRESS:
             assert 1 <= second.wait_ms <= 20
-        assert (second.verdict, second.attempt) == (Verdict.ACQUIRED, 2)
+        assert (second.verdict, second.attempt) == (Verdict.TO_EXECUTE, 2)
         assert second.fence >= first.fence + 20
         seconds, _ = await link.call("TIME")
         assert abs(second.fence // 1000 - int(seconds)) <= 1
@@ -156,7 +158,7 @@ async def test_of_a_hundred_that_begin_at_once_one_holds_the_key(redis_port):
         claims = [CLAIM._replace(holder=b"%d" % number) for number in range(100)]
         outcomes = await asyncio.gather(*(store.begin("a", claim, True) for claim in claims))
         verdicts = sorted(outcome.verdict for outcome in outcomes)
-        assert verdicts == [Verdict.ACQUIRED] + [Verdict.IN_PROGRESS] * 99
+        assert verdicts == [Verdict.TO_EXECUTE] + [Verdict.IN_PROGRESS] * 99
 
 
 ORDER = Request(
