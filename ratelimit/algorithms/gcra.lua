@@ -25,6 +25,7 @@ algorithms.gcra = function(key, now, mode, cost, rate, per, capacity, options)
 
   local left = full - spent - cost * per
   local allowed = left >= 0
+  -- A caller that only asks gets the numbers from before the hit.
   if allowed and mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
   if allowed then spent = spent + cost * per end
   local reset = ceil(spent / rate)

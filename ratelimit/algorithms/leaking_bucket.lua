@@ -26,6 +26,7 @@ algorithms.leaking_bucket = function(key, now, mode, cost, rate, per, capacity, 
   local after = level + cost * per
   local delay = find(options, 'q') and ceil(level / rate) or 0
   local allowed = after <= full
+  -- A caller that only asks gets the numbers from before the hit.
   if allowed and mode ~= 'hit' then return 1, floor((full - after) / per) + cost, 0, max(0, old_reset), delay end
   if allowed then level = after end
   local reset = ceil(level / rate)

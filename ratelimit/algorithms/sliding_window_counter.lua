@@ -28,6 +28,7 @@ algorithms.sliding_window_counter = function(key, now, mode, cost, rate, per, ca
   local room = (capacity - current) * per + spare - previous * (per - elapsed)
   local left = room - cost * per
   if left >= 0 then
+    -- A caller that only asks gets the numbers from before the hit.
     if mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
     local began = now + held - elapsed
     local reset = 2 * per - elapsed

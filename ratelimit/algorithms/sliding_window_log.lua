@@ -47,6 +47,7 @@ algorithms.sliding_window_log = function(key, now, mode, cost, rate, per, capaci
   local cut = old > 16 and old or 0
   local free = capacity - (length - old)
   local allowed = cost <= free
+  -- A caller that only asks gets the numbers from before the hit.
   if allowed and mode ~= 'hit' then return 1, free, 0, newest and max(0, newest + per - asked_at) or 0, 0 end
   local log_it = allowed or log_denied
   local in_the_way = not allowed and moment_at(key, length, length + cost - capacity - 1 + (log_denied and cost or 0), now)

@@ -27,6 +27,7 @@ algorithms.token_bucket = function(key, now, mode, cost, rate, per, capacity, op
 
   local left = credit - cost * per
   local allowed = left >= 0
+  -- A caller that only asks gets the numbers from before the hit.
   if allowed and mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
   if allowed then credit = left end
   local reset = ceil((full - credit) / rate)
