@@ -24,19 +24,23 @@ from operator import attrgetter
 
 from raft.membership import Membership
 from raft.messages import Entry, EntryKind, SavedState, Snapshot
+from raft.ready import Ready
 
 
 class Log:
     """The entries after the base, and the positions in the picture above."""
 
-    def __init__(self, saved: SavedState) -> None:
+    def __init__(self, saved: SavedState, applied: int = 0) -> None:
+        """Restore the log that is `saved`.  The state machine has applied it up to `applied`, or else to the snapshot."""
         self.snapshot = saved.snapshot
         self.base_index, self.base_term, self._entries = rooted(saved)
         self.configurations = [(self.snapshot.index, self.snapshot.membership)]
         """Each membership with the index of its entry, the oldest first."""
         for entry in self._entries:
             self._note_configuration(entry)
-        self.committed = self.applied = self.applying = self.snapshot.index
+        known_commit = max(saved.hard_state.commit, applied)  # what was applied was committed
+        self.committed = max(self.snapshot.index, min(known_commit, self.last_index))
+        self.applied = self.applying = max(self.snapshot.index, applied)
         self.saved = self.taken = self.last_index
         self._saving: deque[tuple[int, int]] = deque()  # for each unfinished write: its number, and its last index
 
@@ -112,7 +116,7 @@ class Log:
     def membership_at(self, index: int) -> Membership:
         return next(membership for at, membership in reversed(self.configurations) if at <= index)
 
-    def gives_a_voice(self, server: int) -> bool:
+    def may_be_voter(self, server: int) -> bool:
         """Return whether `server` is a voter in the committed configuration or in any later one."""
         if self.membership_at(self.committed).may_vote(server):
             return True
@@ -200,12 +204,20 @@ class Log:
 
     # -- saving -------------------------------------------------------------------------------------------------------
 
-    def take(self, number: int) -> tuple[Entry, ...]:
+    def take_unsaved(self, number: int) -> tuple[Entry, ...]:
         """Return the entries that were not handed out before.  The caller saves them as write `number`."""
         entries = self.slice(self.taken + 1, self.last_index) if self.taken < self.last_index else ()
         self.taken = self.last_index
         self._saving.append((number, self.last_index))
         return entries
+
+    def mark_saved_and_applied(self, ready: Ready) -> None:
+        """Take note that the caller has saved the entries of `ready`, and applied its snapshot and committed entries."""
+        self.was_saved(ready.number)
+        if ready.snapshot is not None:
+            self.applied = max(self.applied, ready.snapshot.index)
+        if ready.committed:
+            self.applied = max(self.applied, ready.committed[-1].index)
 
     def was_saved(self, number: int) -> None:
         """Mark the entries of all writes up to `number` as durable, except those that were cut away since."""

@@ -51,6 +51,9 @@ class Membership:
     def may_vote(self, server: int) -> bool:
         return server in self.voters or server in self.old_voters
 
+    def voters_except(self, server: int) -> list[int]:
+        return sorted(self.all_voters - {server})
+
     def is_only_voter(self, server: int) -> bool:
         return self.all_voters == {server}
 

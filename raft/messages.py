@@ -1,4 +1,4 @@
-"""Raft's persistent state and its RPC messages: plain values, no behaviour.
+"""Raft's persistent state and its RPC messages, as plain values.
 
 The paper's RPCs are pairs of one-way messages here, since replies come late, twice, or never:
 
@@ -262,6 +262,27 @@ Message = (
     | ReadIndex
     | ReadIndexReply
 )
+
+ASKS_FOR_A_VOTE = (RequestVote, RequestPreVote)
+FROM_A_LEADER = (AppendEntries, Heartbeat, InstallSnapshot, TimeoutNow)
+"""The messages that only the leader of a term sends."""
+
+
+def refusal_of(request: Message, term: int) -> Message | None:
+    """Return the reply of a server in `term` to a request of a lower term, or None if that message gets no reply."""
+    match request:
+        case RequestPreVote():
+            return PreVoteReply(request.to, request.sender, term, granted=False)
+        case RequestVote():
+            return VoteReply(request.to, request.sender, term, granted=False)
+        case AppendEntries():
+            return AppendReply(request.to, request.sender, term, agreed=False, index=request.previous_index)
+        case Heartbeat():
+            return HeartbeatReply(request.to, request.sender, term, round=0)
+        case InstallSnapshot():
+            return SnapshotReply(request.to, request.sender, term, request.last_index, offset=0)
+    return None
+
 
 MESSAGE_NUMBERS: dict[type[Message], int] = {
     RequestPreVote: 1,

@@ -15,14 +15,26 @@ notice that its lease has run out.  So there are no read leases here.
 Source: [T] §6.4, §6.4.1.
 """
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from raft.messages import ReadIndex, ReadIndexReply
 from raft.ready import NotLeader, ReadState, Role
-from raft.state import WaitingRead
 
 if TYPE_CHECKING:
     from raft.node import Node
+
+
+@dataclass(slots=True)
+class WaitingRead:
+    """A read that waits at the leader."""
+
+    asker: int
+    context: bytes
+    index: int | None
+    """The commit index when the read came, or None if the leader had not yet committed an entry of its term."""
+    round: int
+    """The first heartbeat round that begins after the read came."""
 
 
 def ask(node: Node, context: bytes) -> None:
@@ -44,7 +56,7 @@ def accept(node: Node, asker: int, context: bytes) -> None:
     """Note the commit index for a read, which then waits until a round of heartbeats confirms that we still lead."""
     index = node.log.committed if node.has_committed_in_its_term() else None
     node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
-    node.round_due = True
+    node.heartbeats_due = True
     release(node)  # a leader that is the only voter needs no replies
 
 
@@ -57,10 +69,10 @@ def release(node: Node) -> None:
         read = node.waiting_reads.popleft()
         index = node.log.committed if read.index is None else read.index
         if read.asker == node.id:
-            node.read_states.append(ReadState(read.context, index))
+            node.outbox.reads.append(ReadState(read.context, index))
         else:
             node.send(ReadIndexReply(node.id, read.asker, node.term, read.context, index))
 
 
 def receive_index(node: Node, message: ReadIndexReply) -> None:
-    node.read_states.append(ReadState(message.context, message.index))
+    node.outbox.reads.append(ReadState(message.context, message.index))

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING
 from raft import transfer
 from raft.membership import Membership
 from raft.messages import EntryKind
-from raft.progress import Progress
 from raft.ready import ChangeUnderWay
+from raft.replication import Progress
 
 if TYPE_CHECKING:
     from raft.node import Node

@@ -15,8 +15,8 @@ README.md lists the cases that this rule cannot see.  Next: host.py remembers on
 
 from collections.abc import Callable
 
-from raft.messages import Heartbeat, HeartbeatReply, Message, ReadIndex, ReadIndexReply
-from raft.node import FROM_A_LEADER, Node
+from raft.messages import FROM_A_LEADER, Heartbeat, HeartbeatReply, Message, ReadIndex, ReadIndexReply
+from raft.node import Node
 
 NO_TERM = -1
 """Every node refuses a heartbeat of this term, and the refusal names its own term.  So asking needs no new message."""
@@ -58,7 +58,7 @@ class Refill:
         node = self._node
         self._has_requested = False
         if node.term == 0:
-            for voter in node.other_voters():
+            for voter in node.membership.voters_except(node.id):
                 self._send(Heartbeat(node.id, voter, NO_TERM, 0, 0))
             if node.membership.is_majority(self._answered):
                 self._majority_s += tick_s
@@ -76,7 +76,7 @@ class Refill:
 
     def waits_for(self) -> str:
         """Return what the node waits for, in words that follow "waits for"."""
-        others = self._node.other_voters()
+        others = self._node.membership.voters_except(self._node.id)
         if self._node.term == 0:
             return f"the voters {[each for each in others if each not in self._answered]} to say if the cluster is new"
         if self._read_index is None:

@@ -1,212 +1,216 @@
 """Log replication: how entries get from the leader to the followers, and when an entry is committed.
 
-The leader sends each member the entries that it lacks, and names the entry before them.  The member refuses unless it
-has that entry too.  By induction, two logs that agree on an entry agree on all before it (the Log Matching Property).
-A refusal names the last entry that could match.  So each round trip takes the leader back a whole term, not one entry.
+    1  The leader sends a follower the entries that it lacks, with the index and the term of the *previous* entry.
+    2  The follower accepts them only if it has that entry.  So two logs that agree on an entry agree on all before it.
+    3  The leader notes how far the follower's log matches.  After a refusal, it tries again from further back.
+    4  The leader commits what a majority has.
 
-    index      1 2 3 4 5    The leader names entry 5, of term 4.  The member lacks it, and names its last one: 4, of term 2.
-    leader     1 1 4 4 4    The leader's last entry up to index 4 with a term of at most 2 is entry 2 (`last_at_or_below`).
-    member     1 1 2 2      So it names that one next.  The member has it, and replaces its entries 3 and 4.
+In this example, a letter is a term.  So 4b is the entry at index 4, from term b.
 
-The leader keeps a `Progress` for each member.  `next_index` is the next entry to send, `match_index` the last that the member
-is known to have, and `told_commit` the commit index that it was last sent.  A member is in one of three *flows*:
+    the leader's log     1a 2a 3c 4c 5c 6c
+    the follower's log   1a 2a 3b 4b
 
-    PROBE       it searches for the last common entry, with one message at a time.  A refusal leads here
-    REPLICATE   it has found that entry, and sends without waiting for replies, up to a *window* of messages
-    SNAPSHOT    the member needs entries that the log no longer has, and gets a snapshot instead
+    leader     "Here is 6c.  The previous entry is 5c."
+    follower   "I lack 5c.  My last entry that could match is 4b."    With this *hint*, the leader skips all of term c.
+    leader     "Here are 3c to 6c.  The previous entry is 2a."
+    follower   "My log matches yours up to index 6."                  It has replaced 3b and 4b.
 
-Begin with `send_entries`, `receive_append` and `advance_commit`.  The rest moves between the flows, and minds the window.
+If a message is lost, heartbeats.py repeats step 1.
 
-Entries are sent when the caller next asks the node for its work, not when they are proposed.  So they can share one message.
-
-Source: the Raft paper [R] §5.3, §5.4.2 and Figure 2 (AppendEntries RPC, Rules for Servers: Leaders).
+Source: the Raft paper [R] §5.3, §5.4.2 and Figure 2 (AppendEntries RPC, Rules for Servers: Leaders).  The flows are etcd's.
 """
 
+from enum import Enum, auto
 from typing import TYPE_CHECKING
 
-from raft import reading, reconfiguration, rules, snapshots, transfer
-from raft.messages import AppendEntries, AppendReply, Heartbeat, HeartbeatReply
-from raft.progress import Flow, Progress
+from raft import snapshots
+from raft.messages import AppendEntries, AppendReply, Entry
+from raft.window import Window
 
 if TYPE_CHECKING:
-    from raft.node import Node
+    from raft.basic_node import BasicNode
 
 
-# -- the leader sends -----------------------------------------------------------------------------------------------------
+class Flow(Enum):
+    """How the leader sends to one follower.  A *probe* is a single message that tests whether the logs match."""
+
+    PROBE_DUE = auto()  # at first, and after each refusal
+    PROBE_SENT = auto()  # the leader waits for the reply
+    STREAM = auto()  # the logs match, so the leader sends without waiting for replies
+    SNAPSHOT = auto()  # the leader has already deleted the entries that the follower needs, and sends its state instead
 
 
-def send_appends(node: Node) -> None:
-    """Send each follower the entries that it lacks."""
-    for member, progress in node.progress.items():
-        send_append(node, member, progress)
+class Progress:
+    """What the leader knows of one follower.  `node.progress` has one for each."""
+
+    def __init__(self, next_index: int) -> None:
+        self.next_index = next_index  # the next entry to send.  This is a guess, and may go back
+        self.match_index = 0  # the follower has our log on its disk up to here.  This is certain, and only grows
+        self.sent_commit = 0  # the commit index in our last AppendEntries
+        self.flow = Flow.PROBE_DUE
+        self.window = Window()  # in STREAM: limits the unanswered messages
+        self.snapshot: snapshots.Outgoing | None = None  # in SNAPSHOT: the one that is being sent
+        self.recently_active = True  # whether it has answered lately.  A leader that hears no majority steps down
+        self.acknowledged_round = 0  # the last round of heartbeats that it has answered (heartbeats.py)
 
 
-def send_append(node: Node, member: int, progress: Progress) -> None:
-    """Send what this member lacks, as far as its window is open: entries, and the new commit index."""
+# -- 1 the leader sends ---------------------------------------------------------------------------------------------------
+
+
+def update_followers(node: BasicNode) -> None:
+    """Send each follower what it lacks.  The node calls this before its next output, if `node.appends_due` is set."""
     log = node.log
-    window = node.settings.appends_in_flight_max
-    while progress.may_send(window) and not has_enough_in_flight(node, progress):
-        has_update = progress.next_index <= log.last_index or progress.told_commit < log.committed
-        if not has_update and progress.flow is Flow.REPLICATE:  # a probe is sent even if there is nothing new
-            return
-        is_compacted = log.term_at(progress.next_index - 1) is None
-        if is_compacted:  # what the member needs is now only in our snapshot
-            snapshots.begin(node, member, progress)
-            return
-        send_entries(node, member, progress, limit=node.settings.append_bytes_max)
+    bytes_max = node.settings.append_bytes_max
+    for follower, progress in node.progress.items():
+        if progress.flow is Flow.PROBE_DUE:
+            progress.flow = Flow.PROBE_SENT
+            send_append(node, follower, progress, bytes_max)
+
+        while progress.flow is Flow.STREAM:
+            has_news = progress.next_index <= log.last_index or progress.sent_commit < log.committed
+            if not has_news or progress.window.is_full(node.settings, log, progress.match_index):
+                break
+            entries = send_append(node, follower, progress, bytes_max)
+            if entries:
+                progress.next_index += len(entries)
+                progress.window.add(entries[-1].index)
 
 
-def has_enough_in_flight(node: Node, progress: Progress) -> bool:
-    """Return whether the unanswered entries have reached their limit in bytes.  One message may be very large."""
-    limit = node.settings.in_flight_bytes_max
-    if not limit or not progress.in_flight:
-        return False
-    last_sent = progress.in_flight[-1]
-    unanswered = node.log.slice(progress.match_index + 1, last_sent)
-    return sum(entry.size for entry in unanswered) >= limit
+def send_append(node: BasicNode, follower: int, progress: Progress, bytes_max: int) -> tuple[Entry, ...]:
+    """Send one AppendEntries with about `bytes_max` of entries, from the next index on.  Return those entries.
 
-
-def send_entries(node: Node, member: int, progress: Progress, limit: int) -> None:
-    """Send one AppendEntries with about `limit` bytes of entries at most.  If `limit` is 0, it has no entries."""
+    If our log does not reach back that far, begin to send the snapshot instead, and return no entries.
+    """
     log = node.log
-    previous = progress.next_index - 1
-    previous_term = log.term_at(previous)
-    assert previous_term is not None
-    entries = log.batch(progress.next_index, limit) if limit else ()
-    node.send(AppendEntries(node.id, member, node.term, previous, previous_term, entries, log.committed))
-    progress.sent(previous + len(entries))
-    progress.told_commit = log.committed
+    previous_index = progress.next_index - 1
+    previous_term = log.term_at(previous_index)
+    if previous_term is None:
+        progress.flow = Flow.SNAPSHOT
+        progress.snapshot = snapshots.Outgoing(log.snapshot)
+        snapshots.send_chunk(node, follower, progress.snapshot)
+        return ()
+
+    entries = log.batch(progress.next_index, bytes_max) if bytes_max else ()
+    node.send(AppendEntries(node.id, follower, node.term, previous_index, previous_term, entries, log.committed))
+    progress.sent_commit = log.committed
+    return entries
 
 
-def send_heartbeats(node: Node) -> None:
-    """Begin a new round.  A member that answers it still accepted this leader after the round began."""
-    node.round += 1
-    for member, progress in node.progress.items():
-        commit = min(progress.match_index, node.log.committed)  # never more than the member is known to hold
-        node.send(Heartbeat(node.id, member, node.term, commit, node.round))
+# -- 2 a follower receives ------------------------------------------------------------------------------------------------
 
 
-# -- a follower receives --------------------------------------------------------------------------------------------------
-
-
-def receive_append(node: Node, message: AppendEntries) -> None:
-    """Accept or refuse the leader's entries ([R] Figure 2, AppendEntries RPC, receiver)."""
-    # 1. `Node.step` has refused lower terms.  The sender leads our term, so a candidate becomes its follower.
-    node.heard_from_leader(message.sender)
+def receive_append(node: BasicNode, message: AppendEntries) -> None:
+    """Accept or refuse the leader's entries.  The node has checked the term, and sends the reply only after its fsync."""
+    leader = message.sender
+    node.heard_from_leader(leader)
     log = node.log
     previous = message.previous_index
-    if previous < log.base_index:  # a late message about entries that our snapshot already covers
-        node.send(AppendReply(node.id, message.sender, node.term, agreed=True, index=log.committed))
+    if previous < log.base_index:  # a late message about entries that we have committed, and already deleted
+        node.send(AppendReply(node.id, leader, node.term, agreed=True, index=log.committed))
         return
 
-    # 2. Refuse if we lack the entry before the new ones, and name the last entry that could match.
+    # Refuse if we lack the previous entry.  The hint is our last entry whose index and term are not above that one's.
     if not log.has(previous, message.previous_term):
         hint_index, hint_term = log.last_at_or_below(previous, message.previous_term)
         refusal = AppendReply(
-            node.id, message.sender, node.term, agreed=False, index=previous, hint_index=hint_index, hint_term=hint_term
+            node.id, leader, node.term, agreed=False, index=previous, hint_index=hint_index, hint_term=hint_term
         )
         node.send(refusal)
         return
 
-    # 3. and 4. Only a conflict cuts the log: a message that is merely shorter may be old.
+    # Append the entries that we lack.  If one conflicts with ours, ours is removed first, with all that follow it.
     log.merge(message.entries)
+    match_index = previous + len(message.entries)
 
-    # 5. Commit no further than this message reaches: our later entries may be left over from another leader.
-    last_new = previous + len(message.entries)
-    new_commit = min(message.commit, last_new)
+    # Commit no further than the logs match: our later entries may be left over from another leader.
+    new_commit = min(message.commit, match_index)
     only_raises_commit = not message.entries and new_commit > log.committed
     log.commit_to(new_commit)
 
-    # The leader needs no reply to a message that only raises the commit index, so a setting can omit it.
     if only_raises_commit and not node.settings.answers_commits:
-        return  # if the leader was probing, it asks again after the next heartbeat
-    node.send(AppendReply(node.id, message.sender, node.term, agreed=True, index=last_new))
+        return  # this setting saves a reply.  If the message was a probe, the leader repeats it after the next heartbeat
+    node.send(AppendReply(node.id, leader, node.term, agreed=True, index=match_index))
 
 
-def receive_heartbeat(node: Node, message: Heartbeat) -> None:
-    """Restart the election timer, take the leader's commit index, and reply."""
-    node.heard_from_leader(message.sender)
-    # After a lost disk, we may hold less than the leader believes.  Only an entry of its own term is surely the leader's.
-    if node.log.has(message.commit, message.term):
-        node.log.commit_to(message.commit)
-    node.send(HeartbeatReply(node.id, message.sender, node.term, message.round))
+# -- 3 the leader hears back ----------------------------------------------------------------------------------------------
 
 
-# -- the leader hears back ------------------------------------------------------------------------------------------------
-
-
-def count_append(node: Node, reply: AppendReply) -> None:
-    """Handle a follower's reply to AppendEntries.  If it has refused, go back to where the logs may agree."""
-    progress = node.heard_from(reply.sender)
-    if progress is None:
+def receive_reply(node: BasicNode, reply: AppendReply) -> None:
+    """Handle a follower's reply to AppendEntries.  Replies may come late, twice, or out of order."""
+    progress = node.heard_from_follower(reply.sender)
+    if progress is None:  # it was removed from the cluster
         return
     if reply.agreed:
         record_match(node, reply.sender, progress, reply.index)
-        return
-    last_common, _ = node.log.last_at_or_below(reply.hint_index, reply.hint_term)
-    # `refused` moves the follower's next index back, and returns False if the refusal is outdated.
-    if progress.flow is not Flow.SNAPSHOT and progress.refused(reply.index, last_common):
-        node.appends_due = True
+    elif not is_outdated(reply, progress):
+        go_back(node, progress, reply)
 
 
-def record_match(node: Node, member: int, progress: Progress, index: int) -> None:
-    """Record that our log up to `index` is durable on `member`."""
-    advanced = progress.agreed(index)  # this raises the match index, unless the reply is outdated
-    has_installed_snapshot = progress.snapshot is not None and index >= progress.snapshot.index
-    if progress.flow is Flow.PROBE or has_installed_snapshot:
-        progress.replicate()
+def is_outdated(refusal: AppendReply, progress: Progress) -> bool:
+    """Return whether a refusal tells nothing new.  Its `index` is that of the previous entry, which the follower lacked."""
+    if refusal.index <= progress.match_index or progress.flow is Flow.SNAPSHOT:
+        return True  # the follower has got that entry since, or is getting it
+    is_probing = progress.flow is not Flow.STREAM
+    return is_probing and refusal.index != progress.next_index - 1  # it answers an earlier probe
+
+
+def go_back(node: BasicNode, progress: Progress, refusal: AppendReply) -> None:
+    """Probe again, after the last entry that the follower may share with us."""
+    may_match, _term = node.log.last_at_or_below(refusal.hint_index, refusal.hint_term)
+    next_index = min(may_match + 1, refusal.index)  # always go back by at least one entry
+    progress.next_index = max(next_index, progress.match_index + 1)  # but not into what is known to match
+    progress.flow = Flow.PROBE_DUE
     node.appends_due = True
-    if advanced:
+
+
+def record_match(node: BasicNode, follower: int, progress: Progress, index: int) -> None:
+    """Record that the follower has our log on its disk up to `index`.  Go on sending, and commit if that is possible."""
+    has_advanced = index > progress.match_index
+    progress.match_index = max(progress.match_index, index)
+
+    if progress.flow is Flow.STREAM:
+        progress.next_index = max(progress.next_index, index + 1)
+        progress.window.remove_up_to(index)
+    elif progress.snapshot is None or index >= progress.snapshot.index:
+        # A probe has succeeded, or the snapshot has arrived.
+        progress.flow = Flow.STREAM
+        progress.next_index = progress.match_index + 1
+        progress.window = Window()
+        progress.snapshot = None
+    node.appends_due = True
+
+    if has_advanced:
         advance_commit(node)
-        transfer.hand_over_if_level(node, member)
+        node.on_follower_advanced(follower)  # a transfer of leadership may wait for this
 
 
-def count_heartbeat(node: Node, reply: HeartbeatReply) -> None:
-    """Handle a follower's reply to a heartbeat: release the reads that it confirms, and repeat what may be lost."""
-    progress = node.heard_from(reply.sender)
-    if progress is None:
-        return
-    progress.acknowledged_round = max(progress.acknowledged_round, reply.round)
-    reading.release(node)
-
-    # The member is alive, so messages that it has not answered may be lost.  Ask again.  An AppendEntries without entries
-    # is enough: the member refuses it if something is missing.
-    if progress.flow is Flow.SNAPSHOT:
-        snapshots.send_chunk(node, reply.sender, progress)
-    elif progress.flow is Flow.PROBE:
-        progress.probe_sent = False
-        node.appends_due = True
-    elif progress.match_index < node.log.last_index:
-        is_compacted = node.log.term_at(progress.next_index - 1) is None
-        if is_compacted:
-            snapshots.begin(node, reply.sender, progress)
-        else:
-            send_entries(node, reply.sender, progress, limit=0)
+# -- 4 the leader commits -------------------------------------------------------------------------------------------------
 
 
-# -- commitment -----------------------------------------------------------------------------------------------------------
-
-
-def advance_commit(node: Node) -> None:
-    """Commit the highest entry that a majority has on disk, if it is of this leader's term ([R] Figure 2).
-
-    Even if a majority has an entry of an earlier term, a leader whose log ends in a later term may replace it ([R]
-    Figure 8).  So such an entry is committed only together with a later entry of our own term.
-    """
+def advance_commit(node: BasicNode) -> None:
+    """Commit what a majority of the voters has on disk.  The leader counts too, as far as it has saved its own log."""
     log = node.log
     members = node.membership
     match_indexes = list(map(node.match_index, members.voters))
-    new_commit = rules.commit_index(match_indexes, log.committed, node.term_start)
+    new_commit = commit_index(match_indexes, log.committed, node.term_start)
     if members.old_voters:  # while the members change, a majority of the old voters must have the entry too
         old_indexes = list(map(node.match_index, members.old_voters))
-        on_old_majority = rules.commit_index(old_indexes, log.committed, node.term_start)
-        new_commit = min(new_commit, on_old_majority)
-    if new_commit <= log.committed:
-        return
+        new_commit = min(new_commit, commit_index(old_indexes, log.committed, node.term_start))
 
-    newly_committed = log.slice(log.committed + 1, new_commit)
-    node.uncommitted_bytes -= sum(entry.size for entry in newly_committed)
-    log.commit_to(new_commit)
-    node.appends_due = True  # the followers must learn the new commit index
-    reading.release(node)
-    reconfiguration.committed(node)
+    if new_commit > log.committed:
+        entries = log.slice(log.committed + 1, new_commit)
+        log.commit_to(new_commit)
+        node.appends_due = True  # the followers must learn the new commit index
+        node.on_committed(entries)  # reads and membership changes may wait for this
+
+
+def commit_index(match_indexes: list[int], committed: int, term_start: int) -> int:
+    """Return a leader's new commit index.  `term_start` is the index of the first entry of its own term."""
+    # Of five servers, for example, three have reached the third highest index.
+    highest_first = sorted(match_indexes, reverse=True)
+    on_a_majority = highest_first[len(match_indexes) // 2]
+    # An entry of an earlier term can be overwritten even if a majority has it (Figure 8).
+    # So it is only committed together with a later entry of the leader's own term.
+    if on_a_majority > committed and on_a_majority >= term_start:
+        return on_a_majority
+    return committed

@@ -15,16 +15,15 @@ one whose last entry is in its log, because the later entries would be lost.
 Source: [R] §7 and Figure 13; [T] chapter 5.  Figure 13 marks the last chunk with `done`; here `size` shows the end.
 """
 
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 from zlib import crc32
 
 from raft import replication
 from raft.messages import InstallSnapshot, Snapshot, SnapshotReply
-from raft.progress import Flow, Progress
-from raft.state import Incoming
 
 if TYPE_CHECKING:
-    from raft.node import Node
+    from raft.basic_node import BasicNode
 
 SLICE_BYTES = 32 << 20
 """The most bytes of a snapshot that one step reads or copies.  A longer step would delay heartbeats."""
@@ -33,55 +32,70 @@ SLICE_BYTES = 32 << 20
 # -- the leader sends -----------------------------------------------------------------------------------------------------
 
 
-def begin(node: Node, member: int, progress: Progress) -> None:
-    progress.send_snapshot(node.log.snapshot)
-    send_chunk(node, member, progress)
+class Outgoing:
+    """A snapshot on its way to one follower.  It is kept even if the leader takes a newer one."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+        self.index = snapshot.index  # of the last entry that it covers
+        self.offset = 0  # the bytes that have arrived
+        self.checked = 0
+        self.checksum = 0  # of the first `checked` bytes
 
 
-def send_chunk(node: Node, member: int, progress: Progress) -> None:
+def send_chunk(node: BasicNode, follower: int, outgoing: Outgoing) -> None:
     """Send the chunk at the follower's offset, once the checksum of the whole snapshot is known."""
-    snapshot = progress.snapshot
-    offset = progress.offset
-    assert snapshot is not None
+    snapshot = outgoing.snapshot
+    offset = outgoing.offset
     data = snapshot.data
 
-    if progress.checked < len(data):
-        piece = memoryview(data)[progress.checked : progress.checked + SLICE_BYTES]
-        progress.checksum = crc32(piece, progress.checksum)
-        progress.checked += SLICE_BYTES
-        if progress.checked < len(data):
+    if outgoing.checked < len(data):
+        piece = memoryview(data)[outgoing.checked : outgoing.checked + SLICE_BYTES]
+        outgoing.checksum = crc32(piece, outgoing.checksum)
+        outgoing.checked += SLICE_BYTES
+        if outgoing.checked < len(data):
             return  # the reply to the next heartbeat continues here
 
     chunk = bytes(data[offset : offset + node.settings.snapshot_chunk_bytes])
     node.send(
         InstallSnapshot(
-            node.id, member, node.term, snapshot.index, snapshot.term, snapshot.membership,
-            len(data), progress.checksum, offset, chunk,
+            node.id, follower, node.term, snapshot.index, snapshot.term, snapshot.membership,
+            len(data), outgoing.checksum, offset, chunk,
         )
     )  # fmt: skip
 
 
-def count_chunk(node: Node, reply: SnapshotReply) -> None:
+def receive_reply(node: BasicNode, reply: SnapshotReply) -> None:
     """Handle a follower's reply to a chunk: send the next one, or go on with entries if the snapshot is installed."""
-    progress = node.heard_from(reply.sender)
+    progress = node.heard_from_follower(reply.sender)
     if progress is None:
         return
     if reply.installed:
         replication.record_match(node, reply.sender, progress, reply.last_index)
         return
-    snapshot = progress.snapshot
-    if progress.flow is not Flow.SNAPSHOT or snapshot is None or snapshot.index != reply.last_index:
+    outgoing = progress.snapshot
+    if outgoing is None or outgoing.index != reply.last_index:
         return
-    if reply.offset != progress.offset and reply.offset <= len(snapshot.data):  # an equal offset is a repeated reply
-        progress.offset = reply.offset
-        send_chunk(node, reply.sender, progress)
+    is_repeated = reply.offset == outgoing.offset
+    if not is_repeated and reply.offset <= len(outgoing.snapshot.data):
+        outgoing.offset = reply.offset
+        send_chunk(node, reply.sender, outgoing)
 
 
 # -- a follower receives --------------------------------------------------------------------------------------------------
 
 
-def receive_chunk(node: Node, message: InstallSnapshot) -> None:
-    """Take one chunk ([R] Figure 13, InstallSnapshot RPC, receiver).  `Node.step` has refused lower terms (step 1)."""
+@dataclass(slots=True)
+class Incoming:
+    """The part of a snapshot that has arrived."""
+
+    key: tuple[int, ...]
+    data: bytearray = field(default_factory=bytearray)
+    checksum: int = 0
+
+
+def receive_chunk(node: BasicNode, message: InstallSnapshot) -> None:
+    """Take one chunk ([R] Figure 13, InstallSnapshot RPC, receiver).  `step` has refused lower terms (step 1)."""
     node.heard_from_leader(message.sender)
     log = node.log
 
@@ -115,9 +129,9 @@ def receive_chunk(node: Node, message: InstallSnapshot) -> None:
         return
     whole = bytes(data) if len(data) <= SLICE_BYTES else cast(bytes, data)  # a large one is not copied
     log.install(Snapshot(message.last_index, message.last_term, message.membership, whole))
-    node.snapshot_to_save = log.snapshot
+    node.outbox.snapshot = log.snapshot
     answer(node, message, message.size, installed=True)
 
 
-def answer(node: Node, message: InstallSnapshot, offset: int, *, installed: bool = False) -> None:
+def answer(node: BasicNode, message: InstallSnapshot, offset: int, *, installed: bool = False) -> None:
     node.send(SnapshotReply(node.id, message.sender, node.term, message.last_index, offset, installed))

@@ -25,14 +25,14 @@ def begin(node: Node, to: int) -> None:
     node.successor = to
     node.transfer_elapsed = 0
     node.appends_due = True
-    hand_over_if_level(node, to)
+    hand_over_if_caught_up(node, to)
 
 
-def hand_over_if_level(node: Node, member: int) -> None:
-    """During a leadership transfer, tell the successor to start its election as soon as it has our whole log."""
-    progress = node.progress.get(member)
-    if member == node.successor and progress is not None and progress.match_index == node.log.last_index:
-        node.send(TimeoutNow(node.id, member, node.term))
+def hand_over_if_caught_up(node: Node, successor: int) -> None:
+    """Tell the successor to start its election, if it has our whole log."""
+    progress = node.progress.get(successor)
+    if progress is not None and progress.match_index == node.log.last_index:
+        node.send(TimeoutNow(node.id, successor, node.term))
 
 
 def tick(node: Node) -> None:

@@ -12,7 +12,7 @@ from chaos.raft.simulated import Shape, drawn_plan, judge_raft, raft_run
 from durable.appender import Appender
 from durable.journal import Journal
 from durable.replace_file import replace_file_soon
-from raft import rules
+from raft import election, replication
 from raft.driver import Driver
 from raft.example_kv import Table
 from raft.host import Host
@@ -87,10 +87,10 @@ BUGS = [
 
     # Who may lead
     Bug("vote-for-any-log", "A node votes for a candidate whose log is behind its own.",
-        Change(rules.grants_vote, "(last_term, last_index) >= (my_last_term, my_last_index)", "True"),
+        Change(election.grants_vote, "(last_term, last_index) >= (my_last_term, my_last_index)", "True"),
         verdict="leader completeness", needs=two_kills, seed=24),
     Bug("longer-log-wins", "A node votes for a candidate with a longer log, although that log ends in an earlier term.",
-        Change(rules.grants_vote, "(last_term, last_index) >= (my_last_term, my_last_index)",
+        Change(election.grants_vote, "(last_term, last_index) >= (my_last_term, my_last_index)",
                "last_index >= my_last_index"),
         verdict="leader completeness", needs=judge_raft, seed=4),
     Bug("emptied-node-votes", "A node with an empty disk votes at once, although it may have forgotten entries.",
@@ -113,7 +113,7 @@ BUGS = [
 
     # Progress
     Bug("commit-waits-for-all", "An entry is committed only when every voter has it.",
-        Change(rules.commit_index, "len(match_indexes) // 2", "-1"),
+        Change(replication.commit_index, "len(match_indexes) // 2", "-1"),
         verdict="no progress during", needs=minority_down, seed=1),
 
     # What a client is told

@@ -19,7 +19,7 @@ paper "In Search of an Understandable Consensus Algorithm", and the messages are
 
 Left out, and where the full server has it:
     pre-vote                                   raft/election.py
-    stepping down if no majority answers       raft/node.py
+    stepping down if no majority answers       raft/basic_node.py
     reads without a log entry                  raft/reading.py
     adding and removing nodes                  raft/reconfiguration.py
     snapshots in pieces                        raft/snapshots.py

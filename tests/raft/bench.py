@@ -58,7 +58,7 @@ def candidate(*terms: int, voters=(1, 2, 3), settings=SETTINGS) -> Node:
     node.campaign()
     sent(node)
     if node.role is Role.PRE_CANDIDATE:
-        for voter in node.other_voters():
+        for voter in node.membership.voters_except(node.id):
             node.step(granted_pre_vote(node, voter))
     return node
 
@@ -71,7 +71,7 @@ def leader(*terms: int, voters=(1, 2, 3), settings=SETTINGS) -> Node:
     """A server that was elected in the term after its log's; its no-op is not acknowledged by anyone yet."""
     node = candidate(*terms, voters=voters, settings=settings)
     sent(node)
-    for voter in node.other_voters():
+    for voter in node.membership.voters_except(node.id):
         node.step(VoteReply(voter, node.id, node.term, True))
     assert node.role is Role.LEADER
     sent(node)

@@ -2,7 +2,7 @@
 
 People who write Raft leave out a check that looks redundant, take a number from the wrong place, or send a message too
 early.  The explorer runs nodes without a driver and a storage, so the mistakes of those layers are not here.  They are
-in chaos/raft/planted_bugs.py.  raft/node.py and raft/reconfiguration.py name the sources [R], [T] and [B].
+in chaos/raft/planted_bugs.py.  raft/basic_node.py and raft/reconfiguration.py name the sources [R], [T] and [B].
 
     python -m tests.raft.planted_bugs NAME      prints how each seed fails, until one catches the bug
 """
@@ -11,11 +11,12 @@ import sys
 from itertools import count
 
 from chaos.planted import Bug, Change, bugs_of, error_of
-from raft import reading, reconfiguration, replication, rules, snapshots
+from raft import election, heartbeats, reading, reconfiguration, replication, snapshots
+from raft.basic_node import BasicNode
 from raft.log import Log
 from raft.membership import Membership
 from raft.node import Node
-from raft.progress import Progress
+from raft.outbox import Outbox
 from simulation.runner import run_seed
 from simulation.world import Scenario, World
 from tests.raft.model import explore
@@ -53,19 +54,20 @@ STUCK = "no progress after everything was healed"
 BUGS = [
     # Votes
     Bug("vote-for-everyone", "A node votes for several candidates in one term ([R] §5.2).",
-        Change(rules.grants_vote, "voted_for is None or voted_for == candidate", "True"),
+        Change(election.grants_vote, "voted_for is None or voted_for == candidate", "True"),
         verdict=r"votes for \d and \d in term", needs=explorer, seed=1),
     from_the_simulation("vote-for-any-log", seed=2),
     from_the_simulation("longer-log-wins", seed=90),
     Bug("late-vote-counts", "A candidate counts a vote that was given in an earlier election.",
-        Change(Node.step, "if message.term < self.term:",
-               "if message.term < self.term and not isinstance(message, VoteReply):"),
+        Change(BasicNode.step, "if message.term < self.term:",
+               "if message.term < self.term and not isinstance(message, messages.VoteReply):"),
         verdict="both lead term", needs=explorer, seed=473),
     Bug("vote-not-in-ready", "A node hands out its term to be saved, but not its vote.",
-        Change(Node.ready, "hard_state=hard_state if", "hard_state=type(hard_state)(self.term, None, log.committed) if"),
+        Change(Outbox.take_ready, "hard_state=hard_state if",
+               "hard_state=HardState(hard_state.term, None, hard_state.commit) if"),
         verdict="restarted with vote None", needs=explorer, seed=0),
     Bug("same-timeout", "All nodes have the same election timeout, so the votes are split again and again ([R] §5.2).",
-        Change(Node.reset_election_timer, "self.random.randrange(shortest, 2 * shortest)", "shortest"),
+        Change(BasicNode.reset_election_timer, "self.random.randrange(shortest, 2 * shortest)", "shortest"),
         verdict=f"{STUCK}.*candidate", needs=explorer, seed=12),
 
     # The log
@@ -80,29 +82,30 @@ BUGS = [
                "log.commit_to(min(message.commit, log.last_index))\nhint_index, hint_term = "),
         verdict=ANOTHER_LOG, needs=explorer, seed=9),
     Bug("heartbeat-commits-unmatched", "A heartbeat commits entries of a follower that may differ from the leader's.",
-        Change(replication.send_heartbeats, "min(progress.match_index, node.log.committed)", "node.log.committed"),
-        Change(replication.receive_heartbeat, "has(message.commit, message.term)", "last_index >= message.commit"),
+        Change(heartbeats.send_round, "min(progress.match_index, node.log.committed)", "node.log.committed"),
+        Change(heartbeats.receive_heartbeat, "has(message.commit, message.term)", "last_index >= message.commit"),
         verdict=ANOTHER_LOG, needs=explorer, seed=4),
     Bug("earlier-term-committed", "A leader commits an entry of an earlier term by counting its copies ([R] Figure 8).",
-        Change(rules.commit_index, " and on_a_majority >= term_start", ""),
+        Change(replication.commit_index, " and on_a_majority >= term_start", ""),
         verdict=f"{INCOMPLETE_LEADER}: server 5, leader of term 5, lacks what is committed up to 2",
         needs=story("figure_8"), seed=0),
     Bug("sent-counts-as-matched", "A leader takes the match index from what it has sent, instead of from the reply.",
-        Change(Progress.agreed, "max(self.match_index, index)", "max(self.match_index, index, self.next_index - 1)"),
+        Change(replication.record_match, "max(progress.match_index, index)",
+               "max(progress.match_index, index, progress.next_index - 1)"),
         verdict=NOT_ON_A_MAJORITY, needs=explorer, seed=0),
     Bug("applied-twice", "Committed entries are handed out again while the caller still applies them.",
         Change(Log.hand_out_committed, "self.applying + 1", "self.applied + 1"),
         verdict=r"applies \d+ after \d+", needs=explorer, seed=0),
     Bug("lost-message-not-resent", "A leader does not send again what a follower has not answered.",
-        Change(replication.count_heartbeat, "reading.release(node)", "return reading.release(node)"),
+        Change(heartbeats.receive_reply, "node.on_round_answered()", "return node.on_round_answered()"),
         verdict=f"{STUCK}.*leader", needs=explorer, seed=2),
 
     # Durability
     Bug("promise-sent-at-once", "A node does not hold back a vote or an acknowledgement for the save ([R] Figure 2).",
-        Change(Node.send, "message.waits_for_save or not self.term_is_durable", "False"),
+        Change(BasicNode.send, "message.waits_for_save or not self.term_is_durable", "False"),
         verdict=f"{NOT_ON_A_MAJORITY}|restarted (in term|with vote)", needs=explorer, seed=0),
     Bug("leader-counts-unsaved", "A leader counts itself for entries that are not on its disk yet ([T] §10.2.1).",
-        Change(Node.match_index, "self.log.saved", "self.log.last_index"),
+        Change(BasicNode.match_index, "self.log.saved", "self.log.last_index"),
         verdict=NOT_ON_A_MAJORITY, needs=explorer, seed=0),
     Bug("cut-entries-count-as-saved", "Entries count as saved because those that they have replaced were saved.",
         Change(Log._forget_saved_from, "self.saved = min(self.saved, index - 1)",

@@ -68,10 +68,10 @@ def test_the_newest_configuration_is_in_force_and_goes_with_its_entry():
 def test_entries_are_handed_out_once_and_saved_when_their_write_is():
     full = log(1)
     full.merge(entries(1, 1, first=2))
-    assert full.take(1) == entries(1, 1, first=2)
+    assert full.take_unsaved(1) == entries(1, 1, first=2)
     full.merge(entries(1, first=4))
-    assert full.take(2) == entries(1, first=4)
-    assert full.take(3) == ()
+    assert full.take_unsaved(2) == entries(1, first=4)
+    assert full.take_unsaved(3) == ()
     assert full.saved == 1
     full.was_saved(1)
     assert full.saved == 3
@@ -83,11 +83,11 @@ def test_entries_that_come_back_after_a_cut_are_not_saved_by_the_first_write():
     """The same (index, term) may return: the disk will hold the other entry in between."""
     full = log()
     full.merge(entries(1, 1))
-    full.take(1)
+    full.take_unsaved(1)
     full.merge(entries(2, first=2))
-    full.take(2)
+    full.take_unsaved(2)
     full.merge(entries(1, first=2))
-    full.take(3)
+    full.take_unsaved(3)
     saved = []
     for number in (1, 2, 3):
         full.was_saved(number)

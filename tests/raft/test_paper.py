@@ -24,6 +24,7 @@ from raft.messages import (
     VoteReply,
 )
 from raft.node import ChangeUnderWay, Node, NotLeader, ReadState, Role, TooMuchUncommitted, TransferUnderWay
+from raft.replication import Progress
 from tests.raft.bench import ELECTION, SETTINGS, answer, candidate, entries, leader, logged, only, sent, server, wait
 
 
@@ -271,10 +272,10 @@ def test_the_leader_brings_every_follower_of_figure_7_to_its_own_log(name):
     """Figure 7, §5.3: "the leader handles inconsistencies by forcing the followers' logs to duplicate its own." """
     top = leader(1, 1, 1, 4, 4, 5, 5, 6, 6, 6, voters=(1, 2))
     top.log._entries[-1].term = top.term = 8  # the figure's leader is of term 8: it won after d's term 7
-    top._durable_term, top._last_hard_state = 8, HardState(8, 1, 0)
+    top._durable_term, top.outbox._last_hard_state = 8, HardState(8, 1, 0)
     follower = server(*FIGURE_7[name], term=7, voters=(1, 2))
     follower.id = 2
-    top.progress[2].probe_from(top.last_index)
+    top.progress[2] = Progress(top.last_index)
     top.appends_due = True
     trips = 0
     while messages := sent(top):

@@ -6,7 +6,7 @@ import pytest
 
 from raft.messages import AppendEntries, AppendReply, Heartbeat, HeartbeatReply
 from raft.node import Node
-from raft.progress import Flow, Progress
+from raft.replication import Flow, Progress
 from tests.raft.bench import SETTINGS, answer, leader, only, sent, wait
 
 WINDOW = replace(SETTINGS, appends_in_flight_max=2)
@@ -28,10 +28,10 @@ def proposed(node: Node, data: bytes = b"x") -> list[int]:
 
 def test_a_follower_that_is_not_in_step_is_sent_one_message_at_a_time():
     node = leader(voters=(1, 2), settings=WINDOW)
-    assert node.progress[2].flow is Flow.PROBE
+    assert node.progress[2].flow is Flow.PROBE_SENT
     assert [proposed(node), proposed(node)] == [[], []]
     node.step(AppendReply(2, 1, 1, True, 1))
-    assert node.progress[2].flow is Flow.REPLICATE
+    assert node.progress[2].flow is Flow.STREAM
     assert [[entry.index for entry in message.entries] for message in only(AppendEntries, sent(node))] == [[2, 3]]
 
 
@@ -46,7 +46,7 @@ def test_one_answer_frees_all_messages_it_covers():
     node = in_step()
     proposed(node), proposed(node)
     answer(node, AppendReply(2, 1, 1, True, 3))
-    assert list(node.progress[2].in_flight) == []
+    assert list(node.progress[2].window.in_flight) == []
 
 
 def test_a_lost_message_is_noticed_at_the_next_one_and_sent_again():
@@ -55,7 +55,7 @@ def test_a_lost_message_is_noticed_at_the_next_one_and_sent_again():
     node.step(AppendReply(2, 1, 1, False, 2, 1, 1))
     again = only(AppendEntries, sent(node))
     assert [(message.previous_index, len(message.entries)) for message in again] == [(1, 2)]
-    assert node.progress[2].flow is Flow.PROBE
+    assert node.progress[2].flow is Flow.PROBE_SENT
 
 
 def test_the_last_message_lost_is_noticed_at_a_heartbeat():
@@ -90,16 +90,23 @@ def test_messages_are_cut_to_size():
     ids=["agreed meanwhile", "of an earlier probe", "the one that is out"],
 )
 def test_a_refusal_of_an_older_probe_is_ignored(index, last_common, taken):
-    progress = Progress(next_index=10)
+    node = leader(*[1] * 9, voters=(1, 2))
+    progress = node.progress[2]
     progress.match_index = 4
-    progress.probe_sent = True
-    assert progress.refused(index, last_common) is taken
+    assert (progress.flow, progress.next_index) == (Flow.PROBE_SENT, 10)
+    node.step(AppendReply(2, 1, node.term, False, index, last_common, 1))
+    assert progress.flow is (Flow.PROBE_DUE if taken else Flow.PROBE_SENT)
     assert progress.next_index == (5 if taken else 10)  # never at or below what it agreed to
 
 
 def test_match_index_only_grows():
-    progress = Progress(next_index=1)
-    assert [progress.agreed(index) for index in (3, 1, 3, 5)] == [True, False, False, True]
+    node = leader(*[1] * 4, voters=(1, 2))
+    progress = node.progress[2] = Progress(next_index=1)
+    advanced_to = []
+    node.on_follower_advanced = lambda follower: advanced_to.append(progress.match_index)
+    for index in (3, 1, 3, 5):
+        node.step(AppendReply(2, 1, node.term, True, index))
+    assert advanced_to == [3, 5]
     assert (progress.match_index, progress.next_index) == (5, 6)
 
 

@@ -14,7 +14,7 @@ from raft.messages import (
     SnapshotReply,
 )
 from raft.node import Node
-from raft.progress import Flow
+from raft.replication import Flow
 from tests.raft.bench import SETTINGS, answer, entries, leader, logged, only, sent, server, wait
 
 CHUNKED = replace(SETTINGS, snapshot_chunk_bytes=4, snapshot_bytes_max=100)

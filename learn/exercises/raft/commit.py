@@ -2,7 +2,7 @@
 
 from random import Random
 
-from raft import rules
+from raft import replication
 from raft.ready import Settings
 from simulation.world import World
 
@@ -123,7 +123,7 @@ def draw(random: Random) -> Arguments:
 
 
 EXERCISE = Exercise(
-    rule=rules.commit_index,
+    rule=replication.commit_index,
     blank=commit_index,
     examples=(([4, 9, 7], 3, 1), ([4, 9, 7], 3, 8), ([8, 3, 8, 5], 3, 1)),
     hints=HINTS,

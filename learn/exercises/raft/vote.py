@@ -3,7 +3,7 @@
 from random import Random
 
 from chaos.frame import Violated
-from raft import rules
+from raft import election
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Scene, Story
@@ -121,7 +121,7 @@ def draw(random: Random) -> Arguments:
 
 
 EXERCISE = Exercise(
-    rule=rules.grants_vote,
+    rule=election.grants_vote,
     blank=grants_vote,
     examples=((None, 2, 3, 7, 3, 9), (None, 2, 3, 7, 1, 2)),
     hints=HINTS,

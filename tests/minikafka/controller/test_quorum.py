@@ -21,8 +21,8 @@ from minikafka.wire.messages.controller import (
 )
 from minikafka.wire.messages.metadata_log import MetadataFetchRequest, MetadataFetchResponse
 from minikafka.wire.messages.topics import CreateTopicsRequest
-from raft.progress import Progress
 from raft.ready import NotLeader
+from raft.replication import Progress
 from serving.background import Background
 from serving.readers import read_arguments
 from simulation.disk import DiskOptions
