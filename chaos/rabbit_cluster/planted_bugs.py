@@ -18,6 +18,7 @@ from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proposals import Proposals
 from minirabbit.cluster.queue_server import QueueServer
 from minirabbit.cluster.replica import Replica
+from minirabbit.cluster.state_machine import StateMachine
 from minirabbit.cluster.transit import Transit
 from simulation.world import Scenario, World
 
@@ -63,7 +64,7 @@ CUT_OFF_FOLLOWER = ("split", "follower")
 BUGS = [
     # The log
     Bug("resent-entry-applied", "An entry that was sent to two leaders is applied twice.",
-        Change(Replica._apply_nodes_entry, "sequence == sender.last_sequence + 1", "sequence <= sender.last_sequence + 1"),
+        Change(StateMachine._apply_batch, "batch.sequence <= incarnation.last_sequence", "False"),
         verdict="delivered before", needs=under("news", "reset"), seed=5),
     Bug("entry-not-resent", "A node does not send its open entries to a new leader.",
         Change(Proposals.send_again, "self._send(entry)", "_ or self._send(entry)"),
@@ -72,7 +73,7 @@ BUGS = [
         Change(Outbox.publish, "self._publishers.append(on_answer)", "on_answer(True)"),
         verdict="without a majority", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=2),
     Bug("own-clock-in-apply", "A replica uses its node's clock instead of the time in the entry.",
-        Change(Replica.apply_entry, "entry_ms)", "self.broker.now_ms)"),
+        Change(StateMachine.apply_entry, "entry_ms)", "self.broker.now_ms)"),
         verdict="different states", needs=under("delay"), seed=1),
     Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
         Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
@@ -92,10 +93,10 @@ BUGS = [
         verdict="different states", needs=under("news", "kill", snapshot_after=1000, small_limits=True), seed=2),
     # Members come and go
     Bug("deliveries-stay-down", "The deliveries of a node that is down are not requeued.",
-        Change(Replica._take_down, "self.close(incarnation, incarnation.channels)", "pass"),
+        Change(StateMachine.take_down, "self.close(incarnation, incarnation.channels)", "pass"),
         verdict="do not come again", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("down-requeues-all", "If one node is down, the deliveries of all nodes are requeued.",
-        Change(Replica._take_down, "self.close(incarnation, incarnation.channels)",
+        Change(StateMachine.take_down, "self.close(incarnation, incarnation.channels)",
                "for each in self.incarnations.values():\n    self.close(each, each.channels)"),
         verdict="it came back", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("election-closes-clients", "Every node closes its clients when a new leader is elected.",
@@ -158,7 +159,7 @@ BUGS = [
         Change(Member.join, "self._kind_of_join()", '"join_whole"'),
         verdict="lost its transient queue", needs=under("nowhere", sleeps=True), seed=1),
     Bug("exclusive-queue-stays", "A node that has slept keeps the exclusive queues of the clients that it has closed.",
-        Change(Replica._take_down, "proxy.owner is not None or ", ""),
+        Change(Replica.take_down, "proxy.owner is not None or ", ""),
         verdict="outlived its connection", needs=under("nowhere", sleeps=True), seed=1),
 ]
 # fmt: on

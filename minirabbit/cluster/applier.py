@@ -6,6 +6,7 @@ and its `to_forward` are the queues that hold dead letters which are due.
 
 import logging
 
+from minirabbit.cluster.log_entries import TIME
 from minirabbit.cluster.state_machine import StateMachine
 from minirabbit.queues.entry import ENTRY_BYTES
 from raft.frames import NEWER, UnknownEntry
@@ -18,6 +19,7 @@ class Applier(StateMachine):
 
     # The subclass in replica.py initializes these.
     applied: int  # the index of the last entry that was applied
+    proposer: int  # the node whose entry is being applied; some commands need it, as to own an exclusive queue
     bytes_since_snapshot: int  # decides when the next snapshot is due
 
     def apply(self, index: int, data: bytes) -> None:
@@ -25,6 +27,7 @@ class Applier(StateMachine):
         self.applied = index
         self.bytes_since_snapshot += len(data) + ENTRY_BYTES  # its bytes, and a fixed overhead
         try:
+            self.proposer = data[TIME.size]  # the byte after the time
             self.apply_entry(data)
         except Exception as error:
             self._log_or_raise(index, error)

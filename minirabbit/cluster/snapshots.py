@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, cast
 import msgpack
 
 from minirabbit.cluster.commands import batches, pack
+from minirabbit.cluster.log_entries import JoinSettings
 from minirabbit.cluster.log_format import OLDEST_FORMAT
 from minirabbit.cluster.queue_server import ConsumerStandIn
 from minirabbit.definitions import stored
@@ -40,7 +41,8 @@ from minirabbit.versions import IMPLIED_VERSION
 from minirabbit.wire.types import decode_table, encode_table
 
 if TYPE_CHECKING:
-    from minirabbit.cluster.replica import Incarnation, Replica
+    from minirabbit.cluster.replica import Replica
+    from minirabbit.cluster.state_machine import Incarnation
     from minirabbit.virtual_host import VirtualHost
 
 OF_THE_REPLICA = ("applied", "last_change", "cluster_id", "last_queue")
@@ -281,7 +283,8 @@ def _restore_member(
 ) -> None:
     """Restore what `_member_state` has returned, and add the member's consumers to `consumers`."""
     incarnation_id, settings, last_sequence, is_up, channels = state
-    incarnation = replica.add_incarnation(node, incarnation_id, settings)
+    replica.add_incarnation(node, incarnation_id, JoinSettings(**settings))
+    incarnation = replica.incarnations[node]
     incarnation.last_sequence = last_sequence
     incarnation.is_up = is_up
     for channel_number, last_delivery, consumer_states, deliveries in channels:

@@ -1,113 +1,131 @@
-"""How quorum queues are replicated: each node has a copy of them, and changes it only as the Raft log says.
+"""Quorum queues: each node has a copy of the queues, and changes it only as the Raft log says.
 
     a client publishes ──▶ its node proposes an entry ──▶ a majority stores it ──▶ every node applies it
                                                                                     └─▶ the client's node confirms
 
-Subscriptions and acknowledgements take the same way.  Each is a *command* (commands.py), and an entry has a batch of them:
+Subscriptions and acknowledgements take the same way.  So every node knows which consumer holds which message, and a new
+leader has nothing to recover.
 
-    the log's time u64 | node u8 | incarnation u64 | sequence u64 | content
+A leader may lose an entry, so a node sends it again until it sees it applied.  The log may thus have an entry twice, or too
+early.  So each node numbers its entries, and only the next one in its sequence counts.  After a restart, a node counts from
+the beginning.  Each such life of a node is an *incarnation*, which has a random id, and begins with a *join*.
 
-A leader may lose an entry, so the node sends it again until it sees it applied (proposals.py).  The log may thus have an
-entry twice, or too early.  So a node gives its entries the *sequence numbers* 0, 1, 2, ...  One rule then keeps the order
-and removes the duplicates: only the next entry in the sequence counts.
-
-After a restart, or after it was declared down, a node counts from 0 again.  It is then a new *incarnation*, with a random id.
-Entry 0 is its *join*.  That has the node's settings, and its *first changes*, such as the default user of its configuration.
-
-    node  incarnation  sequence  content      what every node does                   and then
-    1     71           0         join         notes that node 1 has joined
-    1     71           1         publish "a"  appends "a" to its copy of the queue   node 1 confirms to the publisher
-    1     71           1         publish "a"  nothing, since this is a duplicate
-    2     38           0         join         notes that node 2 has joined
-    2     38           1         consume      gives "a" to the new consumer          node 2 writes "a" to its socket
-    2     95           0         join         requeues "a": node 2 has restarted
-    2     38           2         settle "a"   nothing, since incarnation 38 is over
-
-The leader also makes entries of its own, such as "node 2 is down".  Their node is 0.  They have no sequence number,
-and use that field for the kind of decision.
-
-So every node knows which consumer holds which message, and a new leader has nothing to recover.  For that, `apply_entry`
-must be deterministic: it uses the time in the entry, and no clock, random number or setting of its own node.
+    node  incarnation  entry            what every node does                 the queue afterwards
+    1     71           join
+    1     71           1: publish "a"   appends "a"; node 1 confirms it      "a" is ready
+    1     71           1: publish "a"   nothing, since this is a duplicate
+    2     38           join
+    2     38           1: consume       delivers "a"; node 2 sends it        a consumer on node 2 holds "a"
+    2     95           join             ends 38, since node 2 has restarted  "a" is ready again
+    2     38           2: ack "a"       nothing, since 38 is over
 
 Source: RabbitMQ's `rabbit_fifo`, the state machine of one quorum queue, numbers the messages of each publisher like this.
-Next: queue_server.py carries out the commands.  The queue is that of a single node (queues/quorum_queue.py), and knows
-nothing of Raft.  applier.py handles the errors of an entry.  replica.py adds the members, the time and the definitions.
 """
 
-import struct
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections import deque
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable
 
-from minirabbit.cluster.commands import Event, unpack
-from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.commands import Event
+from minirabbit.cluster.log_entries import TIME, Batch, Down, Housekeeping, Join, JoinSettings, NodesDown, decode_entry
 from minirabbit.cluster.queue_server import Origin, QueueServer
-
-TIME = struct.Struct(">Q")
-"""The first field of an entry.  SENDER is the format of the next three: the node, the incarnation and the sequence number."""
-LEADER = 0
-"""The node of an entry that the leader makes itself."""
-JOIN = 0
-"""The sequence number of an incarnation's first entry."""
+from minirabbit.services import Services
 
 
-class Sender(Origin):
-    """One incarnation of a node, as the sender of entries.  `events` takes the confirms and deliveries for its clients."""
+class Incarnation(Origin):
+    """One life of a node.  As the origin of commands, it has `channels`: its clients' consumers, and what those hold."""
 
-    def __init__(self, id: int, events: deque[Event]) -> None:
+    def __init__(self, id: int, settings: JoinSettings, events: deque[Event]) -> None:
         super().__init__(events)
-        self.id = id  # a random number that the node chose
-        self.last_sequence = JOIN  # of its last entry that was applied
-        self.is_up = True  # False once it has left, or the leader has declared it down
+        self.id = id
+        self.settings = settings
+        self.last_sequence = 0  # of its last batch that was applied
+        self.is_up = True
 
 
-class StateMachine(QueueServer, ABC):
-    """Applies each entry of the log once.  The base class has the queues, and its `run` carries out commands on them."""
+class StateMachine(QueueServer):
+    """Applies the log to this node's copy of the queues.  The base class has those, and `run` carries out commands on them.
 
-    # The subclass in replica.py initializes these.
-    incarnations: Mapping[int, Sender]  # for each node, the incarnation with which it has last joined
-    proposer: int  # the node whose entry is being applied; some commands need it, as to own an exclusive queue
+    events_for   returns where the confirms and deliveries of an incarnation go.  Only its own node keeps them
+    """
+
+    def __init__(self, services: Services, events_for: Callable[[int, int], deque[Event]]) -> None:
+        super().__init__(services)
+        self.incarnations: dict[int, Incarnation] = {}  # the latest one of each node
+        self._events_for = events_for
 
     def apply_entry(self, data: bytes) -> None:
-        """Decode a committed entry, and carry it out.  Each node does this for each entry, in the order of the log."""
+        """Carry out a committed entry.  Each node does this for each entry, in the order of the log.
+
+        All copies must stay equal.  So nothing here may use a clock, a random number or a setting of its own node.
+        """
         (entry_ms,) = TIME.unpack_from(data)
-        self._advance_time(entry_ms)
+        self.advance_time(entry_ms)
 
-        node, incarnation, sequence = SENDER.unpack_from(data, TIME.size)
-        self.proposer = node
-        content = unpack(memoryview(data)[TIME.size + SENDER.size :])
-        if node == LEADER:
-            self._apply_leaders_entry(kind=sequence, content=content)
-        else:
-            self._apply_nodes_entry(node, incarnation, sequence, content)
+        entry = decode_entry(data)
+        match entry:
+            case Batch():
+                self._apply_batch(entry)
+            case Join():
+                self._apply_join(entry)
+            case NodesDown():
+                self._apply_nodes_down(entry)
+            case Housekeeping():
+                self.apply_housekeeping(entry)
 
-    def _apply_nodes_entry(self, node: int, incarnation: int, sequence: int, content: Any) -> None:
-        """Run an entry's commands if it is the next one of its node.  Ignore it if it is repeated, early or stale."""
-        sender = self.incarnations.get(node)
-        if sender is not None and sender.id == incarnation:
-            if sender.is_up and sequence == sender.last_sequence + 1:
-                self.check_commands_are_known(content)  # raises if a later release has written them
-                sender.last_sequence = sequence
-                self.run(sender, content)
-        elif sequence == JOIN:  # the node has started again, so this incarnation replaces its earlier one
-            settings, first_changes = content
-            self._join(node, incarnation, settings, first_changes)
+    # -- clients use the queues ---------------------------------------------------------------------------------------
 
-    # -- what replica.py adds ---------------------------------------------------------------------------------------
+    def _apply_batch(self, batch: Batch) -> None:
+        """Run a batch of commands, such as publish, consume and ack, if it is the next one of its node."""
+        incarnation = self.incarnations.get(batch.node)
+        if incarnation is None or incarnation.id != batch.incarnation_id or not incarnation.is_up:
+            return  # its incarnation has not joined yet, or is over
+        if batch.sequence <= incarnation.last_sequence:
+            return  # a duplicate
+        if batch.sequence > incarnation.last_sequence + 1:
+            return  # an earlier batch was lost.  The node sends both again
+
+        self.check_commands_are_known(batch.commands)  # raises if a later release has written them
+        incarnation.last_sequence = batch.sequence
+        self.run(incarnation, batch.commands)
+
+    # -- nodes come and go --------------------------------------------------------------------------------------------
+
+    def _apply_join(self, join: Join) -> None:
+        """Let a node join, unless this entry is a duplicate."""
+        latest = self.incarnations.get(join.node)
+        if latest is None or latest.id != join.incarnation_id:
+            self.bring_up(join)
+
+    def bring_up(self, join: Join) -> None:
+        """Begin a new incarnation of a node, in place of its earlier one."""
+        # Ids have no order.  In the example, a late copy of the join of 38 would thus end 95.  Node 2 then joins once more.
+        if join.node in self.incarnations:
+            self.take_down(join.node, cause=join)
+        self.add_incarnation(join.node, join.incarnation_id, join.settings)
+
+    def add_incarnation(self, node: int, id: int, settings: JoinSettings) -> None:
+        self.incarnations[node] = Incarnation(id, settings, self._events_for(node, id))
+
+    def _apply_nodes_down(self, entry: NodesDown) -> None:
+        """End the incarnations that the leader has declared down, because they have fallen silent."""
+        for down in entry.nodes:
+            if self.incarnations[down.node].id == down.incarnation_id:  # otherwise the node has joined again since
+                self.take_down(down.node, cause=down)
+
+    def take_down(self, node: int, cause: Join | Down | None) -> None:
+        """End a node's incarnation, and give its messages to other consumers.  Only the subclass looks at the `cause`."""
+        incarnation = self.incarnations[node]
+        if incarnation.is_up:
+            incarnation.is_up = False
+            self.close(incarnation, incarnation.channels)  # ends their consumers, and requeues what those hold
+
+    # -- left to the subclass in replica.py ---------------------------------------------------------------------------
 
     @abstractmethod
-    def _advance_time(self, entry_ms: int) -> None:
+    def advance_time(self, entry_ms: int) -> None:
         """Run the timers of the queues that are due at this time, such as the expiry of messages."""
 
     @abstractmethod
-    def _join(self, node: int, incarnation: int, settings: dict[str, Any], first_changes: bytes) -> None:
-        """Requeue the deliveries of the node's earlier incarnation, enter this one, and apply its first changes.
-
-        Ids have no order, so a very late join of an earlier start replaces the present one too.  That acts like a crash:
-        the node sees the entry, closes its clients, and joins again.
-        """
-
-    @abstractmethod
-    def _apply_leaders_entry(self, kind: int, content: Any) -> None:
-        """Apply a decision of the leader, such as that a node is down."""
+    def apply_housekeeping(self, entry: Housekeeping) -> None:
+        """Apply another decision of the leader, such as an upgrade of the log's format."""

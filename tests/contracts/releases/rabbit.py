@@ -12,9 +12,8 @@ from chaos.planted import Change
 from durable.real_disk import RealDisk
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
-from minirabbit.cluster.proposals import SENDER
+from minirabbit.cluster.log_entries import ENTRY_HEADER, FROM_LEADER, TIME
 from minirabbit.cluster.server import ClusterServer
-from minirabbit.cluster.state_machine import LEADER, TIME
 from raft.messages import EntryKind
 from raft.storage import Store
 from tests.contracts.releases.cases import Guard, History, Misread
@@ -186,11 +185,11 @@ def kinds_in_log(folder):
     with closing(Store(RealDisk(), f"{folder}/raft")) as store:
         entries = [entry.data for entry in store.group(0).take().entries if entry.kind is EntryKind.COMMAND]
     for data in entries:
-        node, _, number = SENDER.unpack_from(data, TIME.size)
-        batch = unpack(data[TIME.size + SENDER.size :])
-        if node != LEADER and number == 0:
+        node, _, number = ENTRY_HEADER.unpack_from(data, TIME.size)
+        batch = unpack(data[TIME.size + ENTRY_HEADER.size :])
+        if node != FROM_LEADER and number == 0:
             yield f"change {name_of(batch[1])}"
-        elif node != LEADER:
+        elif node != FROM_LEADER:
             yield from (f"command {name}" for name, *_ in batch)
             yield from (f"change {name_of(command[2])}" for command in batch if command[0] == "change")
 

@@ -10,9 +10,8 @@ from minirabbit.cluster import snapshots
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.changes import encode_change
 from minirabbit.cluster.commands import unpack
+from minirabbit.cluster.log_entries import ENTRY_HEADER, TIME
 from minirabbit.cluster.member import Member
-from minirabbit.cluster.proposals import SENDER
-from minirabbit.cluster.state_machine import TIME
 from minirabbit.store.no_log import NoLog
 from minirabbit.wire import methods as m
 from tests.minirabbit import memory_client
@@ -237,4 +236,4 @@ def bodies_of(deliveries):
 
 def commands_of(entry):
     """Return the batch in an entry that a node has proposed."""
-    return unpack(entry[SENDER.size :])
+    return unpack(entry[ENTRY_HEADER.size :])

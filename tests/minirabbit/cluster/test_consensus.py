@@ -10,7 +10,7 @@ import pytest
 from minirabbit.cluster import consensus
 from minirabbit.cluster.consensus import HOLD_SECONDS, PROPOSAL, RAFT, REPLAY_US_MAX, Consensus
 from minirabbit.cluster.folder import MemberFile
-from minirabbit.cluster.state_machine import TIME
+from minirabbit.cluster.log_entries import TIME
 from raft.driver import OutcomeUnknown
 from raft.frames import encode
 from raft.membership import Membership

@@ -9,11 +9,10 @@ from chaos.frame import wait_until
 from minirabbit.cluster.changes import encode_change, first_changes, name_of
 from minirabbit.cluster.commands import pack
 from minirabbit.cluster.consensus import RAFT
+from minirabbit.cluster.log_entries import ENTRY_HEADER, FROM_LEADER, ROTATE
 from minirabbit.cluster.log_format import LOG_FORMAT, SIZES_FORMAT
-from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import ROTATE, join_settings
-from minirabbit.cluster.state_machine import LEADER
+from minirabbit.cluster.replica import join_settings
 from minirabbit.definitions.document import DefinitionFiles
 from raft.frames import NEWER, UnknownEntry, encode
 from raft.messages import AppendEntries, Entry
@@ -33,7 +32,7 @@ def rejoin_as_0_16_0(node):
     settings = join_settings(node.member.settings) | {"log_format": SIZES_FORMAT}
     node.is_frozen = True
     join = pack((settings, first_changes(node.broker, None, "join_whole")))
-    node.cluster.append(SENDER.pack(node.id, node.cluster.random.getrandbits(60), 0) + join)
+    node.cluster.append(ENTRY_HEADER.pack(node.id, node.cluster.random.getrandbits(60), 0) + join)
     node.cluster.settle()
 
 
@@ -43,7 +42,7 @@ def restart_with(node, document):
     node.member.document = DefinitionFiles({"": document})
     node.member.pause("of a test")
     node.cluster.settle()
-    return [name_of(commands_of(entry)[1]) for entry in node.proposed if SENDER.unpack_from(entry)[2] == 0]
+    return [name_of(commands_of(entry)[1]) for entry in node.proposed if ENTRY_HEADER.unpack_from(entry)[2] == 0]
 
 
 @pytest.fixture
@@ -131,7 +130,10 @@ def test_a_replica_does_not_skip_a_command_of_an_unknown_kind(cluster, what):
 
 @pytest.mark.parametrize(
     "entry",
-    [SENDER.pack(LEADER, 0, 7) + pack(()), SENDER.pack(3, 99, 0) + pack(({}, encode_change("join_later")))],
+    [
+        ENTRY_HEADER.pack(FROM_LEADER, 0, 7) + pack(()),
+        ENTRY_HEADER.pack(3, 99, 0) + pack(({}, encode_change("join_later"))),
+    ],
     ids=["of the leader", "a join"],
 )
 def test_a_replica_does_not_skip_an_entry_of_an_unknown_kind(cluster, entry):
@@ -149,7 +151,7 @@ def test_a_node_exits_with_one_message_at_an_unknown_entry_and_again_at_its_next
     async def scenario(nodes):
         member = nodes.servers["n1"].broker.cluster
         index = member.log.driver.node.applied_index + 1
-        await nodes.on("n1", lambda: member.log.propose(SENDER.pack(LEADER, 0, 7) + pack(())))
+        await nodes.on("n1", lambda: member.log.propose(ENTRY_HEADER.pack(FROM_LEADER, 0, 7) + pack(())))
         for _ in range(2):
             await wait_until("the exit of n1", lambda: not nodes.runs("n1"), 60)
             nodes.launch(*(name for name in nodes.hosts if not nodes.runs(name)))
@@ -175,4 +177,4 @@ def test_a_follower_exits_with_one_message_at_a_kind_of_entry_that_raft_does_not
 def test_the_leader_rotates_held_letters_that_compete(cluster, monkeypatch):
     monkeypatch.setattr(cluster.a.replica, "has_competing_letters", lambda: True)
     cluster.a.member.let_time_pass()
-    assert SENDER.unpack_from(cluster.a.proposed[-1]) == (LEADER, 0, ROTATE)
+    assert ENTRY_HEADER.unpack_from(cluster.a.proposed[-1]) == (FROM_LEADER, 0, ROTATE)

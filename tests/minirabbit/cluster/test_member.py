@@ -6,12 +6,10 @@ import pytest
 
 from cli.rabbit.objects import table_of_nodes
 from minirabbit.cluster.commands import NodeDown, pack
+from minirabbit.cluster.log_entries import DOWN, ENTRY_HEADER, FROM_LEADER
 from minirabbit.cluster.member import BACKLOG, UNLINKED_MS
 from minirabbit.cluster.outbox import FULL_BYTES
-from minirabbit.cluster.proposals import SENDER
 from minirabbit.cluster.proxies import LOG
-from minirabbit.cluster.replica import DOWN
-from minirabbit.cluster.state_machine import LEADER
 from minirabbit.errors import ConnectionForced
 from minirabbit.management.views import cluster_view
 from minirabbit.message import Message
@@ -25,7 +23,7 @@ A_CHANGE = ("put_global_parameter", "colour", "red")
 
 def down(node, incarnation, lease_ms=0):
     """Return the entry in which a leader declares an incarnation down."""
-    return SENDER.pack(LEADER, 0, 0) + pack([(node.id, incarnation, lease_ms)])
+    return ENTRY_HEADER.pack(FROM_LEADER, 0, 0) + pack([(node.id, incarnation, lease_ms)])
 
 
 def incarnation_of(node):
@@ -181,7 +179,7 @@ def test_a_late_join_of_an_earlier_run_makes_the_node_join_again(cluster):
         cluster.settle()
         assert client.received() == [paused("b", "a late join of an earlier run has replaced this one")]
         assert b.member.serving
-        assert incarnation_of(b) not in (before, SENDER.unpack_from(first_join)[1])
+        assert incarnation_of(b) not in (before, ENTRY_HEADER.unpack_from(first_join)[1])
 
 
 def test_the_end_of_an_earlier_life_in_the_replayed_log_does_not_end_the_present_one(cluster):
@@ -276,7 +274,9 @@ def test_each_snapshot_ends_the_incarnation_and_the_classic_queues_keep_their_me
 
 def verdicts(node):
     """Return the node and the rest of the lease for each time that this node has declared another down."""
-    batches = [commands_of(entry) for entry in node.proposed if entry.startswith(SENDER.pack(LEADER, 0, DOWN))]
+    batches = [
+        commands_of(entry) for entry in node.proposed if entry.startswith(ENTRY_HEADER.pack(FROM_LEADER, 0, DOWN))
+    ]
     return [(lost, lease_ms) for batch in batches for lost, _, lease_ms in batch]
 
 

@@ -2,11 +2,12 @@
 
 import pytest
 
-from minirabbit.cluster.proposals import SENDER, Proposals
+from minirabbit.cluster.log_entries import ENTRY_HEADER
+from minirabbit.cluster.proposals import Proposals
 
 
 def entry(number, batch):
-    return SENDER.pack(2, 77, number) + batch
+    return ENTRY_HEADER.pack(2, 77, number) + batch
 
 
 @pytest.fixture
@@ -48,7 +49,7 @@ def test_each_new_leader_gets_only_the_entries_that_are_still_open(proposals, se
 
 @pytest.mark.parametrize(("size_bytes", "wait_ms"), [(3999, 1000), (4000, 1001), (400_000, 1100)])
 def test_entries_are_sent_again_each_second_and_large_ones_later(proposals, sent, size_bytes, wait_ms):
-    proposals.propose([b"", bytes(size_bytes - 2 * SENDER.size)], 5000)
+    proposals.propose([b"", bytes(size_bytes - 2 * ENTRY_HEADER.size)], 5000)
     counts = []
     for later_ms in (wait_ms - 1, wait_ms, 2 * wait_ms - 1, 2 * wait_ms):
         proposals.tick(5000 + later_ms)
