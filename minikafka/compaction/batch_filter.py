@@ -38,6 +38,7 @@ class BatchFilter:
     """The second pass of one cleaning.  `key_map` has the newest offset of each dirty key below `end_offset`."""
 
     def __init__(self, job: Job, end_offset: int, key_map: KeyMap, aborted: AbortedTransactions, rule: Rule) -> None:
+        key_map.finish()
         self.horizons = DeleteHorizons(job)
         self._job = job
         self._end_offset = end_offset

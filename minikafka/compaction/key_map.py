@@ -4,6 +4,7 @@ from itertools import islice
 
 from minikafka.compaction.batches import Keyed, Span
 from minikafka.compaction.plain_batches import PlainBatches
+from minikafka.compaction.plan import Job
 from minikafka.records.batch import Batch
 
 MAP_ENTRY_BYTES = 140
@@ -15,10 +16,10 @@ POSITIONS_BYTES_MAX = 32 * 1024 * 1024
 class KeyMap:
     """The newest offset of each key that was added.  With `fast_paths`, it also fills the cache of plain_batches.py."""
 
-    def __init__(self, fast_paths: bool) -> None:
+    def __init__(self, job: Job) -> None:
         self.newest_offsets: dict[bytes, int] = {}
         self.size_bytes = 0
-        self._plain_batches = PlainBatches(POSITIONS_BYTES_MAX if fast_paths else 0)
+        self._plain_batches = PlainBatches(POSITIONS_BYTES_MAX if job.settings.fast_paths else 0)
 
     def add(self, batch: Batch, records: list[Keyed]) -> None:
         """Enter the records of a dirty batch into the map.  A later offset of a key replaces an earlier one."""

@@ -176,6 +176,11 @@ class Group:
     def __repr__(self) -> str:
         return f"<{self.group_id} {self.state} generation {self.generation} {list(self.members)}>"
 
+    @property
+    def is_in_initial_delay(self) -> bool:
+        """Whether the group was empty, and prepares its first rebalance since (initial_delay.py)."""
+        return self.state is PREPARING and self.previous_state is EMPTY
+
     def become(self, state: State, wall_ms: int) -> None:
         """Change the state.  COMES_FROM lists the legal changes."""
         assert self.state in COMES_FROM[state], f"{self.group_id}: {self.state} -> {state}"

@@ -208,7 +208,7 @@ def add_member(membership: Membership, group: Group, joining: Joining, member_id
         joining.protocols,
     )
     member.is_new = True
-    if group.state is PREPARING and group.previous_state is EMPTY:
+    if group.is_in_initial_delay:
         group.new_member_added = True  # this extends the initial delay
     group.add(member, request.protocol_type)
     group.hold_join(member, joining.reply)

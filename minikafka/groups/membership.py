@@ -6,7 +6,7 @@ member, the group's *leader*, decides who reads which partitions.  A *rebalance*
     step         state
     1  prepare   PREPARING    The members get REBALANCE_IN_PROGRESS for their heartbeats and send JoinGroup.  These requests
                               wait until all members have joined or the longest rebalance timeout has passed.
-    2  complete  (a moment)   Members that have not joined are removed, and the generation grows by one.  All requests are
+    2  end joins (a moment)   Members that have not joined are removed, and the generation grows by one.  All requests are
                               answered at once, and the leader gets the metadata of all members.
     3  sync      COMPLETING   All members send SyncGroup and wait.  The leader's has the assignments, which go into the log.
     4  stable    STABLE       When the assignments are committed, each member gets its own.
@@ -45,54 +45,65 @@ class Membership(Sessions):
     """Rebalances the groups of one coordinator.
 
     The base class (sessions.py) removes a member that falls silent; `keep_alive` tells it of a sign of life.
+    Its `write_group` stores a group in the coordinator's log, and calls back when that is committed or has failed.
     Steps 1 and 3 each have a timer, "join" and "sync", so that the group waits for no member forever.
     """
 
     # -- 1 prepare ----------------------------------------------------------------------------------------------------
 
     def rebalance(self, group: Group) -> None:
-        """Begin a rebalance after a change, or check whether the current one can be completed."""
+        """Begin a rebalance after a change, or check whether the current one can go on."""
         if group.state is PREPARING:
-            self.complete_if_all_joined(group)
+            self.check_all_joined(group)
         else:
             self.prepare(group)
+
+    def rebalance_after_removal(self, group: Group) -> None:
+        """Rebalance the members that are left, unless the group is EMPTY or deleted."""
+        if group.state in (STABLE, COMPLETING, PREPARING):
+            self.rebalance(group)
 
     def prepare(self, group: Group) -> None:
         """Wait for the members' JoinGroups."""
         if group.state is COMPLETING:  # the assignments that the members wait for are outdated
             self._fail_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS)
         self.timers.cancel(("sync", group.group_id))
-        was_empty = group.state is EMPTY
         group.become(PREPARING, self.now.wall_ms)
-        if was_empty:  # consumers of an application start one by one; a delay lets one rebalance serve them all
-            wait_for_more_members(self, group, then=lambda: self.complete(group))
+        # A group that was empty waits a while.  Consumers start one by one, and one rebalance should serve them all.
+        if group.is_in_initial_delay:
+            wait_for_more_members(self, group, then=lambda: self.end_joins(group))
         elif group.all_joined:
-            self.complete(group)
+            self.end_joins(group)
         else:
             self._wait_for_joins(group)
 
     def _wait_for_joins(self, group: Group) -> None:
-        """Complete the rebalance at its timeout, even if some members have not joined by then."""
+        """Go on to step 2 at the rebalance timeout, even if some members have not joined by then."""
         self.timers.set(
-            ("join", group.group_id), self.now.now_ms + group.rebalance_timeout_ms, lambda: self.complete(group)
+            ("join", group.group_id), self.now.now_ms + group.rebalance_timeout_ms, lambda: self.end_joins(group)
         )
 
-    def complete_if_all_joined(self, group: Group) -> None:
-        """Complete the rebalance if nobody is missing.  A group that was empty waits for its initial delay anyway."""
-        is_in_initial_delay = group.previous_state is EMPTY  # then `prepare` has begun the delay, and its end completes
-        if group.state is PREPARING and not is_in_initial_delay and group.all_joined:
-            self.complete(group)
+    def check_all_joined(self, group: Group) -> None:
+        """Go on to step 2 if nobody is missing.  During the initial delay, only the end of that delay does so."""
+        if group.state is PREPARING and not group.is_in_initial_delay and group.all_joined:
+            self.end_joins(group)
 
-    # -- 2 complete ---------------------------------------------------------------------------------------------------
+    # -- 2 end joins --------------------------------------------------------------------------------------------------
 
-    def complete(self, group: Group) -> None:
+    def end_joins(self, group: Group) -> None:
         """Begin the next generation, because all members have joined or their time is up."""
         if group.state is DEAD:  # it was deleted
             return
         self.timers.cancel(("join", group.group_id))
-        self._remove_absent_members(group)
 
-        # The leader must be a member that has joined.  If the group has kept only absent ones, there is none yet.
+        # Remove the members that have not joined.  A *static* member stays: it has a fixed name, and may be restarting.
+        for member in list(group.members.values()):
+            has_joined = member.join_reply is not None
+            is_static = member.group_instance_id is not None
+            if not has_joined and not is_static:
+                self.remove_member(group, member.member_id)
+
+        # The leader must be a member that has joined.  If only absent static members are left, wait for them again.
         if group.members and not group.elect_joined_leader():
             self._wait_for_joins(group)
             return
@@ -107,14 +118,6 @@ class Membership(Sessions):
             self.write_group(group, assignments={}, on_result=lambda error: None)
         else:
             self._answer_joins(group)
-
-    def _remove_absent_members(self, group: Group) -> None:
-        """Remove the members that have not joined.  A *static* member stays: it has a fixed name, and may be restarting."""
-        for member in list(group.members.values()):
-            has_joined = member.join_reply is not None
-            is_static = member.group_instance_id is not None
-            if not has_joined and not is_static:
-                self.remove_member(group, member.member_id)
 
     def _answer_joins(self, group: Group) -> None:
         """Answer each JoinGroup, and wait for each member's SyncGroup."""
@@ -149,9 +152,9 @@ class Membership(Sessions):
             reply(sync_response(group, member))
             return
 
-        # Let the request wait.  If an earlier one of this member is still waiting, that gets an error.
-        member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
-        member.sync_reply = reply
+        if member.sync_reply is not None:  # an earlier SyncGroup of this member still waits, and gives way to this one
+            member.answer_sync(SyncGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, assignment=b""))
+        member.sync_reply = reply  # the request waits for step 4
 
         # The leader's request brings the assignments.
         if group.leader == member.member_id and not group.is_storing_assignments:
@@ -209,8 +212,3 @@ class Membership(Sessions):
         self.keep_alive(group, member)
         if group.state is PREPARING:
             raise KafkaError(ErrorCode.REBALANCE_IN_PROGRESS)
-
-    def rebalance_after_removal(self, group: Group) -> None:
-        """Rebalance the members that are left, unless the group is EMPTY or deleted."""
-        if group.state in (STABLE, COMPLETING, PREPARING):
-            self.rebalance(group)

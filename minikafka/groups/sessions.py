@@ -47,7 +47,7 @@ class Sessions(GroupRegistry, ABC):
         member = group.members.get(member_id)
         if member is None:  # the id was given out, but its client has not joined with it
             group.pending_members.pop(member_id, None)
-            self.complete_if_all_joined(group)
+            self.check_all_joined(group)
             return
         is_silent = not member.is_awaiting_response
         if is_silent or member.is_new:
@@ -57,7 +57,7 @@ class Sessions(GroupRegistry, ABC):
             self.rebalance_after_removal(group)
 
     @abstractmethod
-    def complete_if_all_joined(self, group: Group) -> None:
+    def check_all_joined(self, group: Group) -> None:
         """Go on with a rebalance that has waited for a pending member."""
 
     @abstractmethod

@@ -31,8 +31,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from minikafka.records.batch import CONTROL, TRANSACTIONAL, Batch
-from minikafka.records.marker import ABORT, Marker
+from minikafka.records.batch import CONTROL, TRANSACTIONAL, Batch, Buffer
+from minikafka.records.marker import ABORT, Marker, read_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 KEPT_BATCHES = 5
@@ -151,12 +151,13 @@ class ProducerState:
         if has_newer_epoch or is_no_later:
             self._first_batches[producer_id] = first
 
-    def check_epochs(self, batch: Batch, marker: Marker | None) -> None:
-        """Check a batch that a coordinator writes for a producer: a group's committed offsets, or a `marker`.
+    def check_not_fenced(self, batch: Batch, records: Buffer) -> None:
+        """Check a batch that a coordinator writes for a producer: a group's committed offsets, or a marker.
 
         Raises INVALID_PRODUCER_EPOCH if the log has a newer epoch of the producer, and TRANSACTION_COORDINATOR_FENCED if it
         has a marker from a newer coordinator.
         """
+        marker = read_marker(records) if batch.is_control else None
         producer = self.producers.get(batch.producer_id)
         if producer is None:
             return
