@@ -19,7 +19,7 @@ LARGEST_CYCLE = {
     "minikafka": 9,
     "minirabbit": 11,
     "miniredis": 23,
-    "raft": 7,
+    "raft": 5,
     "ratelimit": 2,
     "serving": 3,
     "simulation": 4,

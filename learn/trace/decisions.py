@@ -68,7 +68,7 @@ DECIDING = {
     "Partition._expand":          "self._propose(",
     "elect":                      "",
     "Sessions._expire_member":    "",
-    "Membership.complete":        "begin_generation",
+    "Membership.end_joins":       "begin_generation",
     "Membership.prepare":         "",
     "Membership.heartbeat":       "",
     "Membership.sync":            "",
