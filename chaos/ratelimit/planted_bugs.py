@@ -90,7 +90,7 @@ BUGS = [
         Change(gcra.GCRA.take, "return now + spent_after,", "return now + spent,"),
         verdict=TOO_MANY, needs=in_memory("gcra"), seed=1),
     Bug("window-not-counting", "A fixed window counts only the request that has opened it.",
-        Change(FixedWindow.take, "return state + cost,", "return state,"),
+        Change(FixedWindow.take, "state += cost", "state += 0 if count else cost"),
         verdict=TOO_MANY, needs=in_memory("fixed_window"), seed=1),
     Bug("log-expires-early", "The sliding window log looks back only half a period.",
         Change(SlidingWindowLog.take, "window_start = now_ms - period_ms", "window_start = now_ms - period_ms // 2"),

@@ -35,7 +35,7 @@ DECIDING = {
     "LeakingBucket.take":         "if new_level <= full",
     "GCRA.take":                  "if left >= 0",
     "FixedWindow.take":           "",
-    "SlidingWindowLog.take":      "if cost <= free",
+    "SlidingWindowLog.take":      "if cost <= remaining",
     "SlidingWindowCounter.take":  "if left >= 0",
     "begin":                      "return",
     "least_busy":                 "min(loads)",

@@ -36,29 +36,35 @@ class FixedWindow(Algorithm):
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
 
+        # Find the window.  A new one opens for a new key, and when the stored one is over.
         if state is not None:
             window_start = state >> self._count_bits
-            ends_in_ms = window_start + period_ms - now_ms
+        if state is None or now_ms >= window_start + period_ms:
+            window_start = now_ms - now_ms % period_ms if self._aligned else now_ms
+            state = window_start << self._count_bits  # its count is 0
+        elif now_ms < window_start:
+            return self._take_before_window(state, window_start, now_ms, cost)
+        count = state & self._count_mask
+        remaining = capacity - count
+        reset_ms = window_start + period_ms - now_ms
 
-            # The window is open until its end.  If that is more than a period away, the clock was set back.  After a step
-            # back of up to a period, the clock is held at the window's start.  After a larger one, a new window opens.
-            if 0 < ends_in_ms <= 2 * period_ms:
-                if ends_in_ms > period_ms:
-                    ends_in_ms = period_ms
-                count = state & self._count_mask
-                remaining = capacity - count - cost
-                if remaining >= 0:
-                    # The count is in the low bits, so adding to the state adds to the count.
-                    return state + cost, new_decision((True, remaining, 0, ends_in_ms, 0))
-                remaining = capacity - count  # a denied hit is not counted
-                retry_after_ms = ends_in_ms
-                return state, new_decision((False, remaining, retry_after_ms, ends_in_ms, 0))
+        # Count the hit if there is room.  A denied hit is not counted, and must wait for the next window.
+        if cost <= remaining:
+            allowed = True
+            state += cost  # the count is in the low bits
+            remaining -= cost
+            retry_after_ms = 0
+        else:
+            allowed = False
+            retry_after_ms = reset_ms
+        delay_ms = 0  # an admitted hit need not wait
+        return state, new_decision((allowed, remaining, retry_after_ms, reset_ms, delay_ms))
 
-        # Open a new window, whose count is only this hit's cost.  The old count is forgotten.
-        elapsed_ms = now_ms % period_ms if self._aligned else 0  # since the window's start
-        window_start = now_ms - elapsed_ms
-        state = (window_start << self._count_bits) | cost
-        return state, new_decision((True, capacity - cost, 0, period_ms - elapsed_ms, 0))
+    def _take_before_window(self, state: int, window_start: int, now_ms: int, cost: int) -> tuple[int | None, Decision]:
+        """Decide a hit after the clock was set back to before the stored window."""
+        if window_start - now_ms > self._period_ms:  # so far back that the window is forgotten
+            return self.take(None, now_ms, cost)
+        return self.take(state, window_start, cost)  # as if the clock stood still at the window's start
 
     def give_back(self, state: int, cost: int) -> int:
         """Return the state with `cost` taken off the count, but not below 0."""

@@ -43,42 +43,48 @@ class SlidingWindowLog(Algorithm):
         if not 0 < cost <= capacity:
             raise CostTooHigh(cost, capacity)
         log = array("q") if state is None else state  # "q" means integers of 8 bytes
-
-        # A clock that went back is held at the newest entry.  After a jump of more than a period, the log is forgotten.
         if log and now_ms < log[-1]:
-            if log[-1] - now_ms > period_ms:
-                del log[:]
-            else:
-                now_ms = log[-1]
+            return self._take_before_last_hit(log, now_ms, cost)
 
         # Entries that have left the window no longer count.
-        free = capacity - len(log)
+        remaining = capacity - len(log)
         window_start = now_ms - period_ms
         if log and log[0] <= window_start:
             expired = bisect_right(log, window_start)
-            free += expired
-            # Cutting moves the other entries, so it is done rarely.
-            if expired > EXPIRED_KEPT_MAX and 2 * expired > len(log):
+            remaining += expired
+            if expired > EXPIRED_KEPT_MAX and 2 * expired > len(log):  # cutting moves the other entries, so it is rare
                 del log[:expired]
 
-        if cost <= free:
+        # Log the hit if there is room.
+        if cost <= remaining:
+            allowed = True
             log.append(now_ms)
             if cost > 1:
                 log.extend([now_ms] * (cost - 1))
-            remaining = free - cost
-            return log, new_decision((True, remaining, 0, period_ms, 0))
+            remaining -= cost
+            retry_after_ms = 0
+        else:
+            allowed = False
+            if self._log_denied:
+                log.extend([now_ms] * cost)
+                del log[:-capacity]
+                remaining = 0
+            # The hit can pass when only `may_stay` entries are left in the window.
+            may_stay = capacity - cost
+            last_to_leave = log[-1 - may_stay]  # in [10, 20, 30], where one may stay, this is 20
+            retry_after_ms = last_to_leave - window_start
 
-        # The hit is denied.
-        if self._log_denied:
-            log.extend([now_ms] * cost)
-            del log[:-capacity]
-            free = 0
+        reset_ms = log[-1] - window_start  # until the newest entry has left too
+        delay_ms = 0  # an admitted hit need not wait
+        return log, new_decision((allowed, remaining, retry_after_ms, reset_ms, delay_ms))
 
-        # It can pass when only the newest `capacity - cost` entries are in the window.  The one before those must leave.
-        last_to_leave = log[-(capacity - cost) - 1]
-        retry_after_ms = last_to_leave - window_start
-        reset_ms = log[-1] - window_start
-        return log, new_decision((False, free, retry_after_ms, reset_ms, 0))
+    def _take_before_last_hit(self, log: array[int], now_ms: int, cost: int) -> tuple[array[int] | None, Decision]:
+        """Decide a hit after the clock was set back to before the newest entry."""
+        last_hit_ms = log[-1]
+        if last_hit_ms - now_ms > self._period_ms:  # so far back that the log is forgotten
+            del log[:]
+            return self.take(log, now_ms, cost)
+        return self.take(log, last_hit_ms, cost)  # as if the clock stood still
 
     def give_back(self, state: array[int], cost: int) -> array[int] | None:
         """Return the log without its newest `cost` entries, or None if that leaves it empty."""
