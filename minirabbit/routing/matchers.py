@@ -6,7 +6,7 @@ too.  Each exchange has one *matcher*, which holds its bindings and finds those 
     Matcher            the methods that all types have
     DirectMatcher      the routing key equals the binding's key       one dict lookup
     FanoutMatcher      every message goes everywhere
-    TopicMatcher       topic_tree.py
+    TopicMatcher       topic_tree.py, which is the fast path of topics.py
     HeadersMatcher     headers.py
     HashMatcher        consistent_hash.py
 

@@ -25,7 +25,8 @@ from minirabbit.routing.consistent_hash import HashMatcher
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
 from minirabbit.routing.headers import HeadersMatcher
 from minirabbit.routing.matchers import DirectMatcher, FanoutMatcher, Matcher, RoutingProperties
-from minirabbit.routing.topic_tree import PlainTopicMatcher, TopicMatcher
+from minirabbit.routing.topic_tree import TopicMatcher
+from minirabbit.routing.topics import PlainTopicMatcher
 from minirabbit.wire.erlang_terms import type_name
 
 KINDS: dict[str, Callable[[Exchange], Matcher[Any]]] = {

@@ -1,10 +1,8 @@
-"""The bindings of a topic exchange: a trie over the words of their patterns.
+"""The fast path of a topic exchange: a trie over the words of its patterns.
 
-A routing key is a list of words between dots.  In a pattern, `*` stands for exactly one word and `#` for any number of words,
-none included.  Read `fits` first: it is the whole rule, for one pattern.  The two matchers apply it to all bindings of an
-exchange.  Their `match` returns *destinations*, which are queues (the type `Q`) or other exchanges.
+Read topics.py first.  Its `fits` is the rule for one pattern, and the trie applies that to all patterns in one walk.
 
-In the trie, patterns that begin alike share the beginning of their path:
+Patterns that begin alike share the beginning of their path:
 
     stock.eu.*      -> a              (root)
     stock.eu.bonds  -> b              ├── stock
@@ -27,8 +25,6 @@ pattern up to this node can match.  A pattern fits if it can match all words.  F
 A set is an integer with one bit for each count, so a step costs about the same for a long key as for a short one.  RabbitMQ
 follows each path on its own instead.  Where `#.#.#.#` meets a key of 60 words there are some 40,000 ways to divide the
 words, and it tries them all.
-
-Source: AMQP 0-9-1, section 3.1.3.3, "The Topic Exchange Type".
 """
 
 from collections.abc import Collection, Sequence
@@ -36,62 +32,10 @@ from collections.abc import Collection, Sequence
 from minirabbit.routing.bindings import Binding, Named
 from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.matchers import Destinations, RoutingProperties
+from minirabbit.routing.topics import words_of
 
 NO_WORDS = 0b1
 """The set of counts {0}, as bits: no word of the key is matched yet."""
-
-
-def words_of(key: str) -> list[str]:
-    """Return the words of a routing key or a pattern.  An empty key has no words; `a.` has two, the second one empty."""
-    return key.split(".") if key else []
-
-
-def fits(pattern: list[str], words: list[str]) -> bool:
-    """Return whether a pattern matches the words of a key.  This is the plain rule; `TopicMatcher` is its fast form."""
-    counts = {0}  # how many words of the key the pattern can have matched so far
-    for part in pattern:
-        next_counts: set[int] = set()
-        for count in counts:
-            if part == "#":
-                next_counts.update(range(count, len(words) + 1))
-            elif count < len(words) and part in ("*", words[count]):
-                next_counts.add(count + 1)
-        counts = next_counts
-    return len(words) in counts
-
-
-class PlainTopicMatcher[Q: Named]:
-    """Tests each pattern with `fits`.  With `fast_paths = false`, the broker uses this instead of the trie."""
-
-    depends_only_on_key = True
-
-    def __init__(self, exchange: Exchange) -> None:
-        # `Destinations` is a dict that counts the bindings of each destination.
-        self._destinations_of_pattern: dict[str, Destinations[Exchange | Q]] = {}
-
-    def check(self, binding: Binding[Q]) -> None:
-        """Accept the binding: any text is a pattern."""
-
-    def add(self, binding: Binding[Q]) -> None:
-        """Add a binding, in O(1)."""
-        self._destinations_of_pattern.setdefault(binding.key, Destinations()).add(binding.destination)
-
-    def remove(self, binding: Binding[Q]) -> None:
-        """Remove a binding, in O(1)."""
-        destinations = self._destinations_of_pattern[binding.key]
-        destinations.remove(binding.destination)
-        if not destinations:
-            del self._destinations_of_pattern[binding.key]
-
-    def match(self, keys: Sequence[str], properties: RoutingProperties) -> Collection[Exchange | Q]:
-        """Return the destinations whose patterns fit one of the keys."""
-        matched: dict[Exchange | Q, int] = {}
-        for key in keys:
-            words = words_of(key)
-            for pattern, destinations in self._destinations_of_pattern.items():
-                if fits(words_of(pattern), words):
-                    matched.update(destinations)
-        return matched
 
 
 class Node[Q: Named]:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from chaos.frame import Violated
 from minirabbit.client.channel import Channel
-from minirabbit.routing import topic_tree
+from minirabbit.routing import topics
 from minirabbit.routing.routes import KINDS
-from minirabbit.routing.topic_tree import words_of
+from minirabbit.routing.topics import words_of
 from simulation.world import World
 
 from ..exercise import Arguments, Exercise, Real, Scene, Story
@@ -48,7 +48,7 @@ HINTS = (
 def without_the_tree() -> Iterator[None]:
     """Let the topic exchanges that are created during a block ask `fits`.  The trie has its own copy of the rule."""
     tree = KINDS["topic"]
-    KINDS["topic"] = topic_tree.PlainTopicMatcher
+    KINDS["topic"] = topics.PlainTopicMatcher
     try:
         yield
     finally:
@@ -190,7 +190,7 @@ REAL = Real(
 )
 
 EXERCISE = Exercise(
-    rule=topic_tree.fits,
+    rule=topics.fits,
     blank=fits,
     examples=((["*", "order"], ["eu", "order"]), (["eu", "#"], ["eu"]), (["eu", "#"], ["us", "order"])),
     hints=HINTS,

@@ -10,7 +10,7 @@ from chaos.rabbit.records import Delivery, Message, Reader, Strike
 from chaos.rabbit.scenario import Report
 from chaos.timeline import Moment
 from chaos.violations import story_of
-from minirabbit.routing.topic_tree import fits, words_of
+from minirabbit.routing.topics import fits, words_of
 
 
 class Story:

@@ -15,7 +15,7 @@ from mini_infra.learn.trace.book import EXPLAINED
 from mini_infra.learn.trace.record.calls import ROOT
 from mini_infra.learn.trace.show.text import open_rows
 from minikafka.replication.rules import is_lagging, must_wait
-from minirabbit.routing.topic_tree import fits
+from minirabbit.routing.topics import fits
 from miniredis.commands.strings import get, set_
 from miniredis.errors import RedisError
 from miniredis.wire.requests import RequestReader

@@ -2,7 +2,7 @@
 
 from mini_infra.learn.trace.record import calls
 from mini_infra.learn.trace.record.calls import ROOT
-from minirabbit.routing.topic_tree import fits
+from minirabbit.routing.topics import fits
 from tests.learn.trace.scripted import Script, recorded
 
 

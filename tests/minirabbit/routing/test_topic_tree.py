@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from minirabbit.routing.bindings import Binding
 from minirabbit.routing.exchanges import Exchange
-from minirabbit.routing.topic_tree import Node, PlainTopicMatcher, TopicMatcher, fits
+from minirabbit.routing.topic_tree import Node, TopicMatcher
+from minirabbit.routing.topics import PlainTopicMatcher, fits
 from tests.minirabbit.routing.messages import PLAIN, NamedQueue
 
 TOPIC = Exchange("t", "topic")
