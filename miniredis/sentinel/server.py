@@ -22,8 +22,9 @@ from miniredis.sentinel.session import Session
 from miniredis.sentinel.typed_settings import SentinelSettings
 from miniredis.session import UNINTERRUPTED_COMMANDS
 from miniredis.settings.option_kinds import dialed
+from miniredis.wire.fast import FastReader
 from miniredis.wire.replies import encode_error
-from miniredis.wire.requests import Request, RequestReader
+from miniredis.wire.requests import Request
 from serving.background import Background
 from serving.clock import Clock
 from serving.config import SettingError
@@ -190,7 +191,7 @@ class Client(Connection):
     def __init__(self, server: Server) -> None:
         super().__init__(server.connections)
         self.server = server
-        self.reader = RequestReader(MEGABYTE)
+        self.reader = FastReader(MEGABYTE)
         self.session = Session(server.sentinel, server.connections.accepted + 1, server.users, server.request_stop)
         self.requests: deque[Request] = deque()
         self.looked_up_for: Request | None = None  # the request that has had its wait in `_wait_for_name`

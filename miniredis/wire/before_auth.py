@@ -23,33 +23,37 @@ class LimitedReader(RequestReader):
     def __init__(self, usual: RequestReader) -> None:
         super().__init__(usual.bulk_max)
         self.error = usual.error
-        self._unfinished = usual._unfinished
+        self._buffer = usual._buffer
+        self._count = usual._count
+        self._arguments = usual._arguments
         self._usual = usual
 
     def lift_limits(self) -> tuple[RequestReader, list[Request]]:
         """Return the usual reader, which goes on from here, and the requests that the limits have held back."""
         usual = self._usual
         usual.bulk_max = self.bulk_max  # CONFIG SET may have changed it
+        usual._count = self._count
+        usual._arguments = self._arguments
         if isinstance(self.error, TooLargeBeforeAuth):
             return usual, usual.receive(b"")
         usual.error = self.error
         return usual, []
 
-    def _read_array(self, data: bytes, start: int) -> tuple[list[bytes], int]:
-        try:
-            return super()._read_array(data, start)
-        except TooLargeBeforeAuth:
-            self._unfinished.keep_bytes(data[start:])
-            raise
-
-    def _parse_count(self, data: bytes, start: int, end: int) -> int:
-        count = super()._parse_count(data, start, end)
+    def _parse_count(self, line: bytes) -> int:
+        count = super()._parse_count(line)
         if count > ARGUMENTS_MAX:
             raise TooLargeBeforeAuth("unauthenticated multibulk length")
         return count
 
-    def _parse_length(self, data: bytes, start: int, end: int) -> int:
-        length = super()._parse_length(data, start, end)
+    def _parse_length(self, line: bytes) -> int:
+        length = super()._parse_length(line)
         if length > LENGTH_MAX:
             raise TooLargeBeforeAuth("unauthenticated bulk length")
         return length
+
+    def _fail(self, error: ProtocolError) -> None:
+        if isinstance(error, TooLargeBeforeAuth):
+            self.error = error.with_traceback(None)
+            self._buffer.unread_line()  # the usual reader begins with the refused line
+        else:
+            super()._fail(error)

@@ -11,14 +11,20 @@ three ways to read, each the fallback of the one above:
 
 The *tokens* of `GET k` are `*2`, `$3`, `GET`, `$1`, `k`: a *count*, and then a *header* and a *word* for each argument.
 
-The plain reader gets the rest: values with CRLF, long values, cut requests, inline commands, and every error.
+Values with CRLF, long values, long arrays and cut requests fail these checks.  They are read from length to length, as the
+plain reader does, but without a call for each argument.  The plain reader gets inline commands and cut lines, and reports
+every error.
 """
 
 from miniredis.errors import ProtocolError
-from miniredis.wire.requests import CRLF_SIZE, LENGTHS, Request, RequestReader
+from miniredis.wire.input_buffer import CRLF_SIZE
+from miniredis.wire.requests import Request, RequestReader
 
+LENGTHS = {b"$%d" % length: length for length in range(4096)}
+"""The usual headers, and the lengths that they announce.  These are below every limit."""
 HEADERS = list(LENGTHS)
 COUNTS = {b"*%d" % count: count for count in range(1, 1025)}
+ARRAY_MARK = ord("*")
 
 
 class FastReader(RequestReader):
@@ -27,18 +33,20 @@ class FastReader(RequestReader):
     def receive(self, data: bytes) -> list[Request]:
         """Return the requests that `data` completes, in order."""
         if self.error is not None:
-            return super().receive(data)
-        if self._unfinished.size:
-            data = self._unfinished.take_bytes(data)
-            if not data:
+            return []
+        if self._buffer.request_size:
+            self._buffer.add(data)
+            if self._buffer.missing:
                 return []
-            if self._unfinished.arguments_left:
-                return self._finish_array(data)
+            if self._count is not None:
+                return self._finish_array()
+            data = self._buffer.take_unread_bytes()
 
         tokens = data.split(b"\r\n")
         count = COUNTS.get(tokens[0])
         if count is None:
-            return self._read_requests(data, 0)
+            self._buffer.add(data)
+            return self._read_requests()
 
         # A single request has its count, a header and a word for each argument, and nothing after the last CRLF.
         # For a few words, this loop is quicker than `_lengths_match`.
@@ -54,16 +62,66 @@ class FastReader(RequestReader):
         if rest == [b""]:
             return requests
         rest_size = sum(map(len, rest)) + CRLF_SIZE * (len(rest) - 1)
-        return requests + self._read_requests(data, len(data) - rest_size)
+        self._buffer.add(data[len(data) - rest_size :])
+        return requests + self._read_requests()
 
-    def _finish_array(self, data: bytes) -> list[Request]:
-        """Let the plain reader finish the request that it has begun, and read those after it quickly."""
+    def _finish_array(self) -> list[Request]:
+        """Finish the array that an earlier call has begun, and split the bytes after it."""
         try:
-            request, end = self._read_array(data, 0)
+            request = self._read_request()
         except ProtocolError as error:
             self._fail(error)
             return []
-        return [request, *self.receive(data[end:])] if request else []
+        if request is None:
+            self._buffer.free_read_bytes()
+            return []
+        rest = self._buffer.take_unread_bytes()
+        return [request, *self.receive(rest)] if rest else [request]
+
+    def _read_request(self) -> Request | None:
+        """Read an array from length to length, with the buffer's position in a local variable."""
+        buffer = self._buffer
+        data = buffer.data
+        position = buffer.position
+        size = len(data)
+
+        # The count, unless an earlier call has read it.
+        count = self._count
+        if count is None:
+            if data[position] != ARRAY_MARK:
+                return self._read_inline()
+            line_end = data.find(b"\r", position)
+            if line_end < 0 or line_end + CRLF_SIZE > size:
+                return self._read_array()
+            line = data[position:line_end]
+            count = COUNTS.get(line) or self._parse_count(line)
+            self._count = count
+            position = line_end + CRLF_SIZE
+
+        # The arguments, as far as they have arrived.
+        arguments = self._arguments
+        while len(arguments) < count:
+            line_end = data.find(b"\r", position)
+            word_start = line_end + CRLF_SIZE
+            if line_end < 0 or word_start > size:
+                buffer.position = position
+                return self._read_array()
+            length = LENGTHS.get(data[position:line_end])
+            if length is None:
+                length = self._parse_length(data[position:line_end])
+            word_end = word_start + length
+            next_position = word_end + CRLF_SIZE
+            if next_position > size:
+                buffer.position = position
+                buffer.missing = next_position - size
+                return None
+            arguments.append(data[word_start:word_end])
+            position = next_position
+
+        buffer.position = position
+        self._count = None
+        self._arguments = []
+        return arguments
 
 
 def _read_rows(tokens: list[bytes], first_count: int) -> tuple[list[Request], int]:

@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from miniredis.command import COMMANDS
 from miniredis.wire.fast import FastReader
-from miniredis.wire.requests import LINE_MAX
+from miniredis.wire.input_buffer import LINE_MAX
 from tests.miniredis.engine_fixtures import Redis
 
 LEFT_OUT = {"debug", "monitor", "shutdown", "pfselftest"}  # they are meant to stop or test the server

@@ -11,7 +11,8 @@ from miniredis.errors import CrossProtocol
 from miniredis.numbers import parse_integer
 from miniredis.wire.before_auth import LimitedReader
 from miniredis.wire.fast import FastReader
-from miniredis.wire.requests import LINE_MAX, RequestReader
+from miniredis.wire.input_buffer import LINE_MAX
+from miniredis.wire.requests import RequestReader
 from tests.oracles.real_redis import request
 
 STREAM = (
@@ -64,11 +65,12 @@ def test_the_two_bytes_after_an_argument_are_skipped_without_a_check():
     assert received(b"*2\r\n$3\r\nGET..$1\r\nk..") == [[b"GET", b"k"]]
 
 
-def test_the_plain_reader_only_finishes_a_cut_request_for_the_fast_one(parsed_numbers):
+def test_the_fast_reader_reads_only_the_cut_request_from_length_to_length():
     reader = FastReader()
     reader.receive(b"*1\r\n")
+    reader._read_request = Mock(wraps=reader._read_request)
     assert reader.receive(b"$4\r\nPING\r\n*1\r\n$4\r\nTIME\r\n") == [[b"PING"], [b"TIME"]]
-    parsed_numbers.assert_called_once_with(b"1")  # the plain reader has parsed the first request's count, and no other
+    reader._read_request.assert_called_once_with()
 
 
 def test_the_same_requests_come_out_before_authentication():
