@@ -49,7 +49,7 @@ BUGS = [
                "    must_wait = False"),
         verdict="was seen", needs=CRASHES, seed=16),
     Bug("everysec-never-syncs", "With appendfsync everysec, the fsync of every second never comes.",
-        Change(Log.sync_if_due, "appender.sync()", "pass"),
+        Change(Log.sync_if_due, "self.sync()", "pass"),
         verdict="must survive; only the first", needs=EVERYSEC, seed=4),
     Bug("failed-append-stays", "The bytes of a failed append stay in the middle of the log.",
         Change(Appender._truncate_torn_tail, "self.file.truncate(self.written)", "pass"),
@@ -65,7 +65,7 @@ BUGS = [
         Change(Engine.check_memory_and_disk, "& Flag.WRITE", "& (Flag.WRITE | Flag.READONLY)"),
         verdict="no progress during", needs=EVERYSEC, seed=51),
     Bug("switched-off-without-fsync", "The log is switched off before its end is durable.",
-        Change(FilePersistence._close_log, "self.log.flush_now()", "self.log.flush(sync=False)"),
+        Change(FilePersistence._close_log, "self.log.flush_now()", "self.log.try_flush(sync=False)"),
         verdict="must survive; only the first", needs=SWITCHING, seed=1),
 
     # Expiry

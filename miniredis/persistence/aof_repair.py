@@ -1,7 +1,10 @@
-"""The append-only file while it lacks some of the data, and the state of the log that the server asks for.
+"""What the append-only file does when the disk fails, and the state of the log that the server asks for.
 
-Read aof.py first.  A log is *incomplete* after a failed fsync, and when it has just been switched on.  Only a *rewrite*
-repairs that: it writes all data from memory to a new file (rewriting.py).  Until then, `durable_offset` stands still.
+Read aof.py first.  If a write fails, the clients of that turn get no reply.  Their commands have already changed the data
+in memory, so the bytes stay queued.
+
+A log is *incomplete* after a failed fsync, and when it has just been switched on.  Only a *rewrite* repairs that: it
+writes all data from memory to a new file (rewriting.py).  Until then, `durable_offset` stands still.
 
     state              is_open   incomplete   error   what follows
     off                no        no           None
@@ -13,22 +16,37 @@ repairs that: it writes all data from memory to a new file (rewriting.py).  Unti
 """
 
 import logging
+from collections.abc import Callable
 
-from durable.appender import Appender
 from durable.disk import File
 from miniredis.persistence.aof import Log
+from miniredis.settings.typed_settings import RedisSettings
+from serving.clock import Clock
 
 logger = logging.getLogger("miniredis")
 
+RETRY_EVERY_US = 1_000_000
 SLOW_FSYNC_US = 2_000_000
 
 
 class RepairableLog(Log):
-    """The log that the server uses.  It knows whether its files have all the data, and whether its disk is slow."""
+    """The log that the server uses.  It knows whether its files have all the data, and whether its disk fails or is slow."""
 
-    incomplete = False
-    delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
-    _reported_fsync_began_us = 0  # of the last fsync that was reported as slow
+    def __init__(
+        self,
+        settings: RedisSettings,
+        clock: Clock,
+        *,
+        on_durable: Callable[[], None],
+        on_error: Callable[[OSError | None], None],
+    ) -> None:
+        super().__init__(settings, clock, on_durable=on_durable, on_fsync_error=self._fsync_failed)
+        self.error: OSError | None = None  # why the log does not work
+        self.incomplete = False
+        self.delayed_fsyncs = 0  # how often an fsync was due while the previous one had been running for over 2 s
+        self._on_error = on_error  # called with each error, and with None when the log works again
+        self._retry_at_us = RETRY_EVERY_US  # while `error` is set, no write is tried before this time
+        self._reported_fsync_began_us = 0  # of the last fsync that was reported as slow
 
     # -- what the log can do, and how far it is ---------------------------------------------------------------------
 
@@ -49,20 +67,61 @@ class RepairableLog(Log):
     @property
     def queued_bytes(self) -> int:
         """The number of bytes that are queued but not flushed yet."""
-        if not self._queue:
-            return 0
         return self.queued_offset - self.flushed_offset
 
     @property
     def syncing(self) -> bool:
         return self._appender is not None and self._appender.syncing
 
+    # -- a write fails ----------------------------------------------------------------------------------------------
+
+    def try_flush(self, *, sync: bool) -> None:
+        """Write the queued bytes if the disk allows it, and start an fsync if `sync`.  A failure sets `error`."""
+        appender = self._appender
+        if appender is None:  # no file is open
+            return
+
+        may_write = self.error is None or self.clock.monotonic_us() >= self._retry_at_us
+        if self._queue and may_write and not appender.broken:
+            try:
+                self.flush()
+            except OSError as error:
+                self._retry_at_us = self.clock.monotonic_us() + RETRY_EVERY_US
+                self._set_error(error)
+                return
+            if self.error is not None:
+                self._clear_error()
+        if sync:
+            self.sync()
+
+    def flush_now(self) -> None:
+        """Make all queued bytes durable, and block until they are: before a rewrite or a stop.  Raises OSError."""
+        self._retry_at_us = 0  # at once
+        self.try_flush(sync=False)
+        if self.error is not None:
+            raise self.error.with_traceback(None)
+        if self._appender is not None:
+            self._appender.sync_now()
+
+    def _set_error(self, error: OSError) -> None:
+        if self.error is None:
+            logger.error("cannot write the append-only file: %s", error)
+        self.error = error
+        self._on_error(error)
+
+    def _clear_error(self) -> None:
+        if (
+            self.error is not None and not self.incomplete
+        ):  # a good write to an incomplete log does not show that it works
+            logger.warning("the append-only file can be written again")
+            self.error = None
+            self._on_error(None)
+
     # -- the log becomes incomplete ---------------------------------------------------------------------------------
 
-    def _fsync_failed(self, appender: Appender, error: OSError) -> None:
-        if appender is self._appender:
-            self.incomplete = True
-        super()._fsync_failed(appender, error)
+    def _fsync_failed(self, error: OSError) -> None:
+        self.incomplete = True
+        self._set_error(error)  # the error stays, because the appender is broken, and is never written to again
 
     def fail_to_open(self, error: OSError) -> None:
         """Record that the start could not open the log.  As after a failed fsync, only a rewrite repairs that."""
@@ -75,18 +134,14 @@ class RepairableLog(Log):
         The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
         """
         self.close()
-        self._file_start = self.queued_offset  # the offsets skip the dropped bytes
+        self.flushed_offset = self.queued_offset  # the offsets skip the dropped bytes
         self._queue.clear()
         self.incomplete = True
         self.open(file)
 
-    def _advance_durable(self, appender: Appender) -> None:
+    def _advance_durable(self, offset: int) -> None:
         if not self.incomplete:  # otherwise a restart would lack earlier data
-            super()._advance_durable(appender)
-
-    def _clear_error(self) -> None:
-        if not self.incomplete:  # otherwise a good write does not show that the log works
-            super()._clear_error()
+            super()._advance_durable(offset)
 
     # -- and complete again, or off ---------------------------------------------------------------------------------
 
@@ -96,7 +151,7 @@ class RepairableLog(Log):
         if appender is not None and not appender.broken:
             self.incomplete = False
             self._clear_error()
-            self._advance_durable(appender)
+            self._advance_durable(appender.durable_offset)
 
     def switch_off(self) -> None:
         """Close the current file, and forget what is wrong with the log."""
@@ -110,9 +165,11 @@ class RepairableLog(Log):
 
     def sync_if_due(self) -> None:
         """Start the fsync of `everysec` if it is due.  If the previous one still runs after 2 s, report that once."""
-        super().sync_if_due()
         appender = self._appender
-        if appender is None or appender.broken or not appender.syncing or appender.durable == appender.written:
+        if appender is None or appender.broken:
+            return
+        super().sync_if_due()
+        if not appender.syncing or not appender.needs_sync:
             return
         is_slow = self.clock.monotonic_us() - self._fsync_began_us > SLOW_FSYNC_US
         if is_slow and self._reported_fsync_began_us != self._fsync_began_us:

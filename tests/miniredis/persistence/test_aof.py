@@ -29,7 +29,7 @@ class Told:
 
     def append(self, *unit):
         self.log.append([(database, words.split()) for database, words in unit])
-        self.log.flush(sync=False)
+        self.log.try_flush(sync=False)
 
     def text(self):
         return bytes(self.file.content).replace(b"\r\n", b" ").decode()
@@ -44,7 +44,7 @@ SELECT_3 = "*2 $6 SELECT $1 3 "
 async def test_a_flush_starts_an_fsync_only_if_it_is_asked_to_sync(sync, fsyncs):
     told = Told()
     told.log.append([(0, (b"SET", b"k", b"v"))])
-    told.log.flush(sync=sync)
+    told.log.try_flush(sync=sync)
     assert (told.text(), len(told.file.running)) == (SELECT_0 + SET, fsyncs)
 
 
@@ -68,7 +68,7 @@ async def test_a_unit_of_several_commands_stands_between_multi_and_exec():
 async def test_binary_words_are_written_by_their_length():
     told = Told()
     told.log.append([(0, (b"SET", b"a\r\n", b"\x00\xff"))])
-    told.log.flush(sync=False)
+    told.log.try_flush(sync=False)
     assert told.file.content.endswith(b"*3\r\n$3\r\nSET\r\n$3\r\na\r\n\r\n$2\r\n\x00\xff\r\n")
 
 
@@ -93,8 +93,8 @@ async def test_the_commands_of_one_turn_of_the_loop_share_one_write():
     for _ in range(100):
         told.log.append([(0, (b"SET", b"k", b"v"))])
     assert (told.log.queued_bytes, told.log.flushed_offset) == (23 + 100 * 27, 0)
-    told.log.flush(sync=False)
-    told.log.flush(sync=False)
+    told.log.try_flush(sync=False)
+    told.log.try_flush(sync=False)
     assert (list(map(len, writes)), told.log.queued_bytes) == ([2723], 0)
     assert told.log.flushed_offset == told.log.queued_offset == 2723
 
@@ -102,7 +102,7 @@ async def test_the_commands_of_one_turn_of_the_loop_share_one_write():
 async def test_offsets_follow_each_byte_to_the_disk():
     told = Told()
     told.append((0, b"SET k v"))
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     told.append((0, b"SET k v"))
     assert (told.log.queued_offset, told.log.flushed_offset, told.log.durable_offset) == (77, 77, 0)
     await told.file.release()
@@ -151,7 +151,7 @@ async def test_every_second_one_fsync_begins_if_there_is_something_new():
 
 async def test_a_sync_with_nothing_new_does_not_put_off_the_next_fsync():
     told = Told()
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     told.append((0, b"SET k v"))
     told.log.sync_if_due()
     assert len(told.file.running) == 1
@@ -178,7 +178,7 @@ async def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_the
     told.append((0, b"DEL k"))
     assert told.text() == SELECT_0 + SET  # not before a second has passed
     told.clock.us += 1_000_000
-    told.log.flush(sync=False)
+    told.log.try_flush(sync=False)
     assert told.text() == SELECT_0 + SET + SET + "*2 $3 DEL $1 k "
     assert (told.errors[-1], told.log.error, told.log.queued_bytes) == (None, None, 0)
 
@@ -186,20 +186,20 @@ async def test_a_partial_write_to_a_full_disk_is_truncated_and_repeated_when_the
 async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_new_log():
     told = Told()
     told.append((0, b"SET k v"))
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     told.file.fsync_fails = True
     await told.file.release()
     assert (told.log.incomplete, [error.errno for error in told.errors]) == (True, [errno.EIO])
     told.log.append([(0, [b"SET", b"k", b"2"])])
     told.clock.us += 5_000_000
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     assert (told.text(), told.log.queued_bytes, told.durable) == (SELECT_0 + SET, 27, [])
 
     fresh = BrokenFile()
     told.log.open_incomplete(fresh)
     assert (told.log.queued_bytes, told.log.queued_offset, told.log.flushed_offset) == (0, 77, 77)
     told.log.append([(0, [b"SET", b"k", b"3"])])
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     await fresh.release()
     assert (told.log.durable_offset, told.errors[-1].errno) == (0, errno.EIO)
     told.log.mark_complete()
@@ -212,7 +212,7 @@ async def test_after_a_failed_fsync_nothing_is_called_durable_until_there_is_a_n
 async def test_an_fsync_that_ends_after_its_file_was_left_does_not_count(has_next_file, fails):
     told = Told()
     told.append((0, b"SET k v"))
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     told.log.close()
     if has_next_file:
         told.log.open_incomplete(BrokenFile())
@@ -236,7 +236,7 @@ async def test_a_new_log_whose_own_fsync_has_failed_stays_incomplete():
     fresh = BrokenFile()
     told.log.open_incomplete(fresh)
     told.append((0, b"SET k v"))
-    told.log.flush(sync=True)
+    told.log.try_flush(sync=True)
     fresh.fsync_fails = True
     await fresh.release()
     told.log.mark_complete()
@@ -249,7 +249,7 @@ async def test_an_fsync_counts_as_delayed_only_beyond_its_limit():
     for step_us, delayed in (1_000_000, 0), (SLOW_FSYNC_US, 0), (1, 1):
         told.clock.us += step_us
         told.log.sync_if_due()
-        told.log.flush(sync=True)  # the running fsync keeps its age
+        told.log.try_flush(sync=True)  # the running fsync keeps its age
         assert told.log.delayed_fsyncs == delayed
 
 
