@@ -325,9 +325,9 @@ def test_a_codec_knows_no_socket_no_loop_and_no_engine(path):
     assert ours - {"serving.words"} <= {
         "miniredis.errors",
         "miniredis.numbers",
+        "miniredis.wire.input_buffer",
         "miniredis.wire.requests",
         "miniredis.wire.replies",
-        "miniredis.wire.unfinished",
     }
 
 

@@ -110,9 +110,8 @@ class RepairableLog(Log):
         self._on_error(error)
 
     def _clear_error(self) -> None:
-        if (
-            self.error is not None and not self.incomplete
-        ):  # a good write to an incomplete log does not show that it works
+        # A good write to an incomplete log does not show that it works.
+        if self.error is not None and not self.incomplete:
             logger.warning("the append-only file can be written again")
             self.error = None
             self._on_error(None)
