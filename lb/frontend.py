@@ -29,8 +29,7 @@ from .config.consistency import pools_used
 from .config.listeners import ListenerSettings, RouteTimeouts
 from .config.pools import PoolSettings
 from .l7.stores import Stores
-from .legs.base_leg import SharedTimer
-from .legs.leg import Leg
+from .legs.leg import Leg, SharedTimer
 from .pool import Pool
 
 if TYPE_CHECKING:

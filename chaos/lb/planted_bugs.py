@@ -83,7 +83,7 @@ BUGS = [
         Change(ClientConnection.send_abort, "self._response_state is SENDING_UNTIL_CLOSE or ", ""),
         verdict="as if it were whole", needs=under("break_off", "http10"), seed=1),
     Bug("half-close-ends-tunnel", "A half-close of a TCP connection ends both directions.",
-        Change(Leg.half_closed, "partner = self.partner", "return self.close()"),
+        Change(Leg.half_closed, "pipe = self.reads_into", "return self.close()"),
         verdict="failed that should not", needs=under("slow", "tcp"), seed=1),
     Bug("slow-receiver-times-out", "A connection counts as idle while its buffer is still being sent.",
         Change(Leg.is_delivering, "self._unsent != before", "False"),

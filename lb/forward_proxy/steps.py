@@ -59,7 +59,7 @@ class ProxyForward(Forward):
 
 
 class Tunnel:
-    """The step of a CONNECT request.  It opens the connection, and legs/leg.py does the rest."""
+    """The step of a CONNECT request.  It opens the connection, and legs/tunnel.py does the rest."""
 
     def __init__(self, exchange: Exchange, frontend: ProxyFrontend, destination: Address) -> None:
         self._exchange = exchange

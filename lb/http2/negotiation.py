@@ -56,7 +56,9 @@ class EitherConnection(ClientConnection):
 
     def crowded(self) -> None:
         """Called when the output reaches the high-water mark of RELAY_LIMITS."""
-        if self._session is not None:
+        if self._session is None:
+            super().crowded()
+        else:
             self._session.pause_writing()
 
     def relieved(self) -> None:

@@ -83,4 +83,4 @@ class TcpDispatch(Dispatch[BackendLeg]):
         if backend.ejection.closed_at > moment:
             return True
         legs = (leg for leg in backend.tunnels if isinstance(leg, BackendLeg))
-        return any(leg.opened_at > moment and leg.relayed for leg in legs)
+        return any(leg.opened_at > moment and leg.relayed_bytes for leg in legs)

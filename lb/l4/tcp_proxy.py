@@ -2,7 +2,7 @@
 
     client ◀──▶ TcpClient ◀── tunnel ──▶ BackendLeg ◀──▶ backend
 
-A *leg* is one TCP connection.  Two joined legs are a *tunnel*, which copies the bytes in both directions (legs/leg.py).
+A *leg* is one TCP connection.  Two joined legs are a *tunnel*, which copies the bytes in both directions (legs/tunnel.py).
 
 The bytes are not understood, so any protocol passes.  For the same reason nothing can be repeated once the tunnel is open:
 only a failed connect is tried again on another backend.
@@ -95,7 +95,7 @@ class TcpClient(ClientLeg):
             client=client_host,
             request_line=b"TCP %d" % listener_port,
             status=200 if backend_leg else 503,
-            sent=backend_leg.relayed if backend_leg else 0,
+            sent=backend_leg.relayed_bytes if backend_leg else 0,
             began=self._opened_at,
             tried=backends_tried,
             error=error,

@@ -208,6 +208,7 @@ class BackendConnection(Leg):
 
     def relieved(self) -> None:
         """Let the client go on with its body, since the backpressure from the backend has ended."""
+        super().relieved()
         if self._forward is not None:
             self._progressed(self._forward, self.now())
             self._forward.resume_request()
@@ -246,8 +247,8 @@ class BackendConnection(Leg):
             is_incomplete = self._forward is forward
             if is_incomplete and not self._has_acknowledged and not self.closing:
                 self._acknowledge_at_once()
-        elif self.partner is not None:
-            Leg.data_received(self, data)
+        elif self.reads_into is not None:
+            self.reads_into.copy(data)
         else:  # nobody has asked for these bytes
             self.retire()
 

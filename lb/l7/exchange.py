@@ -203,7 +203,7 @@ class Exchange:
         if self._tunnel is None:
             self.finish("the client has left")
         else:  # every tunnel ends like this, so it is no error
-            self.sent_bytes = self._tunnel.relayed
+            self.sent_bytes = self._tunnel.relayed_bytes
             self.finish()
 
     def cancel_work(self) -> None:

@@ -101,10 +101,10 @@ class ClientLeg(Leg):
         """Pass the client's bytes to a handshake that is under way, to the protocol, or to the other end of a tunnel."""
         if self._step is not None:
             self._step(data)
-        elif self.partner is None:
+        elif self.reads_into is None:
             self.consume(data)
         else:
-            Leg.data_received(self, data)
+            self.reads_into.copy(data)
 
     def _read_proxy_header(self, data: bytes) -> None:
         """Gather the PROXY header, and take the client's real address from it."""

@@ -11,10 +11,10 @@ from unittest.mock import Mock
 import pytest
 
 from lb.l4 import udp_proxy
-from lb.legs.base_leg import GIVING_WAY, RESET_ON_CLOSE
-from lb.legs.leg import LAST_BYTES_SECONDS, Leg
+from lb.legs.leg import GIVING_WAY, LAST_BYTES_SECONDS, RESET_ON_CLOSE, Leg
+from lb.legs.tunnel import DESTINATION_IS_SLOW
 from lb.wire import proxy_protocol
-from serving.connection import PARTNER_CROWDED, RELAY_LIMITS
+from serving.connection import RELAY_LIMITS
 from tests.certificates import self_signed
 from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
@@ -103,6 +103,28 @@ async def test_back_pressure_works_in_both_directions_at_once(rig):
     await asyncio.sleep(5)
     assert all(peer.writer.transport.get_write_buffer_size() > 6_000_000 for peer in (client, *origin.peers))
     for peer in client, *origin.peers:
+        await peer.reader.readexactly(8_000_000)
+
+
+@pytest.mark.parametrize("listener", ["", "http2 = true"])
+@simulated
+async def test_back_pressure_works_in_both_directions_of_a_websocket(rig, listener):
+    upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
+    origin = await rig.origin(script=lambda peer: asyncio.Future())
+    await rig.start(listener)
+    client = await rig.connect()
+    client.write(request(fields=upgrade))
+    await eventually(lambda: origin.peers)
+    (backend,) = origin.peers
+    await backend.reader.readuntil(b"\r\n\r\n")
+    backend.write(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\n".encode())
+    await client.reader.readuntil(b"\r\n\r\n")
+
+    for peer in client, backend:
+        peer.write(bytes(8_000_000))
+    await asyncio.sleep(5)
+    assert all(peer.writer.transport.get_write_buffer_size() > 6_000_000 for peer in (client, backend))
+    for peer in client, backend:
         await peer.reader.readexactly(8_000_000)
 
 
@@ -330,7 +352,7 @@ async def test_a_client_that_resets_its_tunnel_frees_the_backend_and_its_connect
     await asyncio.sleep(1)
     assert rig.backend(origin).active == 1
     (backend_leg,) = rig.backend(origin).tunnels
-    backend_leg.partner.abort("the client has sent a reset")
+    backend_leg.reads_into.destination.abort("the client has sent a reset")
     await asyncio.sleep(1)
     assert (rig.backend(origin).active, backend_leg.closing) == (0, True)
 
@@ -361,7 +383,7 @@ async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure
     backend.is_crowded = True
     client.join(backend, Mock(tunnel=10))
     backend.write.assert_called_once_with(b"hello")
-    client.hold.assert_called_once_with(PARTNER_CROWDED, deaf=True)
+    client.hold.assert_called_once_with(DESTINATION_IS_SLOW, deaf=True)
     assert client.early_input == b""
 
 
