@@ -89,6 +89,7 @@ class Frontend:
         "has_address_lists",
         "has_http2_pool",
         "is_simple",
+        "may_refuse",
         "now",
         "pools",
         "proxies",
@@ -112,8 +113,8 @@ class Frontend:
         pool_settings = {name: settings for name, (_, settings) in pools.items()}
         self.sticky_cookies = sticky_cookies(pool_settings)
         self.has_http2_pool = any(pool_settings[name].http2 for name in pools_used(self.settings, pool_settings))
-        may_refuse = self.has_address_lists or self.rate_limits is not None
-        self.is_simple = not (may_refuse or self.has_http2_pool) and _has_only_simple_keys(self.settings)
+        self.may_refuse = self.has_address_lists or self.rate_limits is not None
+        self.is_simple = not (self.may_refuse or self.has_http2_pool) and _has_only_simple_keys(self.settings)
         self.forward_types: dict[str, type[Forward]] = {}  # of the pools that speak HTTP/2; server.py fills it
         self._variants: dict[RouteTimeouts, Frontend] = {}  # what `with_timeouts` has returned
 

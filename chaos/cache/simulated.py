@@ -15,6 +15,7 @@ from chaos.clocks import WrongClocks, draw_clocks
 from chaos.frame import Streams, Violated
 from chaos.lb.simulated import balancer_on
 from chaos.simulated import Harness, meet_all
+from lb.cache.fetch import Fetch
 from lb.cache.store import Store
 from lb.server import Server
 from simulation.world import Host, World
@@ -82,12 +83,12 @@ class SimulatedHarness(Harness):
             raise Violated(f"a good configuration was refused: {error}")
 
 
-def store_of(server: Server) -> Store:
+def store_of(server: Server) -> Store[Fetch]:
     """Return the one store of a simulated balancer."""
     return next(iter((server.listeners[0].port.frontend.caches or {}).values())).store
 
 
-def check_memory(store: Store, is_idle: bool) -> None:
+def check_memory(store: Store[Fetch], is_idle: bool) -> None:
     """Raise Violated if a store holds more than its size, or if an idle one counts anything but its entries."""
     entries = [entry for each in store.entries.values() for entry in each]
     arriving = [fetch.entry for each in store.fetches.values() for fetch in each if fetch.entry is not None]

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
 from ..config.pools import Timeouts
-from ..fast.repeated_hits import ANSWERED, repeat_hit
+from ..fast.repeated_hits import repeat_hit
 from ..l7.interfaces import Downstream, Failure, Upstream
 from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, RequestHead, ResponseHead
@@ -28,13 +28,16 @@ if TYPE_CHECKING:
 SAFE_METHODS = (b"GET", b"HEAD", b"OPTIONS", b"TRACE")
 
 
-def cache_step(exchange: Exchange, caches: dict[int, Cache]) -> Upstream:
-    """Return the next step of `exchange` on a listener with `caches`: its route's cache, or else a Forward past it."""
+def cache_step(exchange: Exchange, caches: dict[int, Cache]) -> Upstream | None:
+    """Return the next step of `exchange` on a listener with `caches`: its route's cache, or else a Forward past it.
+
+    Returns None if the request has got its response already.
+    """
     request = exchange.request
     cache = caches.get(id(request.route_settings))
     if cache is not None and not (cache.bypass_cookies and has_cookie(request.original_head, cache.bypass_cookies)):
         if request.frontend.shared.fast_paths and repeat_hit(exchange, cache):  # only a quicker way to a hit
-            return ANSWERED
+            return None
         step = CachedRequest(exchange, cache)
         if step.is_cacheable():
             return step

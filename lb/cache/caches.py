@@ -24,6 +24,7 @@ from .variants import reported_origin, url_of
 
 if TYPE_CHECKING:
     from ..l7.request import Request
+    from .fetch import Fetch
 
 OUTCOMES = ("hits", "misses", "stale", "revalidated")
 """Each request that a cache may answer is counted as one of these."""
@@ -36,7 +37,7 @@ PATTERN = re.compile(rb"(?:(https?://)?([\w.~%:\[\]-]+))?(/[^#*\r\n]*)?(\**)", r
 class Cache:
     """A store as one route uses it."""
 
-    store: Store
+    store: Store[Fetch]
     route: int  # the route's number, which changes with its settings
     name: bytes
     counts: Counter[str]
@@ -58,7 +59,7 @@ def key_of(request: Request, cache: Cache) -> tuple[bytes, Hashable, bytes]:
     url = url_of(head.authority or caller.own_authority, head.target, caller.secure)
     lines = b"\n" + (request.block or encode_fields(request.fields))
     origin = reported_origin(lines) if cache.trusts_proxies else b""
-    scope = (cache.route, request.chosen_pool(), caller.secure, origin)
+    scope = (cache.route, request.pool, caller.secure, origin)
     return url, scope, lines
 
 
@@ -67,7 +68,9 @@ class Caches:
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        self._stores: dict[Hashable, Store] = {}  # by the settings of the listener, and of the route that has the table
+        self._stores: dict[
+            Hashable, Store[Fetch]
+        ] = {}  # by the settings of the listener, and of the route that has the table
         self._routes: dict[Hashable, Cache] = {}  # by the settings of the listener, and of the route that uses it
         self._numbers = count()
 
@@ -90,7 +93,7 @@ class Caches:
         owner = route if route and route.cache else None  # None means that the store is the listener's
         settings = (owner or listener).cache
         assert settings
-        new_store = Store(settings.size, settings.max_object or settings.size // 8)
+        new_store: Store[Fetch] = Store(settings.size, settings.max_object or settings.size // 8)
         edits = [each.request_headers for each in (listener, route) if each and each.request_headers]
         # The name "sessionid" gives the prefix "sessionid=", and "wp_*" gives "wp_".
         cookie_prefixes = [f"{name}=".removesuffix("*=").encode() for name in settings.bypass_cookies]

@@ -15,6 +15,7 @@ from .store import Content, Store
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
+    from .fetch import Fetch
 
 PIECE_BYTES = 64 * 1024
 
@@ -22,7 +23,7 @@ PIECE_BYTES = 64 * 1024
 class Delivery:
     """The rest of one response whose head has been sent.  `part` holds the offsets that are wanted, or is None for all."""
 
-    def __init__(self, exchange: Exchange, store: Store, content: Content, part: range | None) -> None:
+    def __init__(self, exchange: Exchange, store: Store[Fetch], content: Content, part: range | None) -> None:
         self._exchange = exchange
         self._store = store
         self._content = content

@@ -10,14 +10,11 @@ import re
 from collections import OrderedDict
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from ..wire.heads import ResponseHead
 from .freshness import Freshness
 from .variants import Names, variant_of
-
-if TYPE_CHECKING:
-    from .fetch import Fetch
 
 # What Python's objects need for an entry, a field and a text, beyond the characters.  A test measures the sum.
 ENTRY_BYTES = 1400
@@ -79,8 +76,8 @@ class Entry:
         return self.scope == scope and self.variant == variant_of(lines, self.varies_by)
 
 
-class Store:
-    """One cache of at most `size` bytes.
+class Store[Fetch]:
+    """One cache of at most `size` bytes.  It only holds the fetches (fetch.py), and calls none of them.
 
     entries    for each URL, its responses, of which at most one matches any request
     fetches    for each URL, the fetches whose responses may still be stored

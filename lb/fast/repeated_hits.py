@@ -17,23 +17,9 @@ from ..cache.variants import CONTROL_FIELDS, named
 
 if TYPE_CHECKING:
     from ..l7.exchange import Exchange
-    from ..wire.heads import Fields, ResponseHead
+    from ..wire.heads import ResponseHead
 
 SAMPLE_BYTES_MAX = 200
-
-
-class _Answered:
-    """The next step of a request that `repeat_hit` has answered.  Nothing is left to do."""
-
-    def start(self) -> None: ...
-    def request_data(self, data: bytes) -> None: ...
-    def request_end(self, trailers: Fields) -> None: ...
-    def request_abort(self) -> None: ...
-    def pause_response(self) -> None: ...
-    def resume_response(self) -> None: ...
-
-
-ANSWERED = _Answered()
 
 
 def note_hit(entry: Entry, age: float, lines: bytes, head: ResponseHead) -> None:

@@ -53,7 +53,10 @@ class FastClientConnection(ClientConnection):
         else:
             exchange = FastExchange(self, FastRequest(frontend, self._caller, head, body))
             self._exchange = exchange
-            exchange.start()
+            if frontend.may_refuse:
+                exchange.start()
+            else:  # `start` has nothing to check
+                exchange.route()
 
     def send_head(self, head: ResponseHead, fields: Fields, body: Body | None, block: bytes = b"") -> None:
         """Do in fewer steps what the plain method does, if a usual request gets a whole, usual response."""

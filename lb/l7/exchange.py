@@ -1,9 +1,9 @@
-"""Balancing at layer 7: the way of one HTTP request to a backend, and of its response back to the client.
+"""The way of one HTTP request to a backend, and of its response back to the client.
 
     client ◀──▶ its connection ◀──▶ Exchange ◀──▶ next step ◀──▶ backend
                  (downstream)                     (upstream)
 
-The balancer understands the request, so it can limit it, route it by its host and path, and edit its header fields.
+An exchange admits the request, asks decision.py where it goes, and then relays both messages.
 The next step usually is a Forward, which chooses a backend of the route's pool, and tries another one if that fails.
 
 A *head* is a message without its body.  If the whole body has arrived with the head, the two are passed on together.
@@ -20,11 +20,12 @@ from ..config.pools import Timeouts
 from ..legs.leg import Leg
 from ..wire.heads import Body, Fields, ResponseHead
 from . import limits, own_responses, response_fields
+from .decision import decide
 from .forward import Forward
 from .idempotency import IdempotentRequest
 from .interfaces import ClientSide, Downstream, Failure, Upstream
 from .own_responses import OwnResponse
-from .request import ADDRESS_NOT_ALLOWED, HOP_COUNTING_METHODS, Request
+from .request import ADDRESS_NOT_ALLOWED, Request
 
 
 class Exchange:
@@ -67,33 +68,18 @@ class Exchange:
         else:
             self.send_own_response(limits.denial(self.request, verdict))
 
-    # 2. Route it
+    # 2. Hand it upstream
 
     def route(self) -> None:
-        """Follow the first route that matches the host, the path and so on.  A route usually names a pool of backends."""
-        request = self.request
-        if request.frontend.settings.routes:
-            matching_route = request.find_route()  # None leaves the request to the listener's own pool
-            refusal = request.follow_route(matching_route)  # takes on its `route_settings`, unless it refuses
-            if refusal is not None:
-                self.refuse(refusal)
-                return
-
-        # A streamed body of unknown length counts as 0 here, and `request_data` checks it as it comes.
-        body_bytes = request.head.length or len(request.body or b"")
-        if body_bytes > request.max_body:
-            self.refuse(request.body_too_long())
-            return
-
-        # A TRACE or OPTIONS request may say how many more proxies it is to pass.
-        is_last_hop = request.head.method in HOP_COUNTING_METHODS and request.max_forwards() == 0
-        if request.route_settings.pool is None or is_last_hop:
-            self.send_own_response(own_responses.in_place_of_a_backend(request))  # such as a redirect, or 404
-        else:
-            request.edit_for_backend()
+        """Carry out the decision about a request that has been admitted."""
+        decision = decide(self.request)
+        if isinstance(decision, str):
+            self.request.pool = decision
             self.send_upstream()
-
-    # 3. Hand it upstream
+        elif isinstance(decision, Failure):
+            self.refuse(decision)
+        else:
+            self.send_own_response(decision)
 
     def send_upstream(self) -> None:
         """Start the next step, which usually is a Forward.
@@ -108,11 +94,12 @@ class Exchange:
             self.upstream = cache_step(self, request.frontend.caches)
         else:
             self.upstream = self.new_forward(respond_to=self)
-        self.upstream.start()
+        if self.upstream is not None:  # the cache may have responded already
+            self.upstream.start()
 
     def new_forward(self, respond_to: Downstream) -> Forward:
         """Return the step that sends the request to a backend of its pool."""
-        pool = self.request.chosen_pool()
+        pool = self.request.pool
         forward_type = self.request.frontend.forward_types.get(pool, Forward)  # a pool with HTTP/2 has a subclass
         self.forward = forward_type(self, respond_to, pool)
         return self.forward
@@ -133,7 +120,7 @@ class Exchange:
         if self.upstream is not None:
             self.upstream.request_end(self.request.allowed_trailers(trailers))
 
-    # 4. Pass the response back.  The next step calls these.
+    # 3. Pass the response back.  The next step calls these.
 
     def response_interim(self, head: ResponseHead) -> None:
         """Send a response such as 100 Continue, which the final one follows."""
@@ -190,7 +177,7 @@ class Exchange:
         if self.upstream is not None:
             self.upstream.resume_response()
 
-    # 5. The end
+    # 4. The end
 
     def refuse(self, failure: Failure) -> None:
         """Give the request up because the client is at fault, and tell it why."""

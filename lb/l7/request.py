@@ -13,15 +13,13 @@ from ..config.values import KeySource
 from ..frontend import Frontend
 from ..wire.heads import Body, Fields, RequestHead, without
 from . import prefixes, routes
-from .edits import edited, without_edited, without_names
+from .edits import without_edited, without_names
 from .forwarding_fields import Caller
 from .interfaces import Failure
 
 ADDRESS_NOT_ALLOWED = Failure(403, "this address is not allowed")
 CLIENT_LEFT = 499
 """The status in the log if the client has left before its response began, as nginx writes it."""
-HOP_COUNTING_METHODS = (b"TRACE", b"OPTIONS")
-"""With these methods, Max-Forwards limits the number of proxies that a request passes.  RFC 9110 §7.6.2."""
 HOP_DIGITS_MAX = 9
 """A longer number in Max-Forwards is passed on unchanged."""
 
@@ -31,8 +29,9 @@ class Request:
 
     __slots__ = (
         "added_response_fields", "arrived_at", "block", "body", "caller", "client", "fields", "frontend", "head", "id",
-        "idempotency", "max_body", "original_head", "route_settings",
+        "idempotency", "max_body", "original_head", "pool", "route_settings",
     )  # fmt: skip
+    pool: str  # the name of the pool that is to serve it, once that is decided (decision.py)
 
     def __init__(
         self, frontend: Frontend, caller: Caller, head: RequestHead, body: Body | None, request_id: bytes = b""
@@ -122,54 +121,24 @@ class Request:
             self.fields = (*without(self.fields, {b"x-forwarded-prefix"}), (b"X-Forwarded-Prefix", prefix))
         return None
 
-    def chosen_pool(self, route_settings: Handling | None = None) -> str:
-        """Return the name of the request's pool, by `route_settings` or else by its own route.
-
-        A *split* sends a share of the users to another pool, as for a canary release.
-        """
-        route_settings = route_settings or self.route_settings
-        pool = route_settings.pool
-        split = route_settings.split
-        assert pool is not None
-        if split is not None:
-            user = self.value_of(split.by) or self.client
-            if routes.is_in_share(split, user):
-                return split.pool
-        return pool
-
-    def will_use_http2(self) -> bool:
-        """Return whether the route that the request has yet to follow leads to a pool with `http2`."""
-        route_settings = self.find_route() or self.frontend.settings
-        if route_settings.pool is None:
-            return False
-        _, settings = self.frontend.pools[self.chosen_pool(route_settings)]
-        return settings.http2
-
     # Its limits
 
     def body_too_long(self) -> Failure:
         """Return the failure for a body that exceeds `max_body`."""
         return Failure(413, f"the body is longer than {self.max_body} bytes")
 
-    def max_forwards(self) -> int | None:
-        """Return the number in the field Max-Forwards, or None if there is no usable one."""
+    def spend_hop(self) -> bool:
+        """Lower the number in the field Max-Forwards, if there is a usable one.  Returns False if it is 0 already."""
         digits = self.head.values.get(b"max-forwards", b"")
-        return int(digits) if digits.isdigit() and len(digits) <= HOP_DIGITS_MAX else None
+        if not digits.isdigit() or len(digits) > HOP_DIGITS_MAX:
+            return True
+        hops = int(digits)
+        if hops == 0:
+            return False
+        self.fields = (*without(self.fields, {b"max-forwards"}), (b"Max-Forwards", b"%d" % (hops - 1)))
+        return True
 
     # What the backend gets
-
-    def edit_for_backend(self) -> None:
-        """Give the request the fields and the host that its backend is to get."""
-        if self.head.method in HOP_COUNTING_METHODS and (hops := self.max_forwards()):
-            self.fields = (*without(self.fields, {b"max-forwards"}), (b"Max-Forwards", b"%d" % (hops - 1)))
-
-        listener = self.frontend.settings
-        route_settings = self.route_settings
-        if listener.request_headers or route_settings.request_headers:
-            self.fields = edited(self.fields, listener.request_headers, route_settings.request_headers, self.variables)
-        host = route_settings.backend_host or listener.backend_host
-        if host or not self.original_head.authority:  # the authority is the Host field, which HTTP/1.0 may leave out
-            self.head = replace(self.head, authority=host or self.caller.own_authority)
 
     def allowed_trailers(self, trailers: Fields) -> Fields:
         """Return the trailers that the backend may get.

@@ -7,7 +7,8 @@ from unittest.mock import Mock
 import h11
 import pytest
 
-from lb.l7.request import HOP_DIGITS_MAX, Request
+from lb.l7.decision import choose_pool
+from lb.l7.request import HOP_DIGITS_MAX
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
@@ -390,5 +391,5 @@ async def test_a_response_keeps_the_request_id_of_its_backend_and_gets_the_edits
 
 def test_a_request_can_look_up_the_pool_of_another_route_than_its_own():
     routed = Mock(route_settings=Mock(pool="own", split=None))
-    assert Request.chosen_pool(routed) == "own"
-    assert Request.chosen_pool(routed, Mock(pool="other", split=None)) == "other"
+    assert choose_pool(routed, routed.route_settings) == "own"
+    assert choose_pool(routed, Mock(pool="other", split=None)) == "other"

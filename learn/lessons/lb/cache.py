@@ -52,7 +52,7 @@ def requests(load: str) -> list[bytes]:
 
 def play(urls: Sequence[bytes], size: int, lifetime: int) -> list[float | None]:
     """Ask a cache of `size` bytes for the URLs.  Return for each the age of its hit, or None for a miss."""
-    store = Store(size, max_object=PAGE_BYTES)
+    store: Store[object] = Store(size, max_object=PAGE_BYTES)
     body = bytes(PAGE_BYTES)
     head = head_with(200, b"OK", ((b"Cache-Control", b"max-age=%d" % lifetime),), PAGE_BYTES)
     freshness = freshness_of(head, response_directives_of(head.values, is_cdn=False), date=0)
