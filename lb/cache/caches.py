@@ -68,10 +68,9 @@ class Caches:
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        self._stores: dict[
-            Hashable, Store[Fetch]
-        ] = {}  # by the settings of the listener, and of the route that has the table
-        self._routes: dict[Hashable, Cache] = {}  # by the settings of the listener, and of the route that uses it
+        # Both are found by the settings of a listener and of a route.
+        self._stores: dict[Hashable, Store[Fetch]] = {}  # by the route that has the table
+        self._routes: dict[Hashable, Cache] = {}  # by the route that uses it
         self._numbers = count()
 
     def of_listener(self, listener: ListenerSettings) -> dict[int, Cache] | None:

@@ -324,7 +324,7 @@ class Leg(Connection):
         """Let a new leg use `shared_timer`, unless its deadline is nearer.  Call this before `expire_at`."""
         self._next_check_at = now + SHARED_TIMER_SECONDS  # the shared timer fires by then
         shared_timer.legs[self] = None
-        if not shared_timer.is_running:  # the shared timer is not running
+        if not shared_timer.is_running:
             shared_timer.is_running = True
             self.loop.call_later(SHARED_TIMER_SECONDS, shared_timer.fire)
 
