@@ -178,7 +178,8 @@ class Leg(Connection):
     def _pass_early_end_on(self, partner: Leg) -> None:
         if self.closing:
             self._detach()  # `lost` may have been called already
-            partner.abort(SOURCE_WAS_RESET)
+            if not partner.closing:  # after two early FINs both are closing, and a reset would drop their last bytes
+                partner.abort(SOURCE_WAS_RESET)
         elif self.peer_ended:
             self.half_closed()
 

@@ -387,6 +387,15 @@ async def test_a_new_tunnel_passes_early_bytes_on_once_and_respects_backpressure
     assert client.early_input == b""
 
 
+async def test_a_new_tunnel_whose_directions_have_both_ended_closes_without_a_reset():
+    client, backend = LegWithoutSocket(), LegWithoutSocket()
+    for leg in client, backend:
+        leg.peer_ended = True
+        leg.close = Mock(side_effect=lambda leg=leg, **_: setattr(leg, "closing", True))
+    client.join(backend, Mock(tunnel=10, idle=10))
+    assert [(leg.close.call_count, leg.abort.called) for leg in (client, backend)] == [(1, False), (1, False)]
+
+
 async def test_a_new_tunnel_passes_on_a_reset_that_has_come_early():
     client = LegWithoutSocket()
     backend = LegWithoutSocket()
