@@ -345,7 +345,7 @@ BUGS = [
 
     # Offsets and indexes
     Bug("batch-acknowledged-at-its-end", "A producer is told the last offset of its batch as the first one.",
-        Change(PartitionLog._write, "Appended(base_offset, ", "Appended(last_offset, "),
+        Change(PartitionLog.append_as_leader, "Appended(base_offset, ", "Appended(last_offset, "),
         verdict="acknowledged at offset .* is found at", needs=without_transactions(calm), seed=1),
     Bug("time-index-not-truncated", "A truncation leaves the entries of the removed batches in the time index.",
         Change(segment.Segment.truncate_to, "self.time_index.truncate_to(offset)", "pass"),

@@ -1,9 +1,9 @@
 """What a partition's log does beside appending and reading: disk errors, transactions, lookups, retention and flushing.
 
-    SegmentedLog   segmented_log.py   the files, and where the bytes of an offset are
+    SegmentedLog   segmented_log.py   offsets and segments: appending, rolling and reading; begin there
+    DurableLog     durable_log.py     truncating, deleting and syncing the files
     BaseLog        this file          the state that follows from the batches, and the upkeep of the log
-    ReplicaLog     replica_log.py     copying the leader's batches, truncating and opening
-    PartitionLog   partition_log.py   appending and reading; begin there
+    PartitionLog   partition_log.py   what a leader and a follower may append, and where a follower truncates
 
 A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
 and answers KAFKA_STORAGE_ERROR, and another replica becomes the leader.  A full disk is the exception: full_disk.py.
@@ -17,10 +17,13 @@ import errno
 import logging
 from collections.abc import Callable
 from contextlib import closing, suppress
+from itertools import islice
 from posixpath import join
 from random import Random
+from typing import override
 
 from minikafka.log import lookup
+from minikafka.log.durable_log import DurableLog
 from minikafka.log.epochs import LeaderEpochs
 from minikafka.log.lookup import TimedOffset
 from minikafka.log.open_files import OpenFiles
@@ -28,7 +31,6 @@ from minikafka.log.producer_snapshot import encode as encode_snapshot
 from minikafka.log.producer_state import EndedTransaction, ProducerState
 from minikafka.log.retention import deletable
 from minikafka.log.segment import NoRoom, Segment
-from minikafka.log.segmented_log import BATCH_POSITIONS_MAX, SegmentedLog
 from minikafka.log.settings import FOREVER, LogSettings
 from minikafka.log.timestamp_check import check_step
 from minikafka.log.transaction_index import AbortedTransaction
@@ -40,9 +42,11 @@ from minikafka.wire.errors import ErrorCode, KafkaError
 logger = logging.getLogger("minikafka.log")
 
 METADATA = "partition.metadata"
+BATCH_POSITIONS_MAX = 4096  # how many positions of the newest batches are cached
+SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
 
 
-class BaseLog(SegmentedLog):
+class BaseLog(DurableLog):
     """The state of one partition's log.  Its owner decides when to flush and when to apply retention.
 
     high_watermark        all in-sync replicas have the records below it.  The owner sets it
@@ -57,7 +61,6 @@ class BaseLog(SegmentedLog):
         """Set up an empty object.  Callers use `PartitionLog.open` instead."""
         super().__init__(files, folder, settings, random)
         self.configure(settings)
-        self.log_start_offset = 0
         self.durable_start_offset = 0
         self.high_watermark = 0
         self.epochs = LeaderEpochs(files.disk, join(folder, "leader-epoch-checkpoint"))
@@ -99,19 +102,12 @@ class BaseLog(SegmentedLog):
         logger.error("%s is damaged: %s", self.folder, error)
         return KafkaError(ErrorCode.CORRUPT_MESSAGE, f"The log of {self.name} is damaged: {error}")
 
-    def _out_of_range(self, offset: int) -> KafkaError:
-        return KafkaError(
-            ErrorCode.OFFSET_OUT_OF_RANGE,
-            f"Received request for offset {offset} for partition {self.name}, but we only have log segments starting "
-            f"from offset: {self.log_start_offset}.",
-        )
-
     # -- after a write ----------------------------------------------------------------------------------------------
 
     def _note_batch(self, segment: Segment, position: int, base_offset: int, batch: Batch, records: Buffer) -> None:
         """Update the cache of positions and the producers for a batch written at `position`.  `records` begins with it."""
         # Most fetches ask for the newest batches.  With their file positions in a cache, these need no index.
-        cached_positions = self.batch_positions
+        cached_positions = segment.batch_positions
         if len(cached_positions) >= BATCH_POSITIONS_MAX:
             cached_positions.clear()
         cached_positions[base_offset] = position
@@ -170,6 +166,12 @@ class BaseLog(SegmentedLog):
                 break
         return found
 
+    @override
+    def retire_active(self) -> None:
+        """Retire the active segment, and save the state of the producers at its end."""
+        super().retire_active()
+        self.write_producer_snapshot(self.log_end_offset)
+
     def write_producer_snapshot(self, offset: int) -> None:
         """Write a snapshot of the producers at `offset`, which the log has just reached.  Raises OSError."""
         file = self.disk.open(self.snapshot_path(offset), "w")
@@ -184,11 +186,42 @@ class BaseLog(SegmentedLog):
     def first_with_records(self, offset: int, up_to: int) -> int:
         """Return `offset`, moved past batches that compaction has emptied, but not to `up_to`.  Raises KafkaError."""
         try:
-            return self.skip_empty(offset, up_to)
+            return self._skip_empty(offset, up_to)
         except OSError as error:
             raise self._handle_read_error(error) from error
         except BadBatch as error:
             raise self._handle_bad_batch(error) from None
+
+    def _skip_empty(self, offset: int, end: int) -> int:
+        """Return `offset`, moved past the batches that compaction has left without records.  Raises OSError, BadBatch.
+
+        The last batch below `end` is not skipped, because it takes its reader to the end.
+        """
+        batches = (
+            batch
+            for segment, _ in self.segments_from(offset)
+            for _, batch in segment.batches(segment.position_of(offset))
+        )
+        for batch in islice(batches, SKIPPED_MAX):
+            if batch.base_offset >= end:
+                break
+            offset = max(offset, batch.base_offset)
+            if batch.record_count:
+                break
+        return offset
+
+    def bytes_between(self, offset: int, up_to: int) -> int:
+        """Return the number of bytes from `offset` to `up_to`.  A fetch compares it with its `min_bytes`."""
+        end = min(up_to, self.log_end_offset)
+        total = 0
+        if offset < end:
+            for segment, segment_end in self.segments_from(offset):
+                stop = segment.size if end >= segment_end else segment.position_of(end)
+                start = segment.position_of(offset) if offset > segment.base_offset else 0
+                total += stop - start
+                if end <= segment_end:
+                    break
+        return total
 
     def offset_for_time(self, timestamp_ms: int, up_to: int) -> TimedOffset | None:
         """Return the first record below `up_to` that is not older than `timestamp_ms`."""
@@ -218,7 +251,8 @@ class BaseLog(SegmentedLog):
         """Roll an active segment that is older than `segment.ms`, and return whether it was.  Raises KafkaError."""
         self._check_online()
         self.active.created_ms = min(self.active.created_ms, now_ms)  # the clock may have been set back
-        if not self.is_due(now_ms):
+        is_old = now_ms - self.active.created_ms > self.settings.segment_ms - self.jitter_ms
+        if not self.active.size or not is_old:
             return False
         try:
             self.roll(now_ms)

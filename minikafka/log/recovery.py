@@ -45,7 +45,7 @@ from minikafka.records.batch import BadBatch, Batch
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
-    from minikafka.log.replica_log import ReplicaLog
+    from minikafka.log.partition_log import PartitionLog
 
 logger = logging.getLogger("minikafka")
 
@@ -55,7 +55,7 @@ RECALLED_BYTES = 256 * 1024
 
 
 def open_log(
-    log: ReplicaLog,
+    log: PartitionLog,
     topic_id: bytes | None,
     now_ms: int,
     clean: bool,
@@ -76,7 +76,7 @@ def open_log(
 
 
 def _open_log(
-    log: ReplicaLog,
+    log: PartitionLog,
     topic_id: bytes | None,
     now_ms: int,
     clean: bool,
@@ -140,7 +140,7 @@ def _open_log(
     _drop_stray_snapshots(log)
 
 
-def _restore_first_epochs(log: ReplicaLog) -> None:
+def _restore_first_epochs(log: PartitionLog) -> None:
     """Read the leader epochs of the batches before the first known epoch.
 
     DeleteRecords drops epochs at once, but the log start offset is saved later.  So a crash may bring back
@@ -163,7 +163,7 @@ def _restore_first_epochs(log: ReplicaLog) -> None:
         log.epochs.note(epoch, start_offset)
 
 
-def _check_topic_id(log: ReplicaLog, topic_id: bytes) -> None:
+def _check_topic_id(log: PartitionLog, topic_id: bytes) -> None:
     """Raise INCONSISTENT_TOPIC_ID if the directory belongs to another topic.  If it names none, write `topic_id`."""
     path = join(log.folder, METADATA)
     try:
@@ -179,7 +179,7 @@ def _check_topic_id(log: ReplicaLog, topic_id: bytes) -> None:
 
 
 def _load_segments(
-    log: ReplicaLog,
+    log: PartitionLog,
     bases: list[int],
     now_ms: int,
     durable: int,
@@ -237,7 +237,7 @@ def _load_segments(
 
 
 def _load_trusted(
-    log: ReplicaLog, segment: Segment, is_last: bool, closed: ClosedLog | None
+    log: PartitionLog, segment: Segment, is_last: bool, closed: ClosedLog | None
 ) -> tuple[bool, int | None]:
     """Load a durable segment, and recover it only if that fails.
 
@@ -253,7 +253,7 @@ def _load_trusted(
         return _recover(log, segment, closed)
 
 
-def _is_compacted(log: ReplicaLog, bases: list[int], now_ms: int) -> bool:
+def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
     """Return whether records are missing inside any segment, either between two batches or within a batch."""
     for base_offset in bases:
         next_offset = base_offset
@@ -267,7 +267,7 @@ def _is_compacted(log: ReplicaLog, bases: list[int], now_ms: int) -> bool:
     return False
 
 
-def _recover(log: ReplicaLog, segment: Segment, closed: ClosedLog | None) -> tuple[bool, int]:
+def _recover(log: PartitionLog, segment: Segment, closed: ClosedLog | None) -> tuple[bool, int]:
     """Check every batch.  Return whether the segment was intact, and the offset after its last good batch."""
     end_offset = segment.base_offset
 
@@ -287,7 +287,7 @@ def _recover(log: ReplicaLog, segment: Segment, closed: ClosedLog | None) -> tup
     return not cut, end_offset
 
 
-def load_producers(log: ReplicaLog) -> None:
+def load_producers(log: PartitionLog) -> None:
     """Rebuild the producer state at the log's end from the newest valid snapshot and the batches after it.
 
     The replay must begin exactly at the snapshot, or it would miss markers and sequence numbers.  So it also reads the
@@ -339,7 +339,7 @@ def load_producers(log: ReplicaLog) -> None:
     log.producers.end_offset = end_offset
 
 
-def _batches_before(log: ReplicaLog, offset: int) -> list[Batch]:
+def _batches_before(log: PartitionLog, offset: int) -> list[Batch]:
     """Return the batches in about the last RECALLED_BYTES before `offset`, in order."""
     found: list[Batch] = []
     room = RECALLED_BYTES
@@ -353,12 +353,12 @@ def _batches_before(log: ReplicaLog, offset: int) -> list[Batch]:
     return found
 
 
-def _drop_stray_snapshots(log: ReplicaLog) -> None:
+def _drop_stray_snapshots(log: PartitionLog) -> None:
     """Remove all snapshots except the newest and those at the beginning of a segment."""
     drop_snapshots(log, {segment.base_offset for segment in log.segments} | {log.snapshot_offset})
 
 
-def drop_snapshots(log: ReplicaLog, wanted: Collection[int] = ()) -> None:
+def drop_snapshots(log: PartitionLog, wanted: Collection[int] = ()) -> None:
     """Remove all snapshots except those at the offsets in `wanted`."""
     for name in files_of_log(log.disk, log.folder):
         if name.endswith(SNAPSHOT) and offset_in(name) not in wanted:

@@ -116,6 +116,7 @@ class Segment:
         # From this position on, the times in the headers may be wrong: see timestamp_check.py.
         self.timestamps_unchecked_from: int | None = 0
         self.hidden: list[tuple[int, int]] = []  # ascending: a timestamp that a header hides, and a position before it
+        self.batch_positions: dict[int, int] = {}  # a cache for the active segment's newest batches, by base offset
         self._since_index_entry = 0  # bytes
         self._views: WeakSet[mmap] = WeakSet()
         self._sent_until = 0  # sendfile has read no further than this position
@@ -221,6 +222,12 @@ class Segment:
         for path in self.names():
             self.files.close(path)
 
+    def delete_files(self) -> None:
+        """Remove the segment's files.  Views of them stay valid."""
+        self.close_files()
+        for path in self.names():
+            self.disk.unlink(path)
+
     def retire(self, durably: bool = False) -> None:
         """Make the segment inactive: add the last time index entry and write both indexes.  Raises OSError."""
         if self.max_timestamp >= 0:
@@ -228,6 +235,7 @@ class Segment:
         self.index.finish(durably)
         self.time_index.finish(durably)
         self.active = False
+        self.batch_positions.clear()
         self.files.close(self.path)
 
     def flushed(self) -> None:
@@ -310,6 +318,15 @@ class Segment:
             view.obj.on_send = self._note_sent
         return view
 
+    def read_between(self, start: int, stop: int, max_bytes: int, at_least_one: bool) -> Buffer:
+        """Return at most `max_bytes` between two positions.  A larger first batch is returned whole, or not at all."""
+        if stop - start <= max_bytes:
+            return self.bytes_at(start, stop - start)
+        first_size = self.batch_size(start)  # a look into the view would map its pages long before they are sent
+        if first_size <= max_bytes:
+            return self.bytes_at(start, max_bytes)
+        return self.bytes_at(start, first_size) if at_least_one else b""
+
     def _note_sent(self, end: int) -> None:
         self._sent_until = max(self._sent_until, end)
 
@@ -326,6 +343,11 @@ class Segment:
                 return
             yield position, batch
             position += batch.size
+
+    def position_of(self, offset: int) -> int:
+        """Return what `locate` does, but from the cache if a new batch begins at `offset`."""
+        position = self.batch_positions.get(offset)
+        return self.locate(offset) if position is None else position
 
     def locate(self, offset: int) -> int:
         """Return the position of the first batch that ends at or after `offset`, or `size` if there is none.
@@ -371,6 +393,7 @@ class Segment:
 
         Returns the new end of the log: `offset`, or the base offset of the batch that contained it.
         """
+        self.batch_positions.clear()
         position = self.locate(offset)
         self.index.resume()
         self.time_index.resume()

@@ -1,467 +1,157 @@
-"""Segments in order: where the bytes of an offset are, when a new file begins, and what is durable.
+"""One partition's log: records get consecutive offsets at its end, and are read back by offset.
 
-    |  segment 0  |  segment 368769  |  segment 737337 ...        |
-    |   full: read by views, to be fsynced once, then deleted     | active: written, read by pread
-                                                    cached: where its newest batches begin
+A topic is divided into partitions, and each has a log of its own.  A record's *offset* is its number in that log.
+Records come in *batches*, which are stored as they came, in a row of files: the *segments*.
 
-This class knows files and offsets.  Its subclasses, which base_log.py lists, know what a batch means: producers,
-epochs, and who may write it.  Methods raise OSError, and the subclasses decide what a failing disk means.
+                segment 0             segment 5             segment 9, the active one
+    batches     [0 1 2] [3 4]         [5 6] [7 8]           [9 10 11]
+                         ^ log start offset: 3                        ^ log end offset: 12
 
-When the active segment is full, the log *rolls*: it begins a new one.  Old segments are deleted from the front or replaced
-by the cleaner, and newer ones are dropped at a truncation.  Deleted files are renamed first and removed later, so that their
-readers can finish.
+    append      A batch of two records gets the offsets 12 and 13, and is written at the end of segment 9.
+    roll        If segment 9 is full, segment 12 is begun first.  So old records can be deleted one whole file at a time.
+    read        Offset 8 is in the last segment that begins at or below it, segment 5.  Its index finds the batch [7 8].
 
-An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
-created, renamed or removed files (`directory_changes`), and syncs the directory only if there are new changes.
+The first offset of a batch, or of a segment, is its *base offset*.  Compaction removes records, so offsets may have gaps.
 
 Source: Kafka's `LocalLog.java`, `LogSegments.java`.
+Next: segment.py has one file and its index.  partition_log.py has the subclass that checks who may append what.
 """
 
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
-from itertools import islice
-from posixpath import basename, dirname, join
+from collections.abc import Iterator
+from posixpath import basename
 from random import Random
-from typing import NamedTuple
 
-from durable.disk import Disk
-from durable.folder_names import fsync_dir_soon
-from durable.real_disk import is_real
 from minikafka.log.open_files import OpenFiles
-from minikafka.log.retention import SegmentSummary
-from minikafka.log.segment import DELETED, RELATIVE_MAX, SNAPSHOT, Segment, file_name
-from minikafka.log.settings import FOREVER, LogSettings
-from minikafka.records.batch import Batch, Buffer
-
-BATCH_POSITIONS_MAX = 4096  # how many positions of the newest batches are cached
-SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
-
-
-class Slice(NamedTuple):
-    """Batches as they are stored.  The last one may be incomplete."""
-
-    records: Buffer
-
-
-NOTHING = Slice(b"")
-
-
-class LogPosition(NamedTuple):
-    """A position in the log."""
-
-    offset: int
-    segment: Segment
-    truncations: int  # the count so far; after another truncation, the offset may name a different record
+from minikafka.log.segment import RELATIVE_MAX, Segment
+from minikafka.log.settings import LogSettings
+from minikafka.records.batch import STAMP, Batch, Buffer
+from minikafka.wire.errors import ErrorCode, KafkaError
 
 
 class SegmentedLog:
-    """The segments in one directory.
-
-    segments         from the oldest to the active one
-    log_end_offset   the next offset to be given
-    recovery_point   everything before it is durable
-    """
+    """The segments in one directory.  Its methods raise OSError if the disk fails."""
 
     def __init__(self, files: OpenFiles, folder: str, settings: LogSettings, random: Random | None) -> None:
         self.files = files
         self.folder = folder
+        self.name = basename(folder)  # the topic and the partition, such as "orders-0"
         self.settings = settings
-        self.name = basename(folder)  # "topic-0"
-        self.segments: list[Segment] = []
-        self.active: Segment
-        self.log_end_offset = 0
-        self.recovery_point = 0
-        self.first_dirty_offset = 0  # the cleaner has compacted what is below
-        self.delete_horizon_ms = FOREVER  # when the tombstones and markers that it has kept may all be removed
-        self.unsynced: list[Segment] = []  # full, but not durable
-        self.directory_changes = 0  # how often the names in the directory have changed
-        self._durable_directory_changes = 0
-        self.folder_made = False  # this process created the directory, and its name is not durable yet
-        self.batch_positions: dict[int, int] = {}  # of the active segment's newest batches, by base offset
+        self.segments: list[Segment] = []  # the oldest comes first.  An opened log has at least one
+        self.active: Segment  # the last segment, and the only one that is written
+        self.log_start_offset = 0  # the records below it are deleted
+        self.log_end_offset = 0  # the offset that the next record gets
+        self.jitter_ms = 0  # the active segment rolls earlier by this random time, so that not all logs roll at once
         self._random = random
-        self._jitter_ms = 0  # a random time by which this log rolls early, so that not all logs roll at once
-        self._truncations = 0
-        self._to_remove: list[tuple[int, list[str], int]] = []  # (when, files, bytes) of deleted segments
 
-    @property
-    def disk(self) -> Disk:
-        return self.files.disk
+    # -- append -------------------------------------------------------------------------------------------------------
 
-    @property
-    def size(self) -> int:
-        """Bytes in all segments."""
-        return sum(segment.size for segment in self.segments)
+    def append(self, records: Buffer, batch: Batch, leader_epoch: int, now_ms: int) -> int:
+        """Give a batch the next offsets, write it at the end of the log, and return its base offset.
 
-    @property
-    def unflushed(self) -> int:
-        """How many offsets are not known to be durable."""
-        return self.log_end_offset - self.recovery_point
+        records       the bytes of the batch
+        batch         its decoded header
+        leader_epoch  counts the partition's leaders, and is only stored here
+        """
+        # Records are numbered from 0 within their batch.  So the base offset in the header gives all of them their offsets.
+        base_offset = self.log_end_offset
+        last_offset = base_offset + batch.last_offset_delta
+        STAMP.pack_into(
+            records, 0, base_offset, batch.length, leader_epoch
+        )  # overwrites the header's first three fields
 
-    @property
-    def rolled(self) -> bool:
-        """Whether there are full segments that are not durable yet."""
-        return bool(self.unsynced)
+        size = len(records)
+        segment = self.segment_for(size, base_offset, last_offset, batch.max_timestamp, now_ms)
+        position = segment.size  # in bytes, from the start of the file
+        segment.append(records)
+        segment.index_batch(position, size, last_offset, batch.max_timestamp)  # so that a read finds the position
+        self.log_end_offset = last_offset + 1
+        return base_offset
 
-    @property
-    def directory_changed(self) -> bool:
-        """Whether the names in the directory may not be durable."""
-        return self._durable_directory_changes < self.directory_changes
+    # -- roll ---------------------------------------------------------------------------------------------------------
 
-    # -- at the end: the next segment ----------------------------------------------------------------------------
+    def segment_for(self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int) -> Segment:
+        """Return the segment for an append of `size` bytes: the active one, after a roll if that is full or old."""
+        active = self.active
+        is_full = active.full or active.size + size > self.settings.segment_bytes
+        is_old = active.age(max_timestamp, now_ms) > self.settings.segment_ms - self.jitter_ms
+        is_too_far = last_offset - active.base_offset > RELATIVE_MAX  # an index stores this distance in 32 bits
+        if active.size and (is_full or is_old or is_too_far):
+            self.roll(now_ms)
 
-    def new_segment(self, base_offset: int, now_ms: int) -> Segment:
-        """Return a Segment object for `base_offset` without touching any file."""
-        settings = self.settings
-        return Segment(
-            self.files,
-            self.folder,
-            base_offset,
-            index_interval_bytes=settings.index_interval_bytes,
-            index_bytes_max=settings.segment_index_bytes,
-            created_ms=now_ms,
-        )
+        # After a very wide gap in the offsets, even an empty segment begins too far back.  It is replaced.
+        if is_too_far and last_offset - self.active.base_offset > RELATIVE_MAX:
+            self.segments.pop().delete_files()
+            self.start_segment(base_offset, now_ms)
+
+        self.active.changed_ms = now_ms
+        return self.active
+
+    def roll(self, now_ms: int) -> None:
+        """End the active segment, and begin a new one at the log's end."""
+        self.retire_active()
+        self.start_segment(self.log_end_offset, now_ms)
+
+    def retire_active(self) -> None:
+        """Write the active segment's indexes, and close its file."""
+        self.active.retire()
 
     def start_segment(self, base_offset: int, now_ms: int) -> None:
-        """Create an empty active segment after the others.  Raises OSError."""
+        """Create an empty segment after the others, and make it the active one."""
         segment = self.new_segment(base_offset, now_ms)
         segment.create()
         self.segments.append(segment)
         self.active = segment
-        self.directory_changes += 1
-        self.batch_positions.clear()
-        jitter = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
-        self._jitter_ms = self._random.randrange(jitter) if self._random and jitter else 0
+        jitter_ms_max = min(self.settings.segment_jitter_ms, self.settings.segment_ms)
+        self.jitter_ms = self._random.randrange(jitter_ms_max) if self._random and jitter_ms_max else 0
 
-    def segment_for(self, size: int, base_offset: int, last_offset: int, max_timestamp: int, now_ms: int) -> Segment:
-        """Return the active segment for an append of `size` bytes.  Roll first if it is too full or too old."""
-        segment = self.active
-        settings = self.settings
-        if segment.size and (
-            segment.size + size > settings.segment_bytes
-            or segment.full
-            or last_offset - segment.base_offset > RELATIVE_MAX  # the offset would not fit into the indexes
-            or segment.age(max_timestamp, now_ms) > settings.segment_ms - self._jitter_ms
-        ):
-            self.roll(now_ms)
-            segment = self.active
-        if last_offset - segment.base_offset > RELATIVE_MAX:  # a follower skips a very wide gap in the offsets
-            self.drop(self.segments.pop())
-            self.start_segment(base_offset, now_ms)
-            segment = self.active
-        segment.changed_ms = now_ms
-        return segment
+    def new_segment(self, base_offset: int, now_ms: int) -> Segment:
+        """Return a Segment object for `base_offset` without touching any file."""
+        return Segment(
+            self.files,
+            self.folder,
+            base_offset,
+            index_interval_bytes=self.settings.index_interval_bytes,
+            index_bytes_max=self.settings.segment_index_bytes,
+            created_ms=now_ms,
+        )
 
-    def split_into_runs(self, batches: Sequence[tuple[int, Batch]]) -> Iterator[Sequence[tuple[int, Batch]]]:
-        """Split `batches` where a segment would become too large.  Each comes with its position, which is not used."""
-        free_bytes = self.settings.segment_bytes - self.active.size
-        run_start = 0
-        run_bytes = 0
-        for index, (_, batch) in enumerate(batches):
-            if run_bytes + batch.size > free_bytes and index > run_start:
-                yield batches[run_start:index]
-                free_bytes = self.settings.segment_bytes
-                run_start = index
-                run_bytes = 0
-            run_bytes += batch.size
-        if batches:
-            yield batches[run_start:]
+    # -- read ---------------------------------------------------------------------------------------------------------
 
-    def roll(self, now_ms: int) -> None:
-        """Retire the active segment and start a new one at the log's end.  Raises OSError.
+    def read_batches(self, offset: int, max_bytes: int, up_to: int, at_least_one: bool) -> Buffer:
+        """Return batches of one segment as they are stored, from the batch that contains `offset` to below `up_to`.
 
-        The directory is synced first, unless a flush has done so: no segment may survive a crash without its predecessor.
+        max_bytes  limits the result, and may cut its last batch.  With `at_least_one`, the first batch is always whole
+
+        Raises OFFSET_OUT_OF_RANGE, or BadBatch if the header of a batch is corrupt.
         """
-        # In a compacted log, an empty file marks the segment until it is durable.  Without it, recovery would mistake a
-        # tail that a crash has lost for records that the cleaner has removed.
-        if self.settings.compact or self.first_dirty_offset:
-            self.disk.open(self.active.unflushed_path, "w").close()
-            self.directory_changes += 1
-        if self.directory_changed:
-            self.fsync_folder()
-        self.active.retire()
-        self.unsynced.append(self.active)
-        self.write_producer_snapshot(self.log_end_offset)
-        self.start_segment(self.log_end_offset, now_ms)
+        if not self.log_start_offset <= offset <= self.log_end_offset:
+            raise KafkaError(
+                ErrorCode.OFFSET_OUT_OF_RANGE,
+                f"Received request for offset {offset} for partition {self.name}, but we only have log segments starting "
+                f"from offset: {self.log_start_offset}.",
+            )
+        end_offset = min(up_to, self.log_end_offset)
+        if offset >= end_offset:  # the reader has all that it may read
+            return b""
 
-    def write_producer_snapshot(self, offset: int) -> None:
-        """Save the state that belongs to a roll at `offset`.  BaseLog overrides this."""
-
-    def snapshot_path(self, offset: int) -> str:
-        return join(self.folder, file_name(offset, SNAPSHOT))
-
-    def is_due(self, now_ms: int) -> bool:
-        """Return whether the active segment has records and is older than `segment.ms` by the clock."""
-        segment = self.active
-        return segment.size > 0 and now_ms - segment.created_ms > self.settings.segment_ms - self._jitter_ms
-
-    # -- finding and reading -------------------------------------------------------------------------------------
+        # Turn the two offsets into positions in a file.  A later segment is needed only if `offset` is in a gap.
+        for segment, segment_end_offset in self.segments_from(offset):
+            start = segment.position_of(offset)
+            stop = segment.size if end_offset >= segment_end_offset else segment.position_of(end_offset)
+            if start < stop:
+                return segment.read_between(start, stop, max_bytes, at_least_one)
+            if end_offset <= segment_end_offset:
+                break
+        return b""
 
     def segments_from(self, offset: int) -> Iterator[tuple[Segment, int]]:
-        """Yield the segment that contains `offset` and all later segments, each with its end offset."""
+        """Yield the segment that contains `offset` and all later segments, each with the offset at which it ends."""
         active = self.active
         segments = self.segments
-        if offset < active.base_offset:
+        if offset < active.base_offset:  # most readers are in the active segment, and need no search
             first_above = bisect_right(segments, offset, key=lambda segment: segment.base_offset)
             first = max(first_above - 1, 0)
             for index in range(first, len(segments) - 1):
                 yield segments[index], segments[index + 1].base_offset
         yield active, self.log_end_offset
-
-    def _position(self, segment: Segment, offset: int) -> int:
-        """Return the position of the first batch that ends at or after `offset`."""
-        if segment is self.active:
-            position = self.batch_positions.get(offset)
-            if position is not None:
-                return position
-        return segment.locate(offset)
-
-    def slice(self, offset: int, end: int, max_bytes: int, at_least_one: bool) -> Slice:
-        """Return batches of one segment, from the batch that contains `offset` to below `end`."""
-        for segment, segment_end in self.segments_from(offset):
-            start = self._position(segment, offset)
-            stop = segment.size if end >= segment_end else self._position(segment, end)
-            if start < stop:
-                return _slice(segment, start, stop - start, max_bytes, at_least_one)
-            if end <= segment_end:
-                break
-        return NOTHING
-
-    def skip_empty(self, offset: int, end: int) -> int:
-        """Return `offset`, moved past the batches that compaction has left without records.  Raises OSError, BadBatch.
-
-        The last batch below `end` is not skipped, because it takes its reader to the end.
-        """
-        batches = (
-            batch
-            for segment, _ in self.segments_from(offset)
-            for _, batch in segment.batches(self._position(segment, offset))
-        )
-        for batch in islice(batches, SKIPPED_MAX):
-            if batch.base_offset >= end:
-                break
-            offset = max(offset, batch.base_offset)
-            if batch.record_count:
-                break
-        return offset
-
-    def bytes_between(self, offset: int, up_to: int) -> int:
-        """Return the number of bytes from `offset` to `up_to`.  A fetch compares it with its `min_bytes`."""
-        end = min(up_to, self.log_end_offset)
-        total = 0
-        if offset < end:
-            for segment, segment_end in self.segments_from(offset):
-                stop = segment.size if end >= segment_end else self._position(segment, end)
-                start = self._position(segment, offset) if offset > segment.base_offset else 0
-                total += stop - start
-                if end <= segment_end:
-                    break
-        return total
-
-    # -- truncating at the end -----------------------------------------------------------------------------------
-
-    def truncate_files(self, offset: int) -> None:
-        """Truncate at `offset`, or before the batch that contains it.  It must be above the first base offset."""
-        while self.segments[-1].base_offset >= offset:
-            self.drop(self.segments.pop())
-        if self.directory_changed:
-            self.fsync_folder()
-        self.active = self.segments[-1]
-        self.batch_positions.clear()
-        self.log_end_offset = self.active.truncate_to(offset)
-        self._after_truncation()
-
-    def reset_files(self, offset: int) -> None:
-        """Remove all segments, and start an empty log at `offset`."""
-        while self.segments:
-            self.drop(self.segments.pop())
-        if offset < self.log_end_offset:
-            self.fsync_folder()  # otherwise a power failure could bring back a segment that overlaps the new one
-        self.log_end_offset = offset
-        self.start_segment(offset, now_ms=0)
-        self._after_truncation()
-
-    def _after_truncation(self) -> None:
-        self._truncations += 1
-        self.first_dirty_offset = min(self.first_dirty_offset, self.active.base_offset)
-        self.unsynced = [segment for segment in self.unsynced if segment in self.segments[:-1]]
-        self.recovery_point = min(self.recovery_point, self.log_end_offset)
-
-    def drop(self, segment: Segment) -> None:
-        """Remove a segment's files now.  Views of them stay valid."""
-        segment.close_files()
-        for path in segment.names():
-            self.disk.unlink(path)
-        self.directory_changes += 1
-
-    # -- deleting at the front -----------------------------------------------------------------------------------
-
-    def segment_summaries(self, count_max: int = FOREVER) -> list[SegmentSummary]:
-        """Return what retention needs to know of the oldest `count_max` segments."""
-        successors = self.segments[1:][:count_max]  # a segment ends where the next one begins
-        ends = [segment.base_offset for segment in successors] + [self.log_end_offset]
-        summaries = []
-        for segment, end in zip(self.segments[:count_max], ends, strict=False):
-            is_active = segment is self.active
-            is_checked = segment.timestamps_unchecked_from is None
-            summaries.append(SegmentSummary(segment.size, segment.newest_ms, end, is_active, is_checked))
-        return summaries
-
-    def delete_oldest(self, count: int, when_ms: int) -> None:
-        """Rename the files of the `count` oldest segments; they are removed at `when_ms`.
-
-        Each deletion is durable before the next.  If an older segment came back alone after a power failure, recovery would
-        find a hole behind it, and would remove the rest of the log.
-        """
-        for segment in self.segments[:count]:
-            if self.directory_changed:
-                self.fsync_folder()
-            self._schedule_deletion(segment, when_ms)
-        del self.segments[:count]
-        self.unsynced = [segment for segment in self.unsynced if segment in self.segments]
-
-    def replace(self, count: int, cleaned: Segment, when_ms: int) -> None:
-        """Put `cleaned` in the place of `count` segments.  Their files are renamed now, and removed at `when_ms`."""
-        first = bisect_right(self.segments, cleaned.base_offset, key=lambda segment: segment.base_offset) - 1
-        for segment in self.segments[first : first + count]:
-            self._schedule_deletion(segment, when_ms)
-            cleaned.changed_ms = segment.changed_ms
-        self.segments[first : first + count] = [cleaned]
-
-    def _schedule_deletion(self, segment: Segment, when_ms: int) -> None:
-        """Rename a segment's files now, and note them for removal at `when_ms`."""
-        renamed = []
-        paths = segment.names()
-        snapshot = self.snapshot_path(segment.base_offset)
-        if self.disk.exists(snapshot):
-            paths.append(snapshot)
-        for path in paths:
-            self.files.close(path)
-            self.disk.rename(path, path + DELETED)
-            renamed.append(path + DELETED)
-        self._to_remove.append((when_ms, renamed, segment.size))
-        self.directory_changes += 1
-
-    def close_files(self) -> None:
-        """Close the log's files without a sync, because the directory is about to be renamed or is lost."""
-        self._truncations += 1  # this ends a running sync, whose paths may soon belong to a new log
-        for segment in self.segments:
-            segment.close_files()
-
-    @property
-    def deleted_bytes(self) -> int:
-        """Bytes in the segments that are deleted, but not yet removed from the disk."""
-        return sum(size for _, _, size in self._to_remove)
-
-    def delete_renamed(self, now_ms: int, count_max: int = FOREVER) -> int:
-        """Unlink the files of at most `count_max` segments that were deleted long enough ago.  Return how many."""
-        if not self._to_remove:
-            return 0
-        first_due_ms, _, _ = self._to_remove[0]
-        latest_ms = now_ms + self.settings.file_delete_delay_ms
-        if first_due_ms > latest_ms:  # the clock was set back
-            self._to_remove = [(min(when_ms, latest_ms), paths, size) for when_ms, paths, size in self._to_remove]
-
-        count = 0
-        while count < count_max and self._to_remove:
-            due_ms, paths, _ = self._to_remove[0]
-            if due_ms > now_ms:
-                break
-            del self._to_remove[0]
-            count += 1
-            for path in paths:
-                with suppress(FileNotFoundError):
-                    self.disk.unlink(path)
-        return count
-
-    # -- durability ----------------------------------------------------------------------------------------------
-
-    def end_position(self) -> LogPosition:
-        """Return the current end of the log, for a later `sync` up to here."""
-        return LogPosition(self.log_end_offset, self.active, self._truncations)
-
-    async def sync(self, up_to: LogPosition) -> None:
-        """Make everything before `up_to` durable, and move the recovery point there.
-
-        While this waits, other tasks may append, roll, truncate, delete, and even start another sync.
-        """
-        target, active, truncations = up_to
-        if self.directory_changed:
-            await self._fsync_folder_soon()
-
-        # Sync the full segments.
-        for segment in list(self.unsynced):
-            for path in segment.names():
-                if segment in self.segments and truncations == self._truncations:
-                    await self.files.get(path).fsync()
-            if truncations != self._truncations:
-                return  # a full segment may have become active again
-            if segment in self.unsynced:
-                self.unsynced.remove(segment)
-                segment.flushed()
-
-        # Sync the active segment.  After a truncation, `up_to` no longer says what has been synced.
-        if truncations != self._truncations:
-            return
-        if target > max(self.recovery_point, active.base_offset) and active in self.segments:
-            await self.files.get(active.path).fsync()
-        if truncations == self._truncations:
-            self.recovery_point = max(self.recovery_point, target)
-
-    def sync_now(self) -> None:
-        """Make the whole log durable for a stop, including the active segment's indexes.  This call blocks."""
-        paths = [name for segment in self.unsynced for name in segment.names()]
-        paths += self.active.write_indexes()
-        if self.log_end_offset > self.recovery_point:
-            paths.append(self.active.path)
-        for path in paths:
-            self.files.get(path).fsync_now()
-            self.files.close(path)
-        self.files.close(self.active.path)
-        for segment in self.unsynced:
-            segment.flushed()
-        self.unsynced.clear()
-        if self.directory_changed:
-            self.fsync_folder()
-            self._durable_directory_changes = self.directory_changes
-        self.recovery_point = self.log_end_offset
-
-    def fsync_folder(self) -> None:
-        """Make the names in the log's directory durable, and the name of the directory itself."""
-        self.disk.fsync_dir(self.folder)
-        if self.folder_made:
-            self.disk.fsync_dir(dirname(self.folder) or ".")
-            self.folder_made = False
-
-    async def _fsync_folder_soon(self) -> None:
-        """Do what `fsync_folder` does, but let other tasks run.  Names that they change meanwhile stay in doubt."""
-        changes = self.directory_changes
-        truncations = self._truncations
-        try:
-            await _fsync_dir(self.disk, self.folder)
-        except FileNotFoundError:
-            if truncations == self._truncations:
-                raise
-            return  # the log was deleted meanwhile
-        if self.folder_made:
-            await _fsync_dir(self.disk, dirname(self.folder) or ".")
-            self.folder_made = False
-        self._durable_directory_changes = max(self._durable_directory_changes, changes)
-
-
-async def _fsync_dir(disk: Disk, path: str) -> None:
-    """Sync a directory in a thread.  On a simulated disk that takes no time, so it is done at once."""
-    if is_real(disk):
-        await fsync_dir_soon(disk, path)
-    else:
-        disk.fsync_dir(path)
-
-
-def _slice(segment: Segment, position: int, available: int, max_bytes: int, at_least_one: bool) -> Slice:
-    """Return at most `max_bytes` from `position`.  A larger first batch is returned whole, or not at all."""
-    if available <= max_bytes:
-        return Slice(segment.bytes_at(position, available))
-    first_size = segment.batch_size(position)  # a look into the view would map its pages long before they are sent
-    if first_size <= max_bytes:
-        return Slice(segment.bytes_at(position, max_bytes))
-    return Slice(segment.bytes_at(position, first_size)) if at_least_one else NOTHING

@@ -137,7 +137,7 @@ def test_the_cache_of_positions_is_bounded(monkeypatch):
     log = open_log(disk(), LARGE)
     for _ in range(5):
         append(log, "x")
-    assert len(log.batch_positions) <= 2
+    assert len(log.active.batch_positions) <= 2
     assert offsets(log, 1) == [1, 2, 3, 4]
 
 
@@ -659,7 +659,7 @@ def while_the_folder_is_synced(change) -> PartitionLog:
         change(log)
         await sync
 
-    with patch("minikafka.log.segmented_log.is_real", return_value=True):
+    with patch("minikafka.log.durable_log.is_real", return_value=True):
         loop.run_until_complete(sync_and_change())
     loop.close()
     return log
@@ -770,7 +770,7 @@ def test_a_search_in_a_batch_that_unpacks_too_far_names_the_limit(codec, monkeyp
 
 
 def test_a_follower_refuses_a_batch_that_ends_before_it_begins(monkeypatch):
-    monkeypatch.setattr("minikafka.log.replica_log.checksum_holds", lambda *_: True)
+    monkeypatch.setattr("minikafka.log.partition_log.checksum_holds", lambda *_: True)
     data = bytearray(batch("a"))
     data[23:27] = (-1).to_bytes(4, signed=True)  # the last offset delta
     assert code_of(open_log(disk()).append_as_follower, data, NOW) == ErrorCode.UNKNOWN_SERVER_ERROR

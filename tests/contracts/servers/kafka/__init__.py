@@ -12,7 +12,6 @@ from minikafka.log.closed_metadata import check_end
 from minikafka.log.data_folders import DataFolders
 from minikafka.log.open_logs import OpenLogs
 from minikafka.log.partition_log import PartitionLog
-from minikafka.log.segmented_log import SegmentedLog
 from minikafka.node import Node
 from minikafka.replication.partition import Partition
 from minikafka.transactions.coordinator import TransactionCoordinator
@@ -44,7 +43,7 @@ PLANTED_BUGS = {
     "LOST_DISK, no exit": ("the only replica", Change(empty_replica, "return broker", "pass")),
     "POWER": (
         "DeleteRecords and retention",
-        Change(SegmentedLog.delete_oldest, "if self.directory_changed:", "if False:"),
+        Change(PartitionLog.delete_oldest, "if self.directory_changed:", "if False:"),
     ),
     "FAIRNESS": ("loading groups", Change(CoordinatorLog.load, "await turns.give()  # after", "#")),
     "FULL_DISK": ("DeleteRecords", Change(PartitionLog._handle_disk_error, "isinstance(error, NoRoom)", "False")),
@@ -65,7 +64,7 @@ PLANTED_BUGS = {
     "CLOCKS, controller": ("one node", Change(Sessions.excuse, " + stood_still_ms", "")),
     "CLOCKS, leader": ("a paused leader", Change(Partition.excuse_followers, " + paused_ms", "")),
     "CLOCKS, idle": ("an idle leader", Change(Partition.excuse_followers, "now_ms if has_all else ", "")),
-    "CLOCKS, segments": ("deleted files", Change(SegmentedLog.delete_renamed, "min(when_ms, latest_ms)", "when_ms")),
+    "CLOCKS, segments": ("deleted files", Change(PartitionLog.delete_renamed, "min(when_ms, latest_ms)", "when_ms")),
     "CLOCKS, roll": ("deleted files", Change(PartitionLog.roll_if_due, "= min(", "= max(")),
     "CLOCKS, topics": ("deleted files", Change(OpenLogs.monotonic_ms, "monotonic_us", "now_us")),
     "CLOCKS, sleep": (
