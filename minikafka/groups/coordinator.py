@@ -30,7 +30,7 @@ from minikafka.groups.leaving import leave
 from minikafka.groups.loading import Loading
 from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import FetchedGroup, Offsets
-from minikafka.groups.responses import client_error_for
+from minikafka.groups.responses import client_error_for, sync_failed
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment
 from minikafka.groups.writes import InTransaction, OnOutcome
@@ -52,7 +52,6 @@ from minikafka.wire.messages.groups import (
     LeaveGroupResponse,
     ListGroupsResponse,
     SyncGroupRequest,
-    SyncGroupResponse,
 )
 from minikafka.wire.messages.offsets import (
     OffsetCommitRequest,
@@ -403,7 +402,7 @@ class GroupCoordinator:
             for member in group.members.values():
                 membership.keep_alive(group, member)
             if len(group.members) > self.settings.group_size_max:
-                membership.prepare(group)
+                membership.rebalance(group)
         self._schedule_retention()
         if self._housekeeping:
             self._run_housekeeping()
@@ -416,8 +415,8 @@ class GroupCoordinator:
             if isinstance(group, ConsumerGroup):
                 continue  # its requests wait only for writes
             for member in group.members.values():
-                group.answer_join(member, join_failed(ErrorCode.NOT_COORDINATOR, member.member_id))
-                member.answer_sync(sync_failed(ErrorCode.NOT_COORDINATOR))
+                group.joins.answer(member, join_failed(ErrorCode.NOT_COORDINATOR, member.member_id))
+                group.syncs.answer(member, sync_failed(ErrorCode.NOT_COORDINATOR))
         self.membership.timers.clear()
         self._housekeeping.clear()
         self.membership.writes.fail(ErrorCode.NOT_COORDINATOR)
@@ -435,10 +434,6 @@ def join_refused(error: ErrorCode, member_id: str) -> JoinGroupResponse:
 
 def join_failed(error: ErrorCode, member_id: str) -> JoinGroupResponse:
     return JoinGroupResponse(error_code=error, member_id=member_id)
-
-
-def sync_failed(error: ErrorCode) -> SyncGroupResponse:
-    return SyncGroupResponse(error_code=error, assignment=b"")
 
 
 def commit_failed(request: OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse:

@@ -23,7 +23,7 @@ Source: Kafka `ClassicGroup.java`, `ClassicGroupMember.java`; KIP-62, KIP-345, K
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 
 from minikafka.records.coordinator import ConsumerProtocolSubscription
 from minikafka.wire.compile import decode
@@ -55,12 +55,37 @@ STABLE = State.STABLE
 PREPARING = State.PREPARING_REBALANCE
 COMPLETING = State.COMPLETING_REBALANCE
 
+
+class Step(Enum):
+    """Where a group is in its rebalance.  The steps are finer than the states, and membership.py explains them."""
+
+    EMPTY = auto()
+    GATHERING = auto()
+    JOINING = auto()
+    SYNCING = auto()
+    STORING = auto()
+    STABLE = auto()
+    DEAD = auto()
+
+
+STATE_OF = {
+    Step.EMPTY: EMPTY,
+    Step.GATHERING: PREPARING,
+    Step.JOINING: PREPARING,
+    Step.SYNCING: COMPLETING,
+    Step.STORING: COMPLETING,
+    Step.STABLE: STABLE,
+    Step.DEAD: DEAD,
+}
+
 COMES_FROM = {
-    EMPTY: {PREPARING},
-    PREPARING: {EMPTY, STABLE, COMPLETING},
-    COMPLETING: {PREPARING},
-    STABLE: {COMPLETING},
-    DEAD: {EMPTY, PREPARING, COMPLETING, STABLE, DEAD},
+    Step.EMPTY: {Step.GATHERING, Step.JOINING},
+    Step.GATHERING: {Step.EMPTY},
+    Step.JOINING: {Step.SYNCING, Step.STORING, Step.STABLE},
+    Step.SYNCING: {Step.GATHERING, Step.JOINING},
+    Step.STORING: {Step.SYNCING},
+    Step.STABLE: {Step.STORING},
+    Step.DEAD: set(Step),
 }
 
 
@@ -70,7 +95,6 @@ class Member:
     protocols   (name, metadata) pairs, in order of preference
     is_new      its first JoinGroup has not been answered: it cannot heartbeat yet
     assignment  its partitions, as bytes from the group's leader
-    join_reply, sync_reply   the callbacks that answer its waiting requests
     """
 
     __slots__ = (
@@ -79,12 +103,10 @@ class Member:
         "client_id",
         "group_instance_id",
         "is_new",
-        "join_reply",
         "member_id",
         "protocols",
         "rebalance_timeout_ms",
         "session_timeout_ms",
-        "sync_reply",
     )
 
     def __init__(
@@ -107,8 +129,10 @@ class Member:
         self.protocols = protocols
         self.assignment = assignment
         self.is_new = False
-        self.join_reply: JoinReply | None = None
-        self.sync_reply: SyncReply | None = None
+
+    @property
+    def is_static(self) -> bool:
+        return self.group_instance_id is not None
 
     @property
     def protocol_names(self) -> set[str]:
@@ -122,16 +146,20 @@ class Member:
         """Return the protocol that the member prefers among `candidates`."""
         return next(name for name, _ in self.protocols if name in candidates)
 
-    @property
-    def is_awaiting_response(self) -> bool:
-        """Whether the member waits for a response from the coordinator, and so cannot send heartbeats."""
-        return self.join_reply is not None or self.sync_reply is not None
 
-    def answer_sync(self, response: SyncGroupResponse) -> None:
-        """Answer the SyncGroup that waits, if one does."""
-        if self.sync_reply is not None:
-            reply = self.sync_reply
-            self.sync_reply = None
+class HeldRequests[Response](dict[Member, Callable[[Response], None]]):
+    """The requests of one kind that wait for their response: for each member, the function that sends it."""
+
+    __slots__ = ()
+
+    def hold(self, member: Member, reply: Callable[[Response], None]) -> None:
+        """Let a request wait.  An earlier one of this member must have been answered."""
+        self[member] = reply
+
+    def answer(self, member: Member, response: Response) -> None:
+        """Answer the member's request, if one is held."""
+        reply = self.pop(member, None)
+        if reply is not None:
             reply(response)
 
 
@@ -142,11 +170,10 @@ class Group:
     protocol_type           None if the group only has offsets, and has had no members so far
     protocol_name           the assignment strategy of this generation
     leader                  the member that computes the assignments
-    awaiting_join           how many members have a waiting JoinGroup
+    joins, syncs            the JoinGroups and SyncGroups that wait for their response
     supporters              protocol -> how many members know it
     pending_members         member ids that were given out but have not been used to join yet
-    missing_syncs            members of this generation that have not asked for their assignment
-    is_storing_assignments  the leader's assignments are on their way into the log
+    missing_syncs           members of this generation that have not asked for their assignment
     new_member_added        a member has joined since the initial delay was last extended
     state_since_ms          wall time; -1: not known (records of old brokers)
     subscribed_topics       None: not known
@@ -156,8 +183,8 @@ class Group:
 
     def __init__(self, group_id: str, state_since_ms: int) -> None:
         self.group_id = group_id
-        self.state = EMPTY
-        self.previous_state = EMPTY
+        self.step = Step.EMPTY
+        self.state = EMPTY  # follows from the step
         self.state_since_ms = state_since_ms
         self.generation = 0
         self.protocol_type: str | None = None
@@ -165,29 +192,24 @@ class Group:
         self.leader: str | None = None
         self.members: dict[str, Member] = {}
         self.supporters: Counter[str] = Counter()
-        self.awaiting_join = 0
+        self.joins: HeldRequests[JoinGroupResponse] = HeldRequests()
+        self.syncs: HeldRequests[SyncGroupResponse] = HeldRequests()
         self.static_members: dict[str, str] = {}  # instance id -> member id
         self.pending_members: dict[str, None] = {}
         self.missing_syncs: dict[str, None] = {}
-        self.is_storing_assignments = False
         self.new_member_added = False
         self.subscribed_topics: frozenset[str] | None = None
 
     def __repr__(self) -> str:
         return f"<{self.group_id} {self.state} generation {self.generation} {list(self.members)}>"
 
-    @property
-    def is_in_initial_delay(self) -> bool:
-        """Whether the group was empty, and prepares its first rebalance since (initial_delay.py)."""
-        return self.state is PREPARING and self.previous_state is EMPTY
-
-    def become(self, state: State, wall_ms: int) -> None:
-        """Change the state.  COMES_FROM lists the legal changes."""
-        assert self.state in COMES_FROM[state], f"{self.group_id}: {self.state} -> {state}"
-        self.previous_state = self.state
-        self.state = state
-        self.state_since_ms = wall_ms
-        self.is_storing_assignments = False
+    def enter(self, step: Step, wall_ms: int) -> None:
+        """Go on to `step`, and to the state that tools show for it.  COMES_FROM lists the legal changes."""
+        assert self.step in COMES_FROM[step], f"{self.group_id}: {self.step} -> {step}"
+        self.step = step
+        if self.state is not STATE_OF[step]:
+            self.state = STATE_OF[step]
+            self.state_since_ms = wall_ms
 
     # -- members ------------------------------------------------------------------------------------------------------
 
@@ -208,8 +230,8 @@ class Group:
         member = self.members.pop(member_id, None)
         if member is not None:
             self._forget_protocols(member)
-            if member.join_reply is not None:
-                self.awaiting_join -= 1
+            self.joins.pop(member, None)
+            self.syncs.pop(member, None)
             if member.group_instance_id is not None and self.static_members.get(member.group_instance_id) == member_id:
                 del self.static_members[member.group_instance_id]
         if self.leader == member_id:
@@ -250,43 +272,10 @@ class Group:
             raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID)
         return member
 
-    def hold_join(self, member: Member, reply: JoinReply) -> None:
-        """Let a member's JoinGroup wait.  An earlier one, which its client has given up, gets REBALANCE_IN_PROGRESS."""
-        self.answer_join(
-            member, JoinGroupResponse(error_code=ErrorCode.REBALANCE_IN_PROGRESS, member_id=member.member_id)
-        )
-        member.join_reply = reply
-        self.awaiting_join += 1
-
-    def answer_join(self, member: Member, response: JoinGroupResponse) -> None:
-        """Answer the JoinGroup that waits, if one does."""
-        if member.join_reply is not None:
-            reply = member.join_reply
-            member.join_reply = None
-            self.awaiting_join -= 1
-            reply(response)
-
-    @property
-    def all_joined(self) -> bool:
-        """Whether every member has a waiting JoinGroup, and no new member is expected."""
-        return self.awaiting_join == len(self.members) and not self.pending_members
-
     @property
     def rebalance_timeout_ms(self) -> int:
         """The longest rebalance timeout that any member has asked for."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
-
-    def elect_joined_leader(self) -> bool:
-        """Keep the leader if it has rejoined, or else pick the first member that has.  Return False if none has."""
-        leader = self.members.get(self.leader or "")
-        if leader is None:
-            return False
-        if leader.join_reply is None:
-            joined = next((member for member in self.members.values() if member.join_reply is not None), None)
-            if joined is None:
-                return False
-            self.leader = joined.member_id
-        return True
 
     # -- protocols ----------------------------------------------------------------------------------------------------
 
@@ -330,13 +319,10 @@ class Group:
         votes = Counter(member.vote(candidates) for member in self.members.values())
         return max(votes, key=lambda name: votes[name])
 
-    def begin_generation(self, wall_ms: int) -> None:
-        """Begin the next generation with the current members."""
-        self.generation += 1
+    def adopt_protocol(self) -> None:
+        """Let the members vote for the protocol of a new generation, and learn their topics from its metadata."""
         self.protocol_name = self.select_protocol() if self.members else None
         self.learn_subscribed_topics()
-        self.missing_syncs.clear()
-        self.become(COMPLETING if self.members else EMPTY, wall_ms)
 
     def learn_subscribed_topics(self) -> None:
         """Collect the topics that the consumers subscribe to.  Every version of a subscription begins like version 0."""

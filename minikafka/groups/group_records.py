@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from minikafka.groups.group import EMPTY, STABLE, Group, Member
+from minikafka.groups.group import STATE_OF, Group, Member, Step
 from minikafka.records.coordinator import (
     GroupMetadataKey,
     GroupMetadataValue,
@@ -81,8 +81,8 @@ def group_from(group_id: str, value: GroupMetadataValue) -> Group:
         group.add(member, value.protocol_type)
     group.protocol_type = value.protocol_type or None
     group.leader = value.leader
-    group.state = STABLE if group.members else EMPTY
-    group.previous_state = group.state
+    group.step = Step.STABLE if group.members else Step.EMPTY
+    group.state = STATE_OF[group.step]
     group.learn_subscribed_topics()
     return group
 

@@ -12,13 +12,13 @@ from minikafka.groups.group import Group
 from minikafka.groups.registry import GroupRegistry
 
 
-def wait_for_more_members(registry: GroupRegistry, group: Group, then: Callable[[], None]) -> None:
+def wait_for_more_members(registry: GroupRegistry, group: Group, then: Callable[[Group], None]) -> None:
     """Call `then` when a whole delay has passed without a new member, or the rebalance timeout is used up."""
     delay_ms = registry.settings.initial_rebalance_delay_ms
     _wait(registry, group, then, delay_ms, spare_ms=max(group.rebalance_timeout_ms - delay_ms, 0))
 
 
-def _wait(registry: GroupRegistry, group: Group, then: Callable[[], None], delay_ms: int, spare_ms: int) -> None:
+def _wait(registry: GroupRegistry, group: Group, then: Callable[[Group], None], delay_ms: int, spare_ms: int) -> None:
     """Wait for one delay.  `spare_ms` is the time that is left for further ones."""
 
     def delay_ended() -> None:
@@ -26,7 +26,7 @@ def _wait(registry: GroupRegistry, group: Group, then: Callable[[], None], delay
             next_delay_ms = min(registry.settings.initial_rebalance_delay_ms, spare_ms)
             _wait(registry, group, then, next_delay_ms, max(spare_ms - delay_ms, 0))
         else:
-            then()
+            then(group)
 
     group.new_member_added = False  # joining.py sets it
     registry.timers.set(("join", group.group_id), registry.now.now_ms + delay_ms, delay_ended)

@@ -17,11 +17,10 @@ from typing import NamedTuple
 
 from minikafka.groups.consumer_protocol.changes import make_classic
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
-from minikafka.groups.group import COMPLETING, EMPTY, PREPARING, STABLE, Group, JoinReply, Member, Protocols
+from minikafka.groups.group import COMPLETING, EMPTY, PREPARING, STABLE, Group, JoinReply, Member, Protocols, Step
 from minikafka.groups.group_records import new_group_record
 from minikafka.groups.membership import Membership, logger
-from minikafka.groups.responses import client_error_for, join_response
-from minikafka.groups.sessions import NEW_MEMBER_JOIN_TIMEOUT_MS
+from minikafka.groups.responses import client_error_for, join_response, sync_failed
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import JoinGroupRequest, JoinGroupResponse
 from minikafka.wire.types import StringTooLong, fits_every_version
@@ -168,8 +167,8 @@ def has_room(group: Group, member_id: str, size_max: int) -> bool:
         return True
     member = group.members.get(member_id)
     if group.state is PREPARING:
-        has_rejoined = member is not None and member.join_reply is not None
-        return has_rejoined or group.awaiting_join < size_max
+        has_rejoined = member in group.joins
+        return has_rejoined or len(group.joins) < size_max
     return member is not None or len(group.members) < size_max
 
 
@@ -207,13 +206,11 @@ def add_member(membership: Membership, group: Group, joining: Joining, member_id
         request.session_timeout_ms,
         joining.protocols,
     )
-    member.is_new = True
-    if group.is_in_initial_delay:
+    if group.step is Step.GATHERING:
         group.new_member_added = True  # this extends the initial delay
     group.add(member, request.protocol_type)
-    group.hold_join(member, joining.reply)
-    membership.keep_alive(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
-    membership.rebalance(group)
+    membership.watch_new_member(group, member)
+    membership.join(group, member, joining.reply)
 
 
 def join_again(membership: Membership, group: Group, joining: Joining) -> None:
@@ -240,15 +237,14 @@ def join_again(membership: Membership, group: Group, joining: Joining) -> None:
         joining.reply(join_response(group, member))
         return
     update_member(group, member, joining)
-    membership.rebalance(group)
+    membership.join(group, member, joining.reply)
 
 
 def update_member(group: Group, member: Member, joining: Joining) -> None:
-    """Take the member's protocols and timeouts from its new JoinGroup, and let that request wait."""
+    """Take the member's protocols and timeouts from its new JoinGroup."""
     group.change_protocols(member, joining.protocols)
     member.rebalance_timeout_ms = joining.rebalance_timeout_ms
     member.session_timeout_ms = joining.request.session_timeout_ms
-    group.hold_join(member, joining.reply)
 
 
 def take_over(membership: Membership, group: Group, joining: Joining, old_id: str, new_id: str) -> None:
@@ -261,28 +257,28 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
     # Fence the old id, and move the member to the new one.
     leader_before = group.leader
     member = group.members[old_id]
-    group.answer_join(member, JoinGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, member_id=old_id))
-    membership.fence_sync(member)
+    group.joins.answer(member, JoinGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, member_id=old_id))
+    group.syncs.answer(member, sync_failed(ErrorCode.FENCED_INSTANCE_ID))
     before = member.protocols, member.rebalance_timeout_ms, member.session_timeout_ms
     group.rename(old_id, new_id)
     membership.timers.cancel(("member", group.group_id, old_id))
     membership.keep_alive(group, member)
     update_member(group, member, joining)
 
-    # Rebalance, unless the group is stable and keeps its protocol.
-    if group.state is COMPLETING:
-        membership.prepare(group)  # the leader may already have assigned partitions to the old id
-        return
-    if group.state is PREPARING or group.select_protocol() != group.protocol_name:
-        membership.rebalance(group)
+    # Rebalance, unless the group is stable and keeps its protocol.  During a rebalance, the leader may already have
+    # assigned partitions to the old id.
+    if group.state is not STABLE or group.select_protocol() != group.protocol_name:
+        membership.join(group, member, joining.reply)
         return
 
     # Store the new id, and answer when it is committed.
+    group.joins.hold(member, joining.reply)
+
     def on_outcome(error: ErrorCode) -> None:
-        if member.join_reply is not joining.reply:
+        if group.joins.get(member) is not joining.reply:
             return  # a rebalance has answered the request, or the client has given it up
         if error is not ErrorCode.NONE:
-            group.answer_join(member, JoinGroupResponse(error_code=client_error_for(error)))
+            group.joins.answer(member, JoinGroupResponse(error_code=client_error_for(error)))
             if group.state is STABLE and group.members.get(new_id) is member:
                 restore_old_id()
             return
@@ -292,7 +288,7 @@ def take_over(membership: Membership, group: Group, joining: Joining, old_id: st
             response.skip_assignment = group.leader == new_id
         else:
             response.leader = leader_before or ""
-        group.answer_join(member, response)
+        group.joins.answer(member, response)
 
     def restore_old_id() -> None:
         """Restore the old id, because the new one was not committed."""

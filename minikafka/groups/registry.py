@@ -8,16 +8,14 @@ from random import Random
 from uuid import UUID
 
 from minikafka.groups.consumer_protocol.group import ConsumerGroup
-from minikafka.groups.group import DEAD, Group, Member
+from minikafka.groups.group import Group, Step
 from minikafka.groups.group_records import group_record
+from minikafka.groups.responses import sync_failed
 from minikafka.groups.settings import GroupSettings
 from minikafka.groups.timers import Moment, Timers
 from minikafka.groups.writes import Writes
 from minikafka.wire.errors import ErrorCode, KafkaError
-from minikafka.wire.messages.groups import (
-    JoinGroupResponse,
-    SyncGroupResponse,
-)
+from minikafka.wire.messages.groups import JoinGroupResponse
 
 
 class GroupRegistry:
@@ -56,7 +54,7 @@ class GroupRegistry:
 
     def remove_group(self, group: Group) -> None:
         """Mark a group as Dead, remove it, and cancel its timers."""
-        group.become(DEAD, self.now.wall_ms)
+        group.enter(Step.DEAD, self.now.wall_ms)
         self.groups.pop(group.group_id, None)
         for timer in ("join", "sync"):
             self.timers.cancel((timer, group.group_id))
@@ -75,10 +73,6 @@ class GroupRegistry:
         self.timers.cancel(("member", group.group_id, member_id))
         member = group.members.get(member_id)
         if member is not None:
-            group.answer_join(member, JoinGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
-            member.answer_sync(SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID, assignment=b""))
+            group.joins.answer(member, JoinGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
+            group.syncs.answer(member, sync_failed(ErrorCode.UNKNOWN_MEMBER_ID))
         group.remove(member_id)
-
-    def fence_sync(self, member: Member) -> None:
-        """Answer a waiting SyncGroup with FENCED_INSTANCE_ID, because another client has taken the instance id."""
-        member.answer_sync(SyncGroupResponse(error_code=ErrorCode.FENCED_INSTANCE_ID, assignment=b""))

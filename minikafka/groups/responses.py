@@ -59,6 +59,10 @@ def sync_response(group: Group, member: Member) -> SyncGroupResponse:
     )
 
 
+def sync_failed(error: ErrorCode) -> SyncGroupResponse:
+    return SyncGroupResponse(error_code=error, assignment=b"")
+
+
 def leave_response(members: list[LeaveGroupResponse.Member], error: ErrorCode) -> LeaveGroupResponse:
     """Return the LeaveGroup response: the result for each of `members`, or only `error` if there is one."""
     if error is not ErrorCode.NONE:

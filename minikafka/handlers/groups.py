@@ -16,9 +16,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from minikafka.controller.features import has_transactions
-from minikafka.groups.coordinator import Phase, join_refused, sync_failed
+from minikafka.groups.coordinator import Phase, join_refused
 from minikafka.groups.joining import Caller
 from minikafka.groups.placement import partition_for
+from minikafka.groups.responses import sync_failed
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, TRANSACTIONS
 from minikafka.wire.errors import ErrorCode, KafkaError, error_named
 from minikafka.wire.messages.groups import (

@@ -3,7 +3,7 @@
 import pytest
 
 from minikafka.groups.coordinator import GroupCoordinator
-from minikafka.groups.group import STABLE, Group
+from minikafka.groups.group import Group, Step
 from minikafka.groups.loading import Loading
 from minikafka.groups.membership import Membership
 from minikafka.groups.responses import sync_response
@@ -46,13 +46,13 @@ def offsets_are_answered_before_they_are_committed(patch):
 
 
 def generations_do_not_count(patch):
-    begin = Group.begin_generation
+    adopt = Group.adopt_protocol
 
-    def same_again(self, wall_ms):
-        begin(self, wall_ms)
+    def same_again(self):
+        adopt(self)
         self.generation = 1
 
-    patch.setattr(Group, "begin_generation", same_again)
+    patch.setattr(Group, "adopt_protocol", same_again)
 
 
 def instances_are_not_fenced(patch):
@@ -96,11 +96,11 @@ def shares_are_given_out_before_they_are_stored(patch):
     def hasty(self, group, shares):
         store(self, group, shares)
         generation = group.generation
-        group.become(STABLE, self.now.wall_ms)
+        group.enter(Step.STABLE, self.now.wall_ms)
         for member in group.members.values():
             member.assignment = shares.get(member.member_id, b"")
-            if member.sync_reply is not None:
-                member.answer_sync(sync_response(group, member))
+            if member in group.syncs:
+                group.syncs.answer(member, sync_response(group, member))
                 self.keep_alive(group, member)
         assert group.generation == generation
 
