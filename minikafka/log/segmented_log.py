@@ -56,9 +56,7 @@ class SegmentedLog:
         # Records are numbered from 0 within their batch.  So the base offset in the header gives all of them their offsets.
         base_offset = self.log_end_offset
         last_offset = base_offset + batch.last_offset_delta
-        STAMP.pack_into(
-            records, 0, base_offset, batch.length, leader_epoch
-        )  # overwrites the header's first three fields
+        STAMP.pack_into(records, 0, base_offset, batch.length, leader_epoch)  # the header's first three fields
 
         size = len(records)
         segment = self.segment_for(size, base_offset, last_offset, batch.max_timestamp, now_ms)

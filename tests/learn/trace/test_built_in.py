@@ -87,7 +87,7 @@ DECIDES = {
     "raft-election": ["grants_vote"],
     "kafka": ["must_wait", "high_watermark"],
     "kafka-isr": ["is_lagging", "Partition._expand"],
-    "kafka-group": ["Offsets.commit", "Membership.end_joins", "Membership.sync", "Offsets._fetched"],
+    "kafka-group": ["Offsets.commit", "Membership._begin_generation", "Membership.sync", "Offsets._fetched"],
     "kafka-failover": ["elect"],
 }
 """The functions at which a row opens, so that one click leads to them."""
