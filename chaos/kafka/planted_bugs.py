@@ -388,7 +388,7 @@ BUGS = [
         verdict="to commit where partitions end", needs=without_transactions(static_members), seed=2),
     Bug("generation-forgotten", "A new coordinator counts a group's generations from 0 again.",
         Change(group_records.group_from, "= value.generation", "= 0"),
-        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=8),
+        verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=10),
     Bug("offsets-deleted-by-name", "A deleted topic's offsets are removed later by name, which hits a new topic too.",
         Change(Offsets.topic_deleted, "deletion = Deletion(topic)",
                "def later():\n"
