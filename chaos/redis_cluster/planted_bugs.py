@@ -26,7 +26,7 @@ BUGS = [
         Change(Migration.holds, "not self.keys.isdisjoint(keys)", "False"),
         verdict="without a cause", needs=under("reshard", "reshard", "reshard"), seed=1),
     Bug("asking-not-required", "The target of a move serves every client, and so creates keys that the source still has.",
-        Change(routing.refusal, "client.asking or command.flags & Flag.ASKING", "True"),
+        Change(routing._as_new_owner, "query.has_said_asking", "True"),
         verdict="BUSYKEY", needs=under("reshard", "reshard", "reshard"), seed=3),
     Bug("source-drops-unmoved-keys", "The source of a move deletes its keys when `fix` claims the slot for the target.",
         Change(Gossiping._accept_claim, "lost & ~unmoved", "lost"),

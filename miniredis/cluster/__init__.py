@@ -4,6 +4,7 @@ No node is in charge.  Each has its own view of who owns which slot (keyspace/sl
 
     view.py          the nodes, their slots and epochs, as this node knows them
     routing.py       whether a request runs here, or gets MOVED, ASK or an error
+    query.py         what routing must know of a request: its keys, and what its command and its client allow
     cluster.py       one node: its tick, its links, and what follows from a change of the view
     gossip.py        PING, PONG and MEET: how nodes meet, and whose claim to a slot wins
     failures.py      from one node's suspicion (PFAIL) to a majority's (FAIL)

@@ -2,7 +2,7 @@
 
 from binascii import crc_hqx
 
-from miniredis.cluster.routing import SHARD_CHANNELS, keys_of
+from miniredis.cluster.query import SHARD_CHANNELS, keys_of
 from miniredis.command import Command
 from miniredis.keyspace.slots import OPENING_BRACE, SLOT_MASK, digits_of, key_slot
 from miniredis.wire.requests import Request

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING
 
 from miniredis.clients.blocking import Wait
 from miniredis.cluster.link import Dial, Wire
-from miniredis.cluster.routing import keys_of
+from miniredis.cluster.query import keys_of
 from miniredis.command import Command
 from miniredis.errors import RedisError
 from miniredis.persistence.aof_encoding import encode

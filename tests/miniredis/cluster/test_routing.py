@@ -4,8 +4,10 @@ import asyncio
 
 import pytest
 
+from miniredis.cluster.cluster import IN_SCRIPT, NOT_LOCAL
 from miniredis.cluster.messages import Message, Type
-from miniredis.cluster.routing import CROSSSLOT, DOWN, IN_SCRIPT, NOT_LOCAL, NOT_SERVED, ONLY_READS, TRYAGAIN, refusal
+from miniredis.cluster.query import Query
+from miniredis.cluster.routing import CROSSSLOT, DOWN, NOT_SERVED, ONLY_READS, TRYAGAIN, refusal
 from miniredis.command import COMMANDS
 from miniredis.keyspace.slots import KeysBySlot, key_slot
 from tests.miniredis.cluster.bench import Bench
@@ -113,7 +115,7 @@ def test_a_key_in_flight_counts_as_present_even_if_it_has_expired():
     redis = node("e", "SET bar 1 PX 100", MIGRATING_TO_A)
     redis.engine.keys_in_flight = {b"bar"}
     redis.advance(200)
-    assert refusal(redis.engine.cluster, redis.client, COMMANDS[b"GET"], [b"bar"]) is None
+    assert refusal(redis.engine.cluster, Query(redis.client, COMMANDS[b"GET"], [b"bar"])) is None
 
 
 def test_ask_becomes_moved_when_the_new_owner_has_claimed_the_slot():
