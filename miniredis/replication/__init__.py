@@ -2,7 +2,7 @@
 
 history.py      the stream of changes, its id and offset, and the backlog
 master.py       the side that sends: a full or a partial resync, and then the stream
-                (connected_replica.py, snapshot_sending.py and reports.py are its parts)
+                (connected_replica.py, snapshot_schedule.py and reports.py are its parts)
 liveness.py     its pings, and when it drops a silent or slow replica
 replica.py      the side that receives: the conversation with the master, as a state machine
 full_resync.py  how a received snapshot replaces the data, wholly or not at all

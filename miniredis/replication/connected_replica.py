@@ -1,5 +1,6 @@
 """What a master knows of one replica.  master.py explains the states."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -11,6 +12,8 @@ WAITING = "waiting"
 SAVING = "saving"
 SENDING = "sending"
 ONLINE = "online"
+
+SNAPSHOT_CHUNK_BYTES = 256 * 1024  # bytes of a snapshot that are sent in one turn
 
 
 class ReportingEngine(Protocol):
@@ -54,6 +57,7 @@ class ConnectedReplica:
     state: str = WAITING
     is_pre_psync: bool = False  # it has sent the old command SYNC, so it knows no offsets and acknowledges nothing
     snapshot: File | None = None  # while SENDING
+    snapshot_sent_bytes: int = 0
     sent_offset: int = 0  # it was sent the stream this far; during a full resync, the offset of its snapshot
     acked_offset: int = -1  # it has applied the stream this far; -1 until its first acknowledgement
     fsynced_offset: int = -1  # it has the stream this far durably in its append-only file
@@ -73,6 +77,23 @@ class ConnectedReplica:
             self.session.out.append(data)
             self.session.engine.stats.replication_output_bytes += len(data)
             self.session.schedule()
+
+    def open_snapshot(self, open_file: Callable[[], File] | None) -> None:
+        """Open the snapshot, and send its size.  Raises OSError, also if there is no file because writing has failed."""
+        if open_file is None:
+            raise OSError("it could not be written")
+        self.snapshot = open_file()
+        self.snapshot_sent_bytes = 0
+        self.send(b"$%d\r\n" % self.snapshot.size())
+
+    def send_snapshot_chunk(self) -> int:
+        """Send the next chunk of the open snapshot, and return its size, which is 0 at the end.  Raises OSError."""
+        assert self.snapshot is not None
+        chunk = self.snapshot.pread(SNAPSHOT_CHUNK_BYTES, self.snapshot_sent_bytes)
+        if chunk:
+            self.send(chunk)
+            self.snapshot_sent_bytes += len(chunk)
+        return len(chunk)
 
     def close_snapshot(self) -> None:
         if self.snapshot is not None:

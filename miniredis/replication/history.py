@@ -18,7 +18,7 @@ Source: Redis 7.2 `replication.c`, masterTryPartialResynchronization and shiftRe
 
 from random import Random
 
-from miniredis.persistence.aof_encoding import encode
+from miniredis.persistence.aof_encoding import EXEC, MULTI, Unit, encode, select
 
 NO_ID = "0" * 40
 NO_HISTORY = "?"  # the replication id that a replica without data sends
@@ -61,6 +61,22 @@ class History:
         """The offset that a replica must reach to have all changes.  Control messages at the end do not count."""
         ends_with_control = self.offset == self._control_end
         return self._control_start if ends_with_control else self.offset
+
+    def append_changes(self, unit: Unit) -> None:
+        """Append the changes of one command, script or transaction to the stream, which advances the offset.
+
+        `unit` lists them, each as a database number and a command.  MULTI and EXEC make a replica apply all or none.
+        """
+        is_transaction = len(unit) > 1
+        if is_transaction:
+            self.backlog += MULTI
+        for database, request in unit:
+            if database != self.database:
+                self.backlog += select(database)
+                self.database = database
+            self.backlog += encode(request)
+        if is_transaction:
+            self.backlog += EXEC
 
     def append_control_message(self, *words: bytes) -> None:
         """Append PING or GETACK to the stream.  It changes no data, so it moves the offset but not `last_write_offset`."""

@@ -1,9 +1,9 @@
 """The master's side of replication: each replica gets a snapshot of the data, and then the stream of changes.
 
-An *offset* counts the bytes of that stream, and the *backlog* keeps the newest of them.  A random *replication id* names
-the stream.  Two servers with the same id and offset have the same data.
+`History` records that stream, and keeps the newest bytes in its *backlog*.  Each write advances its *offset*, which counts
+the bytes.  A random *replication id* names the stream.  Two servers with the same id and offset have the same data.
 
-A replica begins as a normal client, and sends PSYNC with its id and offset.  Then it goes through these states:
+A replica begins as a normal client, and sends PSYNC with the id and the offset that it has.  Then it goes through states:
 
     PSYNC ──▶ WAITING ──▶ SAVING ──▶ SENDING ──▶ ONLINE     a full resync: a forked child writes a snapshot, which is sent
       └────────────────────────────────────────▶ ONLINE     a partial resync: the backlog has all that the replica lacks
@@ -17,18 +17,20 @@ Source: Redis 7.2 `replication.c`, syncCommand.  Next: replica.py is the other e
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from durable.disk import File
-from miniredis.persistence.aof_encoding import EXEC, MULTI, Unit, encode, select
 from miniredis.replication import reports
 from miniredis.replication.connected_replica import ONLINE, SAVING, SENDING, WAITING, ConnectedReplica
 from miniredis.replication.history import History
 from miniredis.replication.liveness import Liveness
-from miniredis.replication.snapshot_sending import SnapshotSender
+from miniredis.replication.snapshot_schedule import SnapshotSchedule
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
+
+SEND_RETRY_S = 0.002  # how long sending rests if a replica has not taken the last chunk of its snapshot
 
 
 class Master:
@@ -39,7 +41,7 @@ class Master:
         engine: Engine,
         history: History,
         liveness: Liveness,
-        sender: SnapshotSender,
+        schedule: SnapshotSchedule,
         on_change: Callable[[], None],
     ) -> None:
         self.engine = engine
@@ -47,49 +49,11 @@ class Master:
         self.replicas: list[ConnectedReplica] = []
         self._flushed_offset = 0  # the offset at the last `flush`
         self._liveness = liveness  # knows when each replica was last heard
-        self._sender = sender  # sends the snapshots
+        self._schedule = schedule  # knows when the next snapshot is due
         self._on_change = on_change
 
     def in_state(self, state: str) -> list[ConnectedReplica]:
         return [replica for replica in self.replicas if replica.state == state]
-
-    # -- the stream -----------------------------------------------------------------------------------------------
-
-    def feed(self, unit: Unit) -> None:
-        """Append the changes of one command, script or transaction to the stream.  That advances `history.offset`.
-
-        `unit` lists them, each as a database number and a command.  MULTI and EXEC make a replica apply all or none.
-        """
-        history = self.history
-        is_transaction = len(unit) > 1
-        if is_transaction:
-            history.backlog += MULTI
-        for database, request in unit:
-            if database != history.database:  # that of the last SELECT in the stream
-                history.backlog += select(database)
-                history.database = database
-            history.backlog += encode(request)
-        if is_transaction:
-            history.backlog += EXEC
-
-    @property
-    def must_flush(self) -> bool:
-        """Whether the stream has grown since the last `flush`.  The server asks once per turn of its event loop."""
-        return self.history.offset != self._flushed_offset
-
-    def flush(self) -> None:
-        """Send each online replica the bytes that it lacks, and trim the backlog."""
-        history = self.history
-        offset = history.offset
-        self._flushed_offset = offset
-        keep_from = offset - self.engine.settings.repl_backlog_size
-        for replica in self.replicas:
-            if replica.state == ONLINE and replica.sent_offset < offset:
-                replica.send(history.since(replica.sent_offset))
-                replica.sent_offset = offset
-            elif replica.state in (SAVING, SENDING):  # it will need all that follows its snapshot
-                keep_from = min(keep_from, replica.sent_offset)
-        history.trim(keep_from)
 
     # -- a replica arrives ----------------------------------------------------------------------------------------
 
@@ -112,45 +76,75 @@ class Master:
         replica.sent_offset = offset
         self._go_online(replica)
 
+    # -- a full resync: WAITING, SAVING, SENDING ------------------------------------------------------------------
+
     def _resync_fully(self, replica: ConnectedReplica) -> None:
-        """Let a replica wait for the next snapshot."""
+        """Let a replica wait for the next snapshot, which it may share with others."""
         history = self.history
         if not history.active:  # a server without replicas records no stream
             history.begin(history.new_id(), history.offset)
-            self.engine.replicate_to = self.feed  # the engine calls it with every change
+            self.engine.replicate_to = history.append_changes  # from here on, each write advances `history.offset`
         replica.state = WAITING
-        self.begin_snapshot_if_due()
+        self.begin_saving_if_due()
 
-    def begin_snapshot_if_due(self) -> None:
+    def begin_saving_if_due(self) -> None:
         """Fork a child that writes one snapshot for the waiting replicas.  If it is too early, a timer tries again."""
         engine = self.engine
         history = self.history
-        if engine.persistence.state.child is not None:  # only one child runs at a time
-            return
-        group = self._sender.choose_group(self.in_state(WAITING))  # it is empty while more replicas may come to join it
-        if not group:
+        due = self._schedule.due_now(self.in_state(WAITING))
+        if not due:
             return
 
         # The snapshot and the offset must describe the same moment.  So no command runs between here and the fork.
         engine.end_unit()  # changes that are already in the data must be in the stream too
-        for replica in group:
+        for replica in due:
             replica.state = SAVING
-            replica.sent_offset = history.offset  # the snapshot has all before it, and `flush` keeps all after it
+            replica.sent_offset = history.offset  # the snapshot has all before it, and the stream will bring the rest
             if not replica.is_pre_psync:  # the old command SYNC gets no such reply
                 replica.send(f"+FULLRESYNC {history.id} {history.offset}\r\n".encode())
         engine.replication.repeat_select()  # these replicas have missed the stream's last SELECT
 
-        has_forked = engine.persistence.begin_snapshot(self._send_snapshot, group[0].wanted_contents)
+        has_forked = engine.persistence.begin_snapshot(done=self._begin_sending, parts=due[0].wanted_contents)
         if not has_forked:
-            self._send_snapshot(None)
+            self._begin_sending(open_file=None)
 
-    def _send_snapshot(self, open_snapshot: Callable[[], File] | None) -> None:
-        """Send the snapshot that the child has written.  Its replicas are SENDING until they have all of it.
-
-        None means that writing has failed.  Then the replicas are dropped.
-        """
+    def _begin_sending(self, open_file: Callable[[], File] | None) -> None:
+        """Begin to send the snapshot, once the child has ended.  `open_file` is None if the child has failed."""
         for replica in self.in_state(SAVING):
-            self._sender.send(replica, open_snapshot, on_sent=self._go_online, drop=self.drop)
+            try:
+                replica.open_snapshot(open_file)
+            except OSError as error:
+                self.drop(replica, f"there is no snapshot for it: {error}")
+                continue
+            replica.state = SENDING
+            self._liveness.record_progress(replica)
+            self.engine.call_later(0, partial(self._keep_sending, replica))
+
+    def _keep_sending(self, replica: ConnectedReplica) -> None:
+        """Send the snapshot at the replica's pace, one chunk in each turn of the event loop.  Then go online."""
+        if replica.snapshot is None:  # the replica was dropped in the meantime
+            return
+        again = partial(self._keep_sending, replica)
+        if replica.session.unsent_bytes:
+            self.engine.call_later(SEND_RETRY_S, again)
+            return
+
+        try:
+            sent_bytes = replica.send_snapshot_chunk()
+        except OSError as error:
+            self.drop(replica, f"its snapshot cannot be read: {error}")
+            return
+        self._liveness.record_progress(replica)
+
+        if sent_bytes:
+            self.engine.call_later(0, again)
+        elif replica.snapshot_only:
+            self.drop(replica, "it wanted only the snapshot")
+        else:
+            replica.close_snapshot()
+            self._go_online(replica)
+
+    # -- the stream: ONLINE ---------------------------------------------------------------------------------------
 
     def _go_online(self, replica: ConnectedReplica) -> None:
         """Begin to stream changes to a replica, from its `sent_offset` on.  Both kinds of resync end here."""
@@ -158,6 +152,25 @@ class Master:
         reports.online(replica)
         self.flush()
         self._on_change()
+
+    @property
+    def must_flush(self) -> bool:
+        """Whether the stream has grown since the last `flush`.  The server asks once per turn of its event loop."""
+        return self.history.offset != self._flushed_offset
+
+    def flush(self) -> None:
+        """Send each online replica the bytes that it lacks, and trim the backlog."""
+        history = self.history
+        offset = history.offset
+        self._flushed_offset = offset
+        keep_from = offset - self.engine.settings.repl_backlog_size
+        for replica in self.replicas:
+            if replica.state == ONLINE and replica.sent_offset < offset:
+                replica.send(history.since(replica.sent_offset))
+                replica.sent_offset = offset
+            elif replica.state in (SAVING, SENDING):  # it will need all that follows its snapshot
+                keep_from = min(keep_from, replica.sent_offset)
+        history.trim(keep_from)
 
     # -- acknowledgements -----------------------------------------------------------------------------------------
 

@@ -29,7 +29,7 @@ from miniredis.replication.liveness import Liveness
 from miniredis.replication.master import Master
 from miniredis.replication.origin import Origin
 from miniredis.replication.replica import CONNECTED, Replica
-from miniredis.replication.snapshot_sending import SnapshotSender
+from miniredis.replication.snapshot_schedule import SnapshotSchedule
 
 if TYPE_CHECKING:
     from miniredis.database import Database
@@ -58,13 +58,13 @@ class Replication:
 
         # The side that sends.  The lambdas look their functions up at each call, because those can be replaced.
         self.liveness = Liveness(self.settings, self.history, now_s=self._now_s, running_s=lambda: self.running_s())
-        sender = SnapshotSender(
+        schedule = SnapshotSchedule(
             self.settings,
             self.liveness,
-            call_later=lambda delay_s, callback: engine.call_later(delay_s, callback),
+            has_child=lambda: engine.persistence.state.child is not None,
             is_urgent=lambda: engine.shutdown.is_waiting,
         )
-        self.master = Master(engine, self.history, self.liveness, sender, on_change=self.update_refusals)
+        self.master = Master(engine, self.history, self.liveness, schedule, on_change=self.update_refusals)
         self._backlog_needed_s = self._now_s()  # when this server last had a replica, or was one
 
         self.replica: Replica | None = None
@@ -117,7 +117,7 @@ class Replication:
         if history.active:
             history.branch(history.new_id())
             history.database = NO_DATABASE
-            self.engine.replicate_to = self.master.feed
+            self.engine.replicate_to = history.append_changes
 
     def _take_role(self, replica: Replica | None) -> None:
         """Leave the present master, if there is one.  Then be `replica`, or with None a master."""
@@ -255,7 +255,7 @@ class Replication:
         self._drop_silent_and_slow_replicas()
         self._send_signs_of_life()
         self._expire_backlog()
-        self.master.begin_snapshot_if_due()
+        self.master.begin_saving_if_due()
         self.master.flush()
         self.update_refusals()
         self.engine.blocked_clients.check_conditions()  # those of WAIT and WAITAOF

@@ -2,7 +2,7 @@
 
 import pytest
 
-from miniredis.replication.snapshot_sending import SNAPSHOT_CHUNK_BYTES
+from miniredis.replication.connected_replica import SNAPSHOT_CHUNK_BYTES
 from tests.miniredis.replication.harness import A, Harness, events
 from tests.miniredis.replication.test_replica import commands
 
