@@ -1,6 +1,6 @@
 """The decisions of a failover, as functions of plain values: agree, vote, elect and choose.
 
-election.py says why they are safe.  It, failover.py and selection.py apply them.
+election.py says why they are safe.  It and selection.py apply them.
 
 Source: Redis 7.2 `sentinel.c`, sentinelCheckObjectivelyDown, sentinelGetLeader, compareSlavesForPromotion.
 """

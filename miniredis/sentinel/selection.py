@@ -51,15 +51,21 @@ def candidates_with_lost_data(group: Group, now: int) -> list[Instance]:
     return [replica for replica in _candidates(group, now) if data_safety.has_data_that_master_lost(group, replica)]
 
 
-def awaits_info(group: Group) -> bool:
-    """Return whether a reachable replica has not answered its last INFO yet."""
+def awaits_info(group: Group, waited_ms: int, periods: Periods) -> bool:
+    """Return whether the choice waits for a reachable replica to answer its last INFO.  It waits one ping period at most."""
+    if waited_ms >= periods.ping_period:
+        return False
     info = group.command("INFO")  # its name on these servers, which may have renamed it
     return any(replica.is_reachable and not replica.commands.is_free_for(info) for replica in group.replicas.values())
 
 
-def has_reconnecting_replica(group: Group) -> bool:
-    """Return whether a replica that is not down has no connection, or has not answered INFO on its new one."""
-    return any(not replica.is_down and not _has_reported(replica) for replica in group.replicas.values())
+def is_worth_waiting(group: Group) -> bool:
+    """Return whether a failover that has found no fit replica should wait: the master is down, and one may be fit soon.
+
+    Such a replica is not down, but it has no connection, or has not answered INFO on its new one.
+    """
+    is_reconnecting = any(not replica.is_down and not _has_reported(replica) for replica in group.replicas.values())
+    return is_reconnecting and group.master.is_down
 
 
 def _has_reported(server: Instance) -> bool:

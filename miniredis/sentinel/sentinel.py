@@ -212,8 +212,13 @@ class Sentinel:
         logger.info("%s %s", channel, message)
         self.outside.publish(channel, message)
 
-    def publish_event(self, channel: str, group: Group, instance: Instance, more: str = "") -> None:
-        """Publish an event about an instance: `slave 10.0.0.2:6379 10.0.0.2 6379 @ shop 10.0.0.1 6379`."""
+    def publish_event(self, channel: str, group: Group, instance: Instance | None = None, more: str = "") -> None:
+        """Publish an event about an instance: `slave 10.0.0.2:6379 10.0.0.2 6379 @ shop 10.0.0.1 6379`.
+
+        An event without an instance is about the whole group, and names its master.
+        """
+        if instance is None:
+            instance = group.master
         message = f"{group.name} {group.master.address.host} {group.master.address.port}"
         if instance.kind != MASTER:
             message = f"{instance.name} {instance.address.host} {instance.address.port} @ {message}"
