@@ -14,8 +14,8 @@ from minirabbit.connections.session import Session
 from minirabbit.handlers import written
 from minirabbit.handlers.publish import confirm
 from minirabbit.queues.consumers import end_subscriptions
-from minirabbit.queues.dead_letters import dead_letter_of
 from minirabbit.queues.held_letters import HeldLetters
+from minirabbit.queues.letter_encoding import encode_letter
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import PagedOutNumbers, ReadyMessages
 from minirabbit.queues.work_queue import WorkQueue
@@ -107,7 +107,7 @@ BUGS = [
         Change(Queue._drop_paged_out, "self._dead_letter(message, reason)", "pass"),
         verdict="nor, as a dead letter", needs=under("stop", routes=("trials",)), seed=1),
     Bug("dead-letter-keeps-ttl", "A dead letter keeps its time to live, so it expires in the dead-letter queue too.",
-        Change(dead_letter_of, "expiration=None, ", ""),
+        Change(encode_letter, "expiration=None, ", ""),
         verdict="nor, as a dead letter", needs=under("stop", routes=("fresh",), rounds=1), seed=1),
     Bug("dead-letter-dropped", "With at-least-once, a dead letter is dropped if its target queue is full.",
         Change(VirtualHost.forward_letter, "return obstacle", 'return ""'),

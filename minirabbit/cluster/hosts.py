@@ -156,9 +156,9 @@ class QuorumHost(VirtualHost):
         """Delete a quorum queue that has expired."""
         self._member.replica.drop_queue(queue.number)
 
-    def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange, reason: str) -> list[Queue]:
+    def _targets_of(self, letter: Message, properties: Properties, exchange: Exchange) -> list[Queue]:
         """Return the queues for a dead letter, by their numbers: real quorum queues, and proxies of classic ones."""
-        proxies = cast("list[QueueProxy]", super()._targets_of(letter, properties, exchange, reason))
+        proxies = cast("list[QueueProxy]", super()._targets_of(letter, properties, exchange))
         queues = self._member.replica.queues
         return [queues.get(proxy.number, proxy) for proxy in sorted(proxies, key=attrgetter("number"))]
 

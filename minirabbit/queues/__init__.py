@@ -12,6 +12,7 @@ In reading order:
     rules.py          limits, from the declaration and from policies;  limits.py: what exceeds them is dropped
     sparing.py        the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles;  death_history.py: the entries of that history
+    letter_encoding.py the headers, the address and the body of a dead letter
     quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property

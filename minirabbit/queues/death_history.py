@@ -2,8 +2,9 @@
 
 dead_letters.py has the rules that use them.  A client may publish any value in this header, so each entry is checked.
 
-RabbitMQ 4 discards the entries that a client has published.  To act so, the broker must know which entries are its own, also
-after a restart and on another node.  It marks them by the order of their fields, which means nothing to a client:
+Some applications publish a message again with its headers, and expect the count to go on.  RabbitMQ 3.13.7 continues such a
+history, but RabbitMQ 4 discards the entries.  To act so, the broker must know which entries are its own, also after
+a restart and on another node.  It marks them by the order of their fields, which means nothing to a client:
 
     {count: 3, reason: rejected, ...}     written by the broker, in `new_death`
     {reason: rejected, ..., count: 3}     published by a client.  The handler of Basic.Publish calls `marked_as_published`
@@ -12,11 +13,12 @@ after a restart and on another node.  It marks them by the order of their fields
 from typing import Any, cast
 
 from minirabbit.message import Message
-from minirabbit.wire.properties import Properties, cc_keys, changed, properties_of
+from minirabbit.versions import Version
+from minirabbit.wire.properties import cc_keys, changed, properties_of
 from minirabbit.wire.types import Timestamp, with_entries
 
 type Death = dict[str, Any]
-"""An entry of `x-death`."""
+"""An entry of `x-death`.  Its time, exchange and routing keys are those of the first death that it counts."""
 
 FIELDS = {"count": int, "reason": str, "queue": str, "time": int, "exchange": str, "routing-keys": list}
 """The fields of an entry of `x-death`, and their types.  An entry that lacks one of them is ignored."""
@@ -59,8 +61,17 @@ def cache_history(header: bytes, history: list[Death]) -> None:
 # -- the broker's entries, and those that a client has published -------------------------------------------------------
 
 
-def new_death(message: Message, properties: Properties, queue: str, reason: str, now_ms: int) -> Death:
+def history_to_continue(message: Message, version: Version) -> list[Death]:
+    """Return the entries of `x-death` that a message keeps at its next death.  RabbitMQ 4 keeps only the broker's own."""
+    deaths = deaths_of(message)
+    if version.continues_x_death:
+        return deaths
+    return [death for death in deaths if _is_written_by_broker(death)]
+
+
+def new_death(message: Message, queue: str, reason: str, now_ms: int) -> Death:
     """Return the entry of `x-death` for a message's first death in this queue and for this reason."""
+    properties = properties_of(message.header)
     death: Death = {
         "count": 1,  # as the first field, it marks the entry as the broker's
         "reason": reason,
@@ -74,7 +85,7 @@ def new_death(message: Message, properties: Properties, queue: str, reason: str,
     return death
 
 
-def is_written_by_broker(death: Death) -> bool:
+def _is_written_by_broker(death: Death) -> bool:
     """Return whether an entry of `x-death` is the broker's own.  Only those have `count` as their first field."""
     first_field = next(iter(death))
     return first_field == "count"

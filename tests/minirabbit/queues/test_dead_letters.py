@@ -5,8 +5,9 @@ import pytest
 from minirabbit.lost_letters import is_too_long
 from minirabbit.message import Message, address_of
 from minirabbit.queues import death_history
-from minirabbit.queues.dead_letters import addressed, dead_letter_of, is_cycle
+from minirabbit.queues.dead_letters import dead_letter_of, is_cycle
 from minirabbit.queues.death_history import deaths_of, marked_as_published
+from minirabbit.queues.letter_encoding import addressed
 from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
 from minirabbit.wire.types import Timestamp
@@ -155,25 +156,25 @@ def test_a_dead_letter_does_not_inherit_the_count_of_failed_deliveries():
 
 class TestCycles:
     def test_a_message_does_not_expire_back_into_its_queue(self):
-        assert is_cycle(die(a_message(), ("jobs", "expired")), "jobs", "expired")
+        assert is_cycle(deaths_of(die(a_message(), ("jobs", "expired"))), "jobs")
 
     def test_a_dead_letter_cycle_over_two_queues_is_ended(self):
-        assert is_cycle(die(a_message(), ("one", "expired"), ("two", "maxlen")), "one", "maxlen")
+        assert is_cycle(deaths_of(die(a_message(), ("one", "expired"), ("two", "maxlen"))), "one")
 
     def test_a_dead_letter_may_enter_a_queue_in_which_it_has_never_died(self):
-        assert not is_cycle(die(a_message(), ("jobs", "expired")), "other", "expired")
+        assert not is_cycle(deaths_of(die(a_message(), ("jobs", "expired"))), "other")
 
     def test_a_retry_loop_with_a_rejection_goes_on(self):
         """Work queue, rejected; waiting queue, expired; work queue again."""
-        assert not is_cycle(die(a_message(), ("work", "rejected"), ("wait", "expired")), "work", "expired")
+        assert not is_cycle(deaths_of(die(a_message(), ("work", "rejected"), ("wait", "expired"))), "work")
 
     def test_a_rejection_before_a_cycle_does_not_keep_that_cycle_going(self):
         letter = die(a_message(), ("work", "rejected"), ("one", "expired"), ("two", "expired"))
-        assert is_cycle(letter, "one", "expired")
+        assert is_cycle(deaths_of(letter), "one")
 
     def test_an_incomplete_history_is_no_cycle(self):
         forged = {"x-death": [{"queue": "jobs", "reason": "expired", "count": 1}]}
-        assert not is_cycle(a_message(headers=forged), "jobs", "expired")
+        assert not is_cycle(deaths_of(a_message(headers=forged)), "jobs")
 
 
 def test_the_routing_key_of_a_dead_letter_has_at_most_255_bytes():
