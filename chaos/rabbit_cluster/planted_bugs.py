@@ -73,7 +73,7 @@ BUGS = [
         Change(Outbox.publish, "self._publishers.append(on_answer)", "on_answer(True)"),
         verdict="without a majority", needs=under("nowhere", outage=CUT_OFF_FOLLOWER), seed=2),
     Bug("own-clock-in-apply", "A replica uses its node's clock instead of the time in the entry.",
-        Change(StateMachine.apply_entry, "entry_ms)", "self.broker.now_ms)"),
+        Change(Replica._advance_time, "entry_ms)", "self.broker.now_ms)"),
         verdict="different states", needs=under("delay"), seed=1),
     Bug("emptied-node-votes", "A node with an empty folder votes at once, although it may have forgotten entries.",
         Change(Consensus.start_if_safe, "(None in terms and not self._file.may_vote)", "not terms"),
@@ -93,11 +93,11 @@ BUGS = [
         verdict="different states", needs=under("news", "kill", snapshot_after=1000, small_limits=True), seed=2),
     # Members come and go
     Bug("deliveries-stay-down", "The deliveries of a node that is down are not requeued.",
-        Change(StateMachine.take_down, "self.close(incarnation, incarnation.channels)", "pass"),
+        Change(StateMachine.end, "self._queues.close(clients, clients.channels)", "pass"),
         verdict="do not come again", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("down-requeues-all", "If one node is down, the deliveries of all nodes are requeued.",
-        Change(StateMachine.take_down, "self.close(incarnation, incarnation.channels)",
-               "for each in self.incarnations.values():\n    self.close(each, each.channels)"),
+        Change(StateMachine.end, "self._queues.close(clients, clients.channels)",
+               "for each in self.incarnations.values():\n    self._queues.close(each.clients, each.clients.channels)"),
         verdict="it came back", needs=under("nowhere", outage=KILLED_LEADER), seed=1),
     Bug("election-closes-clients", "Every node closes its clients when a new leader is elected.",
         Change(Member.on_leader, "self._renew_lease()", 'self.pause("of an election")'),
@@ -159,7 +159,7 @@ BUGS = [
         Change(Member.join, "self._kind_of_join()", '"join_whole"'),
         verdict="lost its transient queue", needs=under("nowhere", sleeps=True), seed=1),
     Bug("exclusive-queue-stays", "A node that has slept keeps the exclusive queues of the clients that it has closed.",
-        Change(Replica.take_down, "proxy.owner is not None or ", ""),
+        Change(Replica._drop_transient_queues, "proxy.owner is not None or ", ""),
         verdict="outlived its connection", needs=under("nowhere", sleeps=True), seed=1),
 ]
 # fmt: on

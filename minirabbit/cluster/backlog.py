@@ -53,7 +53,8 @@ class Backlog:
         # Measuring the headers visits every message.  So do it only if they decide about the limit, or have grown much.
         is_decisive = size_bytes < limit <= size_bytes + count * self._header_bytes
         if is_decisive or self._new_header_bytes > limit / 16:
-            channels = (channel for node in replica.incarnations.values() for channel in node.channels.values())
+            incarnations = replica.machine.incarnations.values()
+            channels = (channel for each in incarnations for channel in each.clients.channels.values())
             ready = [queue.in_memory() for queue in queues]
             unacked = [channel.unacked.values() for channel in channels]
             headers = map(attrgetter("message.header"), chain(*ready, *unacked))

@@ -88,7 +88,8 @@ class ClusterBroker(Broker):
         return chain(self.real_queues(), self.cluster.transit.lines.values())
 
     def _delivered(self) -> Iterator[Iterable[Entry]]:
-        origins = chain(self.cluster.home.origins.values(), self.cluster.replica.incarnations.values())
+        of_quorum_queues = (each.clients for each in self.cluster.replica.machine.incarnations.values())
+        origins = chain(self.cluster.home.origins.values(), of_quorum_queues)
         return (channel.unacked.values() for origin in origins for channel in origin.channels.values())
 
     def _large_header_bytes(self) -> int:

@@ -149,7 +149,7 @@ class QuorumHost(VirtualHost):
     @property
     def default_delivery_limit(self) -> int | None:
         """The smallest limit with which a member has last joined.  All nodes know that from the log, so they agree."""
-        limits = (each.settings.default_delivery_limit for each in self._member.replica.incarnations.values())
+        limits = (each.settings.default_delivery_limit for each in self._member.replica.machine.incarnations.values())
         return min((limit for limit in limits if limit >= 0), default=self.version.default_delivery_limit)
 
     def remove_queue(self, queue: Queue, why: str) -> None:

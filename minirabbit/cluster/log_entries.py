@@ -1,4 +1,4 @@
-"""The entries of the cluster's Raft log, and their bytes.  This is a stored format.  state_machine.py applies them.
+"""The entries of the cluster's Raft log, and their bytes.  This is a stored format.  replica.py applies them.
 
                     time u64 | node u8 | incarnation u64 | number u64   | content in msgpack
     Join                       1, 2, …   its id            0              its settings, and its first changes

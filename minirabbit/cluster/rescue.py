@@ -172,8 +172,8 @@ class _Survivor:
                 replica.drop_queue(int(number))
 
         # The deliveries that were not acknowledged go back to their queues.
-        for incarnation in replica.incarnations.values():
-            for channel in incarnation.channels.values():
+        for incarnation in replica.machine.incarnations.values():
+            for channel in incarnation.clients.channels.values():
                 for delivery in channel.unacked.values():
                     delivery.delivery_count += 1
                     self._unacked[delivery.queue.number].append(delivery)

@@ -26,6 +26,7 @@ from minirabbit.cluster.commands import batches, pack
 from minirabbit.cluster.log_entries import JoinSettings
 from minirabbit.cluster.log_format import OLDEST_FORMAT
 from minirabbit.cluster.queue_server import ConsumerStandIn
+from minirabbit.cluster.state_machine import Incarnation
 from minirabbit.definitions import stored
 from minirabbit.message import Message
 from minirabbit.queues import limits
@@ -42,7 +43,6 @@ from minirabbit.wire.types import decode_table, encode_table
 
 if TYPE_CHECKING:
     from minirabbit.cluster.replica import Replica
-    from minirabbit.cluster.state_machine import Incarnation
     from minirabbit.virtual_host import VirtualHost
 
 OF_THE_REPLICA = ("applied", "last_change", "cluster_id", "last_queue")
@@ -69,8 +69,8 @@ Rows = Iterator[tuple[Any, ...]]
 def capture(replica: Replica) -> Iterator[bytes]:
     """Capture the state of this moment, and return an iterator that encodes it in slices."""
     consumers = {}  # a snapshot names each consumer by its node and its number
-    for node, incarnation in replica.incarnations.items():
-        for channel in incarnation.channels.values():
+    for node, incarnation in replica.machine.incarnations.items():
+        for channel in incarnation.clients.channels.values():
             for consumer in channel.consumers.values():
                 consumers[consumer] = (node, consumer.number)
 
@@ -81,7 +81,7 @@ def capture(replica: Replica) -> Iterator[bytes]:
         "records": list(replica.broker.records.items()),
         "owners": list(replica.owners),
         "hosts": [_host_state(host) for host in replica.broker.virtual_hosts.values()],
-        "members": [(node, *_member_state(each, entries)) for node, each in replica.incarnations.items()],
+        "members": [(node, *_member_state(each, entries)) for node, each in replica.machine.incarnations.items()],
         "queues": [_queue_state(queue, consumers, entries) for _, queue in sorted(replica.queues.items())],
         "timers": [(at, queue.number, isinstance(queue, HeldLetters), TIMERS.index(callback))
                    for at, queue, callback in replica.services.timers.pending()],
@@ -147,7 +147,7 @@ def _table(arguments: Any) -> bytes:
 def _member_state(incarnation: Incarnation, entries: list[Entry]) -> tuple[Any, ...]:
     """Return an incarnation with its channels, and add their unacknowledged deliveries to `entries`."""
     channels = []
-    for number, channel in incarnation.channels.items():
+    for number, channel in incarnation.clients.channels.items():
         consumers = [
             (each.number, each.tag, cast(Queue, each.queue).number, _get(each, OF_A_CONSUMER))
             for each in channel.consumers.values()
@@ -283,12 +283,11 @@ def _restore_member(
 ) -> None:
     """Restore what `_member_state` has returned, and add the member's consumers to `consumers`."""
     incarnation_id, settings, last_sequence, is_up, channels = state
-    replica.add_incarnation(node, incarnation_id, JoinSettings(**settings))
-    incarnation = replica.incarnations[node]
-    incarnation.last_sequence = last_sequence
-    incarnation.is_up = is_up
+    clients = replica.new_clients(node, incarnation_id)
+    incarnation = Incarnation(incarnation_id, JoinSettings(**settings), clients, last_sequence, is_up)
+    replica.machine.incarnations[node] = incarnation
     for channel_number, last_delivery, consumer_states, deliveries in channels:
-        channel = incarnation.channel(channel_number)
+        channel = clients.channel(channel_number)
         channel.last_delivery = last_delivery
         for number, tag, queue, values in consumer_states:
             consumer = ConsumerStandIn(channel, number, tag)

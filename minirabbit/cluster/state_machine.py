@@ -3,8 +3,9 @@
     a client publishes ──▶ its node proposes an entry ──▶ a majority stores it ──▶ every node applies it
                                                                                     └─▶ the client's node confirms
 
-Subscriptions and acknowledgements take the same way.  So every node knows which consumer holds which message, and a new
-leader has nothing to recover.
+Each copy is an ordinary queue (queues/work_queue.py), which knows nothing of Raft.  The copies stay equal because they get
+the same commands in the same order.  Subscriptions and acknowledgements are commands too.  So every node knows which
+consumer holds which message, and a new leader has nothing to recover.
 
 A leader may lose an entry, so a node sends it again until it sees it applied.  The log may thus have an entry twice, or too
 early.  So each node numbers its entries, and only the next one in its sequence counts.  After a restart, a node counts from
@@ -22,58 +23,65 @@ the beginning.  Each such life of a node is an *incarnation*, which has a random
 Source: RabbitMQ's `rabbit_fifo`, the state machine of one quorum queue, numbers the messages of each publisher like this.
 """
 
-from abc import abstractmethod
-from collections import deque
-from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Protocol
 
-from minirabbit.cluster.commands import Event
-from minirabbit.cluster.log_entries import TIME, Batch, Down, Housekeeping, Join, JoinSettings, NodesDown, decode_entry
+from minirabbit.cluster.log_entries import Batch, Down, Join, JoinSettings, NodesDown
 from minirabbit.cluster.queue_server import Origin, QueueServer
-from minirabbit.services import Services
 
 
-class Incarnation(Origin):
-    """One life of a node.  As the origin of commands, it has `channels`: its clients' consumers, and what those hold."""
+@dataclass(slots=True)
+class Incarnation:
+    """One life of a node."""
 
-    def __init__(self, id: int, settings: JoinSettings, events: deque[Event]) -> None:
-        super().__init__(events)
-        self.id = id
-        self.settings = settings
-        self.last_sequence = 0  # of its last batch that was applied
-        self.is_up = True
+    id: int
+    settings: JoinSettings  # the node's own settings, as its join gives them to all nodes
+    clients: Origin  # the channels of the node's clients, with their consumers and their unacknowledged messages
+    last_sequence: int = 0  # of its last batch that was applied
+    is_up: bool = True
 
 
-class StateMachine(QueueServer):
-    """Applies the log to this node's copy of the queues.  The base class has those, and `run` carries out commands on them.
+class StateMachine:
+    """Decides which entries of the log count, and applies those to this node's copy of the queues.
 
-    events_for   returns where the confirms and deliveries of an incarnation go.  Only its own node keeps them
+    queues     has that copy, and carries out commands on it
+    listener   is the rest of this node, which is told when an incarnation begins or ends
     """
 
-    def __init__(self, services: Services, events_for: Callable[[int, int], deque[Event]]) -> None:
-        super().__init__(services)
+    def __init__(self, queues: QueueServer, listener: Listener) -> None:
         self.incarnations: dict[int, Incarnation] = {}  # the latest one of each node
-        self._events_for = events_for
+        self._queues = queues
+        self._listener = listener
 
-    def apply_entry(self, data: bytes) -> None:
+    def apply(self, entry: Join | Batch | NodesDown) -> None:
         """Carry out a committed entry.  Each node does this for each entry, in the order of the log.
 
         All copies must stay equal.  So nothing here may use a clock, a random number or a setting of its own node.
         """
-        (entry_ms,) = TIME.unpack_from(data)
-        self.advance_time(entry_ms)
-
-        entry = decode_entry(data)
         match entry:
             case Batch():
                 self._apply_batch(entry)
             case Join():
                 self._apply_join(entry)
             case NodesDown():
-                self._apply_nodes_down(entry)
-            case Housekeeping():
-                self.apply_housekeeping(entry)
+                for down in entry.nodes:
+                    self._apply_down(down)
 
-    # -- clients use the queues ---------------------------------------------------------------------------------------
+    def _apply_join(self, join: Join) -> None:
+        """Begin a new incarnation of a node, and end its earlier one.
+
+        The last join in the log wins, even if it is an old one that was delayed.  The node then simply joins again.
+        """
+        earlier = self.incarnations.get(join.node)
+        if earlier is not None and earlier.id == join.incarnation_id:
+            return  # a duplicate
+        if earlier is not None and earlier.is_up:
+            self.end(earlier)
+            self._listener.on_replaced(join)
+
+        clients = self._listener.new_clients(join.node, join.incarnation_id)
+        self.incarnations[join.node] = Incarnation(join.incarnation_id, join.settings, clients)
+        self._listener.on_joined(join)
 
     def _apply_batch(self, batch: Batch) -> None:
         """Run a batch of commands, such as publish, consume and ack, if it is the next one of its node."""
@@ -85,47 +93,37 @@ class StateMachine(QueueServer):
         if batch.sequence > incarnation.last_sequence + 1:
             return  # an earlier batch was lost.  The node sends both again
 
-        self.check_commands_are_known(batch.commands)  # raises if a later release has written them
+        self._queues.check_commands_are_known(batch.commands)  # raises if a later release has written them
         incarnation.last_sequence = batch.sequence
-        self.run(incarnation, batch.commands)
+        self._queues.run(incarnation.clients, batch.commands)
 
-    # -- nodes come and go --------------------------------------------------------------------------------------------
-
-    def _apply_join(self, join: Join) -> None:
-        """Let a node join, unless this entry is a duplicate."""
-        latest = self.incarnations.get(join.node)
-        if latest is None or latest.id != join.incarnation_id:
-            self.bring_up(join)
-
-    def bring_up(self, join: Join) -> None:
-        """Begin a new incarnation of a node, in place of its earlier one."""
-        # Ids have no order.  In the example, a late copy of the join of 38 would thus end 95.  Node 2 then joins once more.
-        if join.node in self.incarnations:
-            self.take_down(join.node, cause=join)
-        self.add_incarnation(join.node, join.incarnation_id, join.settings)
-
-    def add_incarnation(self, node: int, id: int, settings: JoinSettings) -> None:
-        self.incarnations[node] = Incarnation(id, settings, self._events_for(node, id))
-
-    def _apply_nodes_down(self, entry: NodesDown) -> None:
-        """End the incarnations that the leader has declared down, because they have fallen silent."""
-        for down in entry.nodes:
-            if self.incarnations[down.node].id == down.incarnation_id:  # otherwise the node has joined again since
-                self.take_down(down.node, cause=down)
-
-    def take_down(self, node: int, cause: Join | Down | None) -> None:
-        """End a node's incarnation, and give its messages to other consumers.  Only the subclass looks at the `cause`."""
-        incarnation = self.incarnations[node]
+    def _apply_down(self, down: Down) -> None:
+        """End an incarnation that the leader has declared down, because it has fallen silent."""
+        incarnation = self.incarnations[down.node]
+        if incarnation.id != down.incarnation_id:
+            return  # the node has joined again since
         if incarnation.is_up:
-            incarnation.is_up = False
-            self.close(incarnation, incarnation.channels)  # ends their consumers, and requeues what those hold
+            self.end(incarnation)
+            self._listener.on_down(down)
 
-    # -- left to the subclass in replica.py ---------------------------------------------------------------------------
+    def end(self, incarnation: Incarnation) -> None:
+        """End an incarnation, and close its clients' channels.  What their consumers hold is requeued for other consumers."""
+        incarnation.is_up = False
+        clients = incarnation.clients
+        self._queues.close(clients, clients.channels)
 
-    @abstractmethod
-    def advance_time(self, entry_ms: int) -> None:
-        """Run the timers of the queues that are due at this time, such as the expiry of messages."""
 
-    @abstractmethod
-    def apply_housekeeping(self, entry: Housekeeping) -> None:
-        """Apply another decision of the leader, such as an upgrade of the log's format."""
+class Listener(Protocol):
+    """The rest of a node.  It keeps what else comes and goes with an incarnation, such as its transient queues."""
+
+    def new_clients(self, node: int, incarnation_id: int) -> Origin:
+        """Return the `clients` of a new incarnation.  Only their own node sends them confirms and messages."""
+
+    def on_joined(self, join: Join) -> None:
+        """Take note that an incarnation has begun."""
+
+    def on_replaced(self, join: Join) -> None:
+        """Take note that this join has ended the node's earlier incarnation."""
+
+    def on_down(self, down: Down) -> None:
+        """Take note that the leader has ended an incarnation."""

@@ -146,7 +146,7 @@ class Reporter:
 
     def waiting(self) -> Report:
         """Yield which consumers wait, and which is the single active one.  Only the node of the queue knows that."""
-        of_quorum_queues = self.member.replica.incarnations.items()
+        of_quorum_queues = [(node, each.clients) for node, each in self.member.replica.machine.incarnations.items()]
         of_classic_queues = self.member.home.origins.items()
         for node, origin in (*of_quorum_queues, *of_classic_queues):
             consumers = (each for channel in origin.channels.values() for each in channel.consumers.values())

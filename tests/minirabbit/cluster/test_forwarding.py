@@ -312,7 +312,7 @@ def test_a_close_is_answered_when_its_deliveries_are_back_and_nothing_is_left(cl
     assert client.received() == [reply]
     assert [(each.message.body, each.delivery_count) for each in cluster.c.queue("q").in_memory()] == [(b"held", 1)]
     assert [(each.channels, each.consumers) for each in cluster.b.outboxes.values()] == [({}, {})] * 4
-    assert (cluster.c.home.origins[2].channels, cluster.c.replica.incarnations[2].channels) == ({}, {})
+    assert (cluster.c.home.origins[2].channels, cluster.c.replica.machine.incarnations[2].clients.channels) == ({}, {})
 
 
 def test_a_deleted_queue_cancels_its_consumers_after_the_reply_and_a_late_ack_does_no_harm(cluster, client):

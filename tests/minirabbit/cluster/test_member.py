@@ -27,7 +27,7 @@ def down(node, incarnation, lease_ms=0):
 
 
 def incarnation_of(node):
-    return node.replica.incarnations[node.id].id
+    return node.replica.machine.incarnations[node.id].id
 
 
 def open_outboxes(node):

@@ -81,8 +81,11 @@ def state(node):
         },
         "owners": {key: list(owner.exclusive_queues) for key, owner in replica.owners.items()},
         "members": {
-            number: (fields(each, "id settings last_sequence is_up"), {n: channel_state(c) for n, c in each.channels.items()})
-            for number, each in replica.incarnations.items()
+            number: (
+                fields(each, "id settings last_sequence is_up"),
+                {n: channel_state(c) for n, c in each.clients.channels.items()},
+            )
+            for number, each in replica.machine.incarnations.items()
         },
         "queues": {number: queue_state(queue) for number, queue in replica.queues.items()},
         "timers": [(at, type(queue), queue.name, callback) for at, queue, callback in replica.services.timers.pending()],
