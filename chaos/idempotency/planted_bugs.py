@@ -16,6 +16,7 @@ from chaos.redis.host import miniredis
 from ratelimit.idempotency import field, redis_store
 from ratelimit.idempotency.execution import Execution
 from ratelimit.idempotency.handler import Handler
+from ratelimit.idempotency.store_client import StoreClient
 from simulation.world import World
 
 SCRIPT = ROOT / "ratelimit/idempotency/record.lua"
@@ -66,13 +67,13 @@ BUGS = [
 
     # Responses
     Bug("response-not-stored", "The key is released after every response, so a retry is executed again.",
-        Change(Execution.complete, " in self._handler.policy.released", ""),
+        Change(Execution.complete, " in self._client.policy.released", ""),
         verdict="and there was no fault", needs=NO_FAULTS, seed=2),
     Bug("stop-forgets-responses", "A worker that is shut down gracefully exits before its responses are stored.",
-        Change(Handler.finish, "len(self.in_flight) + len(self.backlog)", "0"),
+        Change(StoreClient.finish, "len(self.in_flight) + len(self.backlog)", "0"),
         verdict="and there was no fault", needs=partial(NO_FAULTS, stops="all"), seed=7),
     Bug("response-not-replayed", "A retry is told to wait, although the response is stored.",
-        Change(Handler.response_to_duplicate, "if outcome.verdict == Verdict.ANSWERED:", "if False:"),
+        Change(Handler.response_to_duplicate, "if reply.verdict == Verdict.ANSWERED:", "if False:"),
         verdict="have no answer", needs=partial(four_workers, timeout_s=20.0), seed=1),
     Bug("order-not-executed", "The shop confirms an order without executing it.",
         Change(Ledger.carry_out, "key = execution.key.decode()", 'return "order 0"'),

@@ -2,7 +2,7 @@
 
 Read record.py (the states of a key), field.py (which key it is), answer.py and problems.py (the responses), policy.py
 (the options), store.py with memory_store.py and redis_store.py (where it is remembered), handler.py (the decision)
-with base_handler.py, execution.py with backlog.py (the lease), asgi.py (the middleware).
+with store_client.py, execution.py with backlog.py (the lease), asgi.py (the middleware).
 """
 
 from .answer import Answer

@@ -8,10 +8,16 @@
 Source: RFC 9110 §7.6.1 (fields of one connection).  Idempotent-Replayed is Stripe's.  Next: problems.py has the errors.
 """
 
+import logging
 from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgpack
+
+from ..matching.paths import path_of
+from .field import Request
+
+logger = logging.getLogger("ratelimit.idempotency")
 
 OF_ONE_CONNECTION = frozenset(
     (b"connection", b"keep-alive", b"proxy-authenticate", b"proxy-connection", b"te", b"trailer", b"transfer-encoding",
@@ -49,3 +55,12 @@ class Answer(NamedTuple):
         if replay_status is not None and 200 <= status < 300:
             status = replay_status
         return Answer(status, [*self.headers, REPLAYED], self.body)
+
+
+def log_if_replayed(request: Request, response: Answer) -> None:
+    """Log an event if `response` is a replay.  The key and the query are left out, because they may be secret."""
+    if REPLAYED not in response.headers:
+        return
+    path = path_of(request.target.decode("latin-1"))
+    text = "%s %.200s repeats an idempotency key, so it gets the stored response %d and is not executed"
+    logger.info(text, request.method, path, response.status, extra={"event": "replayed"})

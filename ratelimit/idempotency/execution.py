@@ -11,6 +11,7 @@ fencing token, to a database that remembers the highest fence it has seen and re
 
 import asyncio
 from collections import Counter
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 from weakref import WeakSet
@@ -29,15 +30,14 @@ DRIFT_MAX = 0.05
 
 
 class ExecutionHost(Protocol):
-    """What an execution needs of the `Handler` in handler.py."""
+    """What an execution needs of the `StoreClient` in store_client.py."""
 
     store: Store
     policy: Policy
     counts: Counter[str]
     backlog: Backlog
     in_flight: WeakSet[Execution]
-
-    def response_to_duplicate(self, outcome: Outcome) -> Answer: ...
+    response_to_duplicate: Callable[[Outcome], Answer]
 
 
 class Execution:
@@ -49,18 +49,18 @@ class Execution:
     attempt  starts at 1; if it is higher, a predecessor failed, or died and may have done part of the work
     """
 
-    def __init__(self, handler: ExecutionHost, name: str, key: bytes, claim: Claim, target: bytes = b"") -> None:
+    def __init__(self, client: ExecutionHost, name: str, key: bytes, claim: Claim, target: bytes = b"") -> None:
         self.name = name
         self.key = key
         self.fence = 0
         self.attempt = 0
-        self._handler = handler
+        self._client = client
         self._claim = claim
         self._target = target
         self._loop = asyncio.get_running_loop()
         self._lease_began_at = uptime_s()
         now = self._loop.time()
-        self._held_until = now + handler.policy.hold_ms / 1000  # after this, the lease is not renewed
+        self._held_until = now + client.policy.hold_ms / 1000  # after this, the lease is not renewed
         self._lease_s = claim.lease_ms / 1000
         self._retry_until = max(self._held_until, now + self._lease_s)  # after this, the backlog gives up
         self._timer: asyncio.TimerHandle | None = None
@@ -77,7 +77,7 @@ class Execution:
         """Renew the lease, and return whether that was granted.  Return False if the store does not answer."""
         sent_at = uptime_s()
         try:
-            outcome = await self._handler.store.renew(self.name, self._claim)
+            outcome = await self._client.store.renew(self.name, self._claim)
         except StoreUnavailable:
             return False
         if outcome.verdict == Verdict.KEPT:  # the key is still ours
@@ -93,29 +93,29 @@ class Execution:
         respond, `answer` is still returned, since an error would only make the client retry.
         """
         # A redirect to the same target, as from http to https, would be replayed forever if it were stored.
-        if answer.status in self._handler.policy.released or redirects.keeps_target(answer, self._target):
+        if answer.status in self._client.policy.released or redirects.keeps_target(answer, self._target):
             await self.fail()
             return answer
         encoded = answer.encode()
-        policy = self._handler.policy
+        policy = self._client.policy
         if not policy.replays(answer.status) or len(encoded) > policy.answer_bytes:  # a retry learns only the status
             encoded = answer._replace(body=None).encode()
         try:
             outcome = await self._store_response(encoded)
         except StoreUnavailable:
-            self._handler.backlog.add(partial(self._store_response, encoded), self._retry_until)
+            self._client.backlog.add(partial(self._store_response, encoded), self._retry_until)
             return answer
         finally:
-            self._handler.in_flight.discard(self)
-        return answer if outcome.verdict == Verdict.KEPT else self._handler.response_to_duplicate(outcome)
+            self._client.in_flight.discard(self)
+        return answer if outcome.verdict == Verdict.KEPT else self._client.response_to_duplicate(outcome)
 
     async def _store_response(self, encoded: bytes) -> Outcome:
         """Store the response, and note if another worker has taken the key over.  Raises StoreUnavailable."""
-        outcome = await self._handler.store.complete(self.name, self._claim, encoded)
+        outcome = await self._client.store.complete(self.name, self._claim, encoded)
         self._stop_renewing()
         if outcome.verdict != Verdict.KEPT:
             self._taken_over = True
-            self._handler.counts["lost"] += 1
+            self._client.counts["lost"] += 1
         return outcome
 
     async def fail(self) -> None:
@@ -126,19 +126,19 @@ class Execution:
         except StoreUnavailable:
             self.release_later()
         finally:
-            self._handler.in_flight.discard(self)
+            self._client.in_flight.discard(self)
 
     def release_later(self) -> None:
         """Release the key as soon as the store answers again."""
-        self._handler.backlog.add(self._release, self._retry_until)
+        self._client.backlog.add(self._release, self._retry_until)
 
     async def _release(self) -> Outcome:
-        return await self._handler.store.release(self.name, self._claim)
+        return await self._client.store.release(self.name, self._claim)
 
     def abandon(self) -> None:
         """Give up an execution that stopped halfway.  Its outcome is unknown, so the lease runs out, as after a crash."""
         self._stop_renewing()
-        self._handler.in_flight.discard(self)
+        self._client.in_flight.discard(self)
 
     # Renewal
 

@@ -1,42 +1,40 @@
 """Idempotency keys: a request is executed once, and each retry with the same key gets the stored response.
 
-The first request *claims* its key in a store that all workers share.  It then *holds* the key for a limited time, its
-*lease*, so that a worker that dies does not seem to be at work forever.  The handler only decides, and its caller acts:
+The first request *claims* its key in a store that all workers share.  The store refuses each later claim of that key, and
+says why.  The handler only decides, and its caller acts:
 
-    handler.begin(request) ──┬─ None         execute without protection
+    handler.begin(request) ──┬─ Execution    the key is yours: execute, and pass the response to its `complete`
                              ├─ Answer       send this HTTP response, and do not execute
-                             └─ Execution    execute, then one of:
-                                   .complete(answer) ─▶ what to tell the client, now that it is stored
-                                   .fail()           ─▶ nothing was done, so the next one may execute
+                             └─ None         execute without protection
 
-The response is stored *before* the client sees its first byte, so all duplicates get the response that the first client got.
+`complete` stores the response *before* the client sees it, so all duplicates get the response that the first client got.
 
-Next: record.py has the store's side, execution.py renews the lease and stores the response, and asgi.py is the middleware.
+Next: record.py has the store's side, execution.py holds the key and stores the response, and asgi.py is the middleware.
 """
 
 import math
-from random import Random, SystemRandom
+from collections import Counter
+from random import Random
 
 from ..callbacks import awaited
 from . import field, problems
-from .answer import REPLAYED, Answer
-from .base_handler import BaseHandler, log_replay
+from .answer import Answer, log_if_replayed
 from .execution import Execution
 from .field import KeyMalformed, KeyMissing, Request, Who, anyone
 from .policy import Policy
-from .problems import Problem
-from .record import Claim, Outcome, Verdict
+from .record import Outcome, Verdict
 from .store import Store, StoreUnavailable
+from .store_client import StoreClient
 
 
-class Handler(BaseHandler):
-    """The idempotency handler of one application.  The base class calls the store, and keeps statistics in `counts`.
+class Handler:
+    """The idempotency handler of one application.
 
-    store    keeps a record for each key, and replies to each call with an Outcome, whose `verdict` says what happened
+    store    keeps a record for each key
     who      returns the user who sent a request.  Each user has separate keys, so that nobody gets another's response.
              It must return the same for a retry.  The function `anyone` lets all callers share their keys
-    policy   the settings, such as the guarded methods and the length of a lease
-    random   gives each claim a unique name; by default it is SystemRandom, whose numbers differ in forked workers
+    policy   the settings, such as the guarded methods
+    random   gives each claim a unique name; a simulation passes a seeded one
     """
 
     def __init__(self, store: Store, who: Who, policy: Policy | None = None, random: Random | None = None) -> None:
@@ -45,14 +43,16 @@ class Handler(BaseHandler):
             raise TypeError(f"store {store!r}: expected a MemoryStore or RedisStore of ratelimit.idempotency")
         if not callable(who):
             raise TypeError(f"who {who!r}: expected a function of the request, such as header('authorization')")
-        super().__init__(store, policy or Policy())
+        self.store = store
         self.who = who
-        self._random = random or SystemRandom()
+        self.policy = policy or Policy()
+        self.counts: Counter[str] = Counter()  # statistics: how many requests were executed, replayed, and so on
+        self.store_client = StoreClient(store, self.policy, random, self.counts, self.response_to_duplicate)
 
-    # Read the key, and claim it
+    # Read the key
 
     async def begin(self, request: Request) -> Execution | Answer | None:
-        """Return an Execution if the request holds its key, an Answer to send instead, or None if it runs unguarded."""
+        """Return an Execution if the request gets its key, an Answer to send instead, or None if it runs unguarded."""
         if not self.guards(request):
             return None
         key_or_error = self.key(request)
@@ -73,90 +73,88 @@ class Handler(BaseHandler):
         try:
             return field.key_of(request.headers)
         except KeyMissing:
-            return self.problem(problems.MISSING)
+            return self._error(problems.MISSING)
         except KeyMalformed as error:
-            return self.problem(problems.MALFORMED, detail=problems.MALFORMED.detail.format(why=error))
+            return self._error(problems.MALFORMED, why=error)
+
+    def too_large(self) -> Answer:
+        """Return the response to a request that has a key and more than `request_bytes`."""
+        return self._error(problems.TOO_LARGE, size=self.policy.request_bytes)
+
+    # Claim the key
 
     async def acquire(self, request: Request, key: bytes) -> Execution | Answer | None:
-        """Claim `key`, and return as `begin` does.  A caller that reads the key before the body calls this directly."""
+        """Do the rest of `begin`.  A caller that has checked the key and the body's size itself may start here."""
         user = await awaited(self.who(request))  # `who` may be a plain or an async function
         if not user and self.who is not anyone:  # otherwise anonymous callers would get each other's responses
-            return self.problem(problems.NO_OWNER)
+            return self._error(problems.NO_OWNER)
 
         # The fingerprint is a hash that tells a retry from another request with the same key.
         content = await awaited(self.policy.fingerprint(request))  # by default, the body
         fingerprint = field.fingerprint_of(request, content)
-        holder = b"%016x" % self._random.getrandbits(64)
-        claim = Claim(holder, fingerprint, self.policy.lease_ms, field.host_digest_of(request))
 
-        # An Execution times its lease from the moment it is made.  So it is made before the store is asked, and never
-        # counts on a lease that has ended in the store.
-        record_name = field.name_of(user, key)
-        execution = Execution(self, record_name, key, claim, request.target)
         try:
-            outcome = await self._send_claim(execution, claim)  # atomic: of simultaneous claims, only one gets the key
-        except StoreUnavailable as error:
-            return self._decide_without_store(execution, error)
+            return await self._claim(request, user, key, fingerprint)
+        except StoreUnavailable:
+            return self._decide_without_store()
 
-        if outcome.verdict != Verdict.TO_EXECUTE:
-            response = self.response_to_duplicate(outcome)
-            if REPLAYED in response.headers:  # this header marks a stored response
-                log_replay(request, response)
-            return response
-        if execution.lost:  # the store's reply took so long that the lease has run out
-            await execution.fail()
-            return self.problem(problems.UNAVAILABLE, retry_after_s=1)
+    async def _claim(self, request: Request, user: bytes, key: bytes, fingerprint: bytes) -> Execution | Answer:
+        """Ask the store for the key.  Of simultaneous requests, only one gets it.  Raises StoreUnavailable."""
+        reply = await self.store_client.claim(request, user, key, fingerprint)
+        if isinstance(reply, Execution):  # the claim is granted
+            return reply
+        if reply.verdict == Verdict.LOST:  # it was granted, but had expired when the reply arrived
+            return self._error(problems.UNAVAILABLE, retry_after_s=1)
+        response = self.response_to_duplicate(reply)
+        log_if_replayed(request, response)
+        return response
 
-        execution.acquired(outcome)  # starts to renew the lease
-        self._note_running(execution)
-        return execution
-
-    def _decide_without_store(self, execution: Execution, error: StoreUnavailable) -> Answer | None:
+    def _decide_without_store(self) -> Answer | None:
         """Return None, which lets the request run unguarded, if the policy fails open.  Otherwise return a 503."""
         if self.policy.fail_open:
             self.counts["unguarded"] += 1
             return None
-        if error.sent:  # the store may have granted the claim without our knowing, which would block the retry
-            execution.release_later()
-        return self.problem(problems.UNAVAILABLE, retry_after_s=1)
+        return self._error(problems.UNAVAILABLE, retry_after_s=1)
 
-    # Requests that are not executed
+    # Respond without executing
 
-    def response_to_duplicate(self, outcome: Outcome) -> Answer:
-        """Return the response for a request that does not hold its key."""
-        if outcome.verdict == Verdict.ANSWERED:  # the request was executed, and its response is stored
-            return self.replay(stored=outcome.answer)
-        if outcome.verdict == Verdict.MISMATCH:  # the key belongs to another request
-            return self.problem(problems.MISMATCH)
-        if outcome.verdict == Verdict.ABANDONED:  # the holder's lease ran out, and it may have done part of the work
-            return self.problem(problems.ABANDONED)
+    def response_to_duplicate(self, reply: Outcome) -> Answer:
+        """Return the response to a request whose key another request has claimed.  The store's `reply` says how that went."""
+        if reply.verdict == Verdict.ANSWERED:  # it was executed, and its response is stored
+            return self.replay(stored=reply.answer)
+        if reply.verdict == Verdict.MISMATCH:  # it has another fingerprint or host, so this is no retry
+            return self._error(problems.MISMATCH)
+        if reply.verdict == Verdict.ABANDONED:  # its worker has gone silent, and may have done part of the work
+            return self._error(problems.ABANDONED)
 
-        # Another worker is executing the request, so the client is told to ask again: when the lease ends (`wait_ms`),
-        # or after `poll_ms` if that is sooner.
-        wait_ms = min(max(outcome.wait_ms, 1), self.policy.poll_ms)
-        return self.problem(problems.IN_PROGRESS, retry_after_s=math.ceil(wait_ms / 1000))
+        # It is still running.  The client should ask again when that claim expires, or after `poll_ms` if that is sooner.
+        expires_in_ms = max(reply.wait_ms, 1)
+        retry_after_ms = min(expires_in_ms, self.policy.poll_ms)
+        return self._error(problems.IN_PROGRESS, retry_after_s=math.ceil(retry_after_ms / 1000))
 
     def replay(self, stored: bytes) -> Answer:
         """Return the stored response, or an error response that says why it cannot be repeated."""
         if not stored:  # the store has dropped the response to save memory
-            return self.problem(problems.EVICTED)
+            return self._error(problems.EVICTED)
         try:
             response = Answer.decode(stored)
         except ValueError:
-            return self.problem(problems.UNREADABLE)
+            return self._error(problems.UNREADABLE)
         if response.body is None:  # only the status was stored, as for a response that was too long
-            kind = problems.FAILED if response.status >= 500 else problems.NOT_KEPT
-            return self.problem(kind, detail=kind.detail.format(status=response.status))
+            problem = problems.FAILED if response.status >= 500 else problems.NOT_KEPT
+            return self._error(problem, status=response.status)
         self.counts["replayed"] += 1
-        # This adds REPLAYED, and sets the status if the policy names one.
+        # This adds the header Idempotent-Replayed, and sets the status if the policy names one.
         return response.replayed(self.policy.replay_status)
 
-    def too_large(self) -> Answer:
-        """Return the response to a request that has a key and more than `request_bytes`."""
-        size = self.policy.request_bytes
-        return self.problem(problems.TOO_LARGE, detail=problems.TOO_LARGE.detail.format(size=size))
+    def _error(self, problem: problems.Problem, retry_after_s: int = 0, **values: object) -> Answer:
+        """Count an error, and return its HTTP response.  The `values` fill the blanks in its text."""
+        self.counts[problem.title] += 1
+        detail = problem.detail.format_map(values)
+        return problems.problem(problem, self.policy.documentation, retry_after_s, detail)
 
-    def problem(self, kind: Problem, retry_after_s: int = 0, detail: str = "") -> Answer:
-        """Count an error, and return its response, in the format of RFC 9457 (problem details)."""
-        self.counts[kind.title] += 1
-        return problems.problem(kind, self.policy.documentation, retry_after_s, detail)
+    # Shutdown
+
+    async def finish(self, seconds: float) -> None:
+        """Wait up to `seconds` until the store knows the outcome of every execution.  Call this before the process ends."""
+        await self.store_client.finish(seconds)

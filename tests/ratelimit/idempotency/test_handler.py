@@ -443,7 +443,7 @@ async def test_an_answer_that_could_not_be_stored_is_given_and_stored_later(hold
     await asyncio.sleep(1)
     assert await handler.begin(order()) == REPLAYED
     await asyncio.sleep(100)
-    assert (store.acts[-1], len(handler.backlog), len(asyncio.all_tasks())) == ("begin", 0, 1)
+    assert (store.acts[-1], len(handler.store_client.backlog), len(asyncio.all_tasks())) == ("begin", 0, 1)
 
 
 @in_virtual_time
@@ -498,7 +498,7 @@ async def test_what_the_store_does_not_take_in_time_is_given_up():
     store.down = True
     await execution.complete(CREATED)
     await asyncio.sleep(30)
-    assert (len(handler.backlog), len(asyncio.all_tasks())) == (0, 1)
+    assert (len(handler.store_client.backlog), len(asyncio.all_tasks())) == (0, 1)
 
 
 @in_virtual_time
@@ -522,7 +522,7 @@ async def test_only_a_claim_that_may_have_reached_the_store_is_released_later(se
 
     handler = Handler(RedisStore(Link()), lambda request: b"ann")
     answer = await handler.begin(Request("POST", b"/", [(b"idempotency-key", b"one")]))
-    assert (answer.status, len(handler.backlog)) == (503, releases)
+    assert (answer.status, len(handler.store_client.backlog)) == (503, releases)
 
 
 @in_virtual_time

@@ -1,16 +1,18 @@
 """A handler's dealings with its store: the call that claims a key, the log of outages, and the wait at a shutdown.
 
-handler.py has the subclass, which decides what becomes of a request.
+A claim is granted for a limited time, its *lease*, so that a worker that dies does not seem to be at work forever.
+handler.py decides what becomes of the request, and execution.py renews the lease.
 """
 
 import asyncio
 import logging
 from collections import Counter
+from collections.abc import Callable
+from random import Random, SystemRandom
 from weakref import WeakSet
 
-from ..matching.paths import path_of
 from ..stores.outage import Outage
-from . import redirects
+from . import field, redirects
 from .answer import Answer
 from .backlog import Backlog
 from .execution import Execution
@@ -22,32 +24,68 @@ from .store import Store, StoreUnavailable
 logger = logging.getLogger("ratelimit.idempotency")
 
 POLL_S = 0.01
-"""How often `Handler.finish` checks whether all outcomes are stored."""
+"""How often `finish` checks whether all outcomes are stored."""
 
 
-class BaseHandler:
-    """Asks the store for keys, and keeps track of the executions whose outcome the store does not know yet."""
+class StoreClient:
+    """Asks the store for keys, and keeps track of the executions whose outcome the store does not know yet.
 
-    def __init__(self, store: Store, policy: Policy) -> None:
+    counts                  the handler's statistics
+    response_to_duplicate   gives an execution the response to send if another worker has taken its key over
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        policy: Policy,
+        random: Random | None,
+        counts: Counter[str],
+        response_to_duplicate: Callable[[Outcome], Answer],
+    ) -> None:
         self.store = store
         self.policy = policy
-        self.counts: Counter[str] = Counter()  # how often each outcome has occurred
+        self.counts = counts
+        self.response_to_duplicate = response_to_duplicate
+        self._random = random or SystemRandom()  # its numbers differ in forked workers
         self.in_flight: WeakSet[Execution] = WeakSet()  # the store lacks their outcome, so a shutdown waits for them
         self.backlog = Backlog()  # retries the calls that the store has not answered
         consequence = "requests run unprotected" if self.policy.fail_open else "requests with a key are answered 503"
         self.outage = Outage(logger, consequence, _loop_time_ms)  # logs when the store goes down, and when it is back
 
+    async def claim(self, request: Request, user: bytes, key: bytes, fingerprint: bytes) -> Execution | Outcome:
+        """Return an execution that holds the user's key, or else the outcome that says why not.  Raises StoreUnavailable."""
+        holder = b"%016x" % self._random.getrandbits(64)
+        claim = Claim(holder, fingerprint, self.policy.lease_ms, field.host_digest_of(request))
+
+        # An Execution times its lease from the moment it is made.  So it is made before the store is asked, and never
+        # counts on a lease that has ended in the store.
+        execution = Execution(self, field.name_of(user, key), key, claim, request.target)
+        outcome = await self._send_claim(execution, claim)
+        if outcome.verdict != Verdict.TO_EXECUTE:
+            return outcome
+        if execution.lost:  # the store's reply took so long that the lease has run out
+            await execution.fail()
+            return Outcome(Verdict.LOST)
+
+        execution.acquired(outcome)  # starts to renew the lease
+        self.counts["executed" if execution.attempt == 1 else "executed again"] += 1
+        self.in_flight.add(execution)  # until it completes or fails
+        return execution
+
     async def _send_claim(self, execution: Execution, claim: Claim) -> Outcome:
         """Ask the store for the key, and return the outcome.  Raises StoreUnavailable."""
         answers_before = self.outage.answers  # how many calls the store has answered so far
-        # A shutdown waits for the reply; `_note_running` takes over if the key is granted.
-        self.in_flight.add(execution)
+        self.in_flight.add(execution)  # a shutdown waits for the reply
         try:
             outcome = await self.store.begin(execution.name, claim, self.policy.takeover)
             if outcome.verdict == Verdict.MISMATCH:
                 outcome = await self._claim_after_redirects(execution, claim, outcome)
         except StoreUnavailable as error:
             self._log_store_failure(error, answers_before)
+            # The store may have granted the claim without our knowing, which would block the retry.  If the policy fails
+            # open, the request is executed, so the claim stays.
+            if error.sent and not self.policy.fail_open:
+                execution.release_later()
             raise
         except asyncio.CancelledError:
             execution.release_later()  # the store may still grant the claim
@@ -79,13 +117,8 @@ class BaseHandler:
         self.outage.blames_store(error, answers_before)
         self.outage.decided += 1  # the log will report how many requests were decided without the store
 
-    def _note_running(self, execution: Execution) -> None:
-        """Count an execution that holds its key, and let a shutdown wait until it completes or fails."""
-        self.counts["executed" if execution.attempt == 1 else "executed again"] += 1
-        self.in_flight.add(execution)
-
     async def finish(self, seconds: float) -> None:
-        """Wait up to `seconds` until the store knows the outcome of every execution.  Call this before the process ends."""
+        """Wait up to `seconds` until the store knows the outcome of every execution."""
         now = asyncio.get_running_loop().time
         deadline = now() + seconds
         while missing := len(self.in_flight) + len(self.backlog):
@@ -98,10 +131,3 @@ class BaseHandler:
 
 def _loop_time_ms() -> int:
     return int(asyncio.get_running_loop().time() * 1000)
-
-
-def log_replay(request: Request, response: Answer) -> None:
-    """Log a replay as an event.  The key and the query are left out, because they may be secret."""
-    path = path_of(request.target.decode("latin-1"))
-    text = "%s %.200s repeats an idempotency key, so it gets the stored response %d and is not executed"
-    logger.info(text, request.method, path, response.status, extra={"event": "replayed"})
