@@ -33,11 +33,11 @@ from .leaking_bucket import LeakingBucket
 from .nothing import Nothing
 from .sliding_window_counter import SlidingWindowCounter
 from .sliding_window_log import SlidingWindowLog
-from .token_bucket import TokenBucket
+from .stored_token_bucket import StoredTokenBucket
 
 ALGORITHMS: dict[str, type[Algorithm]] = {
     "gcra": GCRA,
-    "token_bucket": TokenBucket,
+    "token_bucket": StoredTokenBucket,
     "leaking_bucket": LeakingBucket,
     "fixed_window": FixedWindow,
     "sliding_window_log": SlidingWindowLog,

@@ -3,57 +3,50 @@
 So a burst passes at once, but over a long time no more than the rate does.  No timer refills the bucket.  Each hit adds
 what has come in since the last one, so a million idle buckets cost no time.
 
-This is the fast version of `TokenBucket` in plain.py, and the memory store runs it.  It differs in two ways:
+This is the fast version of `TokenBucket` in plain.py, and the memory store runs it.  It uses only integers.  Rounding each
+refill down to whole tokens would starve a steady caller, so it counts in fractions of a token, called *credit*.  With
+3 tokens in 1,000 ms, a token is 1,000 credit, and each millisecond adds 3.
 
-- It uses integers.  Rounding each refill down to whole tokens would starve a steady caller, so it counts in a smaller
-  unit, *credit*.  With 5 tokens in 1,000 ms, a token is 1,000 credit, and each millisecond adds 5.
-- A key's state is the time of its last hit and its credit then.  To save memory, both are packed into one integer, with
-  the time in the high bits and the credit in the low bits.
+Next: stored_token_bucket.py adds expiry, refunds and debt.
 """
 
 from ..decision import CostTooHigh, Decision, new_decision
-from ..limit import REMEMBERED_MS, Limit
-from .base import Algorithm
-from .debt import Balance, overdrawn
+from ..limit import Limit
 
 
-class TokenBucket(Algorithm):
-    """One limit, for any number of keys.  The store keeps each key's state, and passes None for a new key."""
+class TokenBucket:
+    """One limit, for any number of keys.  The caller keeps each key's state, and passes None for a new key."""
 
     def __init__(self, limit: Limit) -> None:
-        rate, period_ms = limit.reduced_rate  # such as 5 and 1,000
         self.limit = limit
         self.capacity = limit.capacity  # the burst, in tokens
+
+        rate, period_ms = limit.reduced_rate  # such as 3 and 1,000
         self._period_ms = period_ms
-        self._credit_per_token = period_ms
-        self._credit_per_ms = rate
-        self._round_up = rate - 1  # add this before dividing by the rate, so that a wait is rounded up
-        self._full_credit = limit.capacity * self._credit_per_token
+        self.credit_per_ms = rate
+        self.credit_per_token = period_ms
+        self.full_credit = self.capacity * self.credit_per_token
 
-        # The low bits of a state, which hold the credit.
-        self._credit_bits = self._full_credit.bit_length()
-        self._credit_mask = (1 << self._credit_bits) - 1
-
-        # A bucket usually starts full, so a full one is as good as new, and the store may forget it.  A bucket that starts
-        # empty makes a new key wait, so that nobody gains by changing names.  It must be remembered even when it is full.
-        self._initial_credit = self._full_credit if limit.start_full else 0
-        self.remembered_ms = 0 if limit.start_full else REMEMBERED_MS
-        self.keeps_denied = True  # save a new bucket even if its hit is denied, or an empty one would never fill
-        self.horizon_ms = self.expires_ms(state=0)  # no bucket is kept longer than an empty one
+        # To save memory, a key's state is one integer:  [ time of the last hit | credit at that time ]
+        self.credit_bits = self.full_credit.bit_length()
+        self.credit_mask = (1 << self.credit_bits) - 1
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Refill the bucket, and take `cost` tokens if it has them.  Return the new state and the decision."""
         if not 0 < cost <= self.capacity:
             raise CostTooHigh(cost, self.capacity)
-        credit_per_ms = self._credit_per_ms
-        credit_per_token = self._credit_per_token
-        full = self._full_credit
+        credit_per_ms = self.credit_per_ms
+        credit_per_token = self.credit_per_token
+        full = self.full_credit
+
+        # A new key's bucket begins now.  A limit may let it start empty, so that nobody gains by changing names.
+        if state is None:
+            initial_credit = full if self.limit.start_full else 0
+            state = (now_ms << self.credit_bits) | initial_credit
 
         # Unpack the state.
-        if state is None:  # a new key's bucket begins now
-            state = (now_ms << self._credit_bits) | self._initial_credit
-        last_ms = state >> self._credit_bits
-        credit = state & self._credit_mask
+        last_ms = state >> self.credit_bits
+        credit = state & self.credit_mask
 
         # Refill.
         if now_ms > last_ms:
@@ -68,29 +61,19 @@ class TokenBucket(Algorithm):
         if credit_left >= 0:
             allowed = True
             credit = credit_left
-            state = (now_ms << self._credit_bits) | credit
+            state = (now_ms << self.credit_bits) | credit
             retry_after_ms = 0
         else:
             allowed = False
             shortfall = -credit_left
-            retry_after_ms = (shortfall + self._round_up) // credit_per_ms
+            retry_after_ms = (shortfall + credit_per_ms - 1) // credit_per_ms  # rounded up
 
         # Report the tokens that remain, and the time until the bucket is full.
         remaining = credit // credit_per_token
         missing = full - credit
-        reset_ms = (missing + self._round_up) // credit_per_ms
+        reset_ms = (missing + credit_per_ms - 1) // credit_per_ms  # rounded up
         delay_ms = 0  # an admitted hit need not wait
         return state, new_decision((allowed, remaining, retry_after_ms, reset_ms, delay_ms))
-
-    def expires_ms(self, state: int) -> int:
-        """Return the moment from which the store may forget `state`, if no further hit comes."""
-        last_ms = state >> self._credit_bits
-        credit = state & self._credit_mask
-        missing = self._full_credit - credit
-        fill_ms = (missing + self._round_up) // self._credit_per_ms
-        return last_ms + fill_ms + self.remembered_ms
-
-    # Rare cases
 
     def _take_before_last_hit(self, state: int, last_ms: int, now_ms: int, cost: int) -> tuple[int | None, Decision]:
         """Decide a hit on a state whose time lies ahead, as after the clock has gone back.  The bucket does not refill."""
@@ -105,15 +88,3 @@ class TokenBucket(Algorithm):
         retry_after_ms = ahead_ms + decision.retry_after_ms
         reset_ms = ahead_ms + decision.reset_ms
         return new_state, Decision(False, decision.remaining, retry_after_ms, reset_ms)
-
-    def give_back(self, state: int, cost: int) -> int:
-        """Return the state with `cost` tokens put back, as far as they fit.  This undoes a hit whose work has failed."""
-        credit = state & self._credit_mask
-        new_credit = min(self._full_credit, credit + cost * self._credit_per_token)
-        return state - credit + new_credit  # the time in the high bits stays
-
-    def overdraw(self, state: int | None, now_ms: int, cost: int) -> int:
-        """Return the state with `cost` tokens taken even if they are not there, for work that is done already."""
-        stored = None if state is None else Balance(state >> self._credit_bits, state & self._credit_mask)
-        after = overdrawn(self.limit, stored, now_ms, cost)
-        return (after.at_ms << self._credit_bits) | after.credit
