@@ -13,7 +13,8 @@ import pytest
 from chaos.planted import ROOT, Change
 from ratelimit import asgi, routes, wsgi
 from ratelimit.config import rules_file
-from ratelimit.idempotency import Execution, Handler
+from ratelimit.idempotency import Execution
+from ratelimit.idempotency.store_client import StoreClient
 from ratelimit.stores import failing, memory, shards
 from simulation.world import World
 from tests.contracts.options import arguments, rules
@@ -91,7 +92,8 @@ PLANTED_BUGS = [
     ("ALLOW.method, unknown", Change(rules_file._Reading.paths_and_methods, "where.methods - METHODS", "()")),
     ("RULE.who, content type", Change(wsgi.request_of, "get(prefix", 'get("HTTP_"')),
     ("LIMIT.log_denied", Change(memory._hit_all_or_none, "table.algorithm.keeps_denied", "False")),
-    ("idempotency.Policy.replay_status, redirect", Change(Handler._claim_after_redirects, 'execution.name += "+"', "break")),
+    ("idempotency.Policy.replay_status, redirect",
+     Change(StoreClient._claim_after_redirects, 'execution.name += "+"', "break")),
     ("MemoryStore.max_keys, full", Change(shards.Cleaner._evict, "self._reserved", "0")),
     ("RateLimitMiddleware.charge, higher", Change(asgi.RateLimitMiddleware._take_up_to, "cost > 0", "False")),
 ]
