@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from durable.disk import Disk
+from minikafka.compaction.rule import Keyed
 from minikafka.records.batch import (
     CODEC_MASK,
     DELETE_HORIZON,
@@ -32,8 +33,6 @@ VARLONG_BYTES = 10
 NULL = 1
 """The length -1 as a varint."""
 
-Keyed = tuple[bytes, int, bool, int, int]
-"""A record's key, its offset, whether it is a tombstone, its start and its end.  A named tuple would be too slow."""
 Span = tuple[int, int]
 """Where a record begins and ends in the payload of its batch."""
 

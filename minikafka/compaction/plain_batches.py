@@ -3,7 +3,7 @@
 A batch is *plain* if each of its offsets has a record with a key and a value.  A record of such a batch stays if its
 offset is the newest of some key.  So the copy needs only the positions of the records, which the first pass has seen.
 
-The result is that of `Cleaning._records_that_stay` in cleaning.py, which handles all other batches.
+The result is that of `CompactionRule.records_that_stay` in rule.py, which handles all other batches.
 With `mini.fast.paths=false`, it handles the plain ones too.
 """
 

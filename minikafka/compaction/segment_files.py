@@ -1,6 +1,6 @@
 """The files of a cleaning: it reads the old segments, and writes what stays of them into `.cleaned` files.
 
-cleaning.py decides what stays.  Each group of old segments becomes one new segment, with its indexes.
+batch_filter.py decides what stays.  Each group of old segments becomes one new segment, with its indexes.
 
 Source: Kafka `Cleaner.cleanSegments`.  Next: swap.py.
 """

@@ -9,8 +9,8 @@ from chaos.kafka.transactions.simulated import judge_transactions
 from chaos.planted import Bug, Change
 from minikafka.compaction import plan
 from minikafka.compaction.cleaning import Cleaning
-from minikafka.compaction.horizons import DeleteHorizons
 from minikafka.compaction.markers import Markers
+from minikafka.compaction.rule import CompactionRule
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.pending_offsets import PendingOffsets
 from minikafka.log import leftovers, recovery
@@ -80,7 +80,7 @@ BUGS = [
 
     # The log cleaner
     Bug("tombstone-removed-early", "The cleaner removes a tombstone before delete.retention.ms has passed.",
-        Change(DeleteHorizons.assign, "self.job.settings.delete_retention_ms", "0"),
+        Change(CompactionRule.assign_horizon, "self._delete_retention_ms", "0"),
         verdict="table:", needs=under("kill"), seed=1),
     Bug("marker-removed-early", "The cleaner removes a marker while records of its transaction remain.",
         Change(Markers.filter, "batch.producer_id in self._open_transactions", "False"),
