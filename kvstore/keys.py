@@ -11,6 +11,8 @@ from xxhash import xxh64_intdigest
 from .errors import BadRequest, TooLarge
 
 POSITION_BITS = 64
+RING_SIZE = 1 << POSITION_BITS
+"""How many positions the ring has."""
 PARTITION_BITS = 10
 PARTITIONS = 1 << PARTITION_BITS
 PARTITION_SHIFT = POSITION_BITS - PARTITION_BITS

@@ -23,10 +23,9 @@ from typing import NamedTuple
 from serving.shrinking import shrink
 
 from . import encoding, versions
-from .cluster.ring import Range
 from .errors import Conflict, TooLarge, Unavailable, Unreadable
 from .keys import PARTITION_SHIFT, PARTITIONS, position_of
-from .repair.merkle import Subtree
+from .repair.subtrees import Subtrees
 from .storage.bitcask import KIND_AT, SLICE_KEYS, Bitcask, CorruptRecord
 from .storage.record import DROPPED, ENTRY, ENTRY_DIGEST, TOMBSTONE, VALUE, column, unpack_entry
 from .summaries import Summaries, key_text
@@ -91,19 +90,6 @@ def _hiding_in(merged: bytes, received: bytes) -> Hiding | None:
 def digest_in(entry: bytes | None) -> int:
     """Return the digest in an entry of the keydir, or 0 if there is no entry."""
     return int.from_bytes(entry[-DIGEST_BYTES:]) if entry else 0
-
-
-class Subtrees(dict[Range, Subtree]):
-    """The Merkle subtree of each range, which is made when it is first needed.
-
-    A partition has one for each N among its keys, since two nodes may share the keys of one N and not those of another.
-    """
-
-    def __missing__(self, key_range: Range) -> Subtree:
-        partition, _ = key_range
-        subtree = Subtree(partition)
-        self[key_range] = subtree
-        return subtree
 
 
 class Replica:

@@ -22,11 +22,12 @@ from serving.background import isolated
 
 from ..cluster.ring import Range
 from ..errors import KvError, Unavailable, Unreadable
-from ..keys import POSITION_BITS, position_of
+from ..keys import position_of
 from ..network.peers import Peers, Reply, result_of
 from ..replica import Replica
 from ..wire.peer import DIGESTS, HASHES
-from .merkle import BITS, LEAF_DEPTH, PARTITION_DEPTH, ROOT, Subtree, hashes_at, partitions_of
+from .merkle import LEAF_DEPTH, PARTITION_DEPTH, ROOT, Subtree, hashes_at, partition_of
+from .subtrees import SHIFTS
 from .transfer import Transfer, batches, finish_regrouping
 
 logger = logging.getLogger("kvstore")
@@ -151,7 +152,7 @@ class AntiEntropy:
         store = self._replica.store
         by_partition: dict[int, list[int]] = defaultdict(list)
         for branch in branches:
-            [partition] = partitions_of(depth, [branch])
+            partition = partition_of(branch, depth)
             by_partition[partition].append(branch)
 
         groups = list(by_partition.values())
@@ -195,7 +196,7 @@ class AntiEntropy:
 
     def _shared(self, name: str) -> dict[Range, Subtree]:
         """Return the trees of the ranges that both this node and `name` must hold."""
-        shared = {}
+        shared: dict[Range, Subtree] = {}
         for key_range, tree in self._replica.trees.items():
             if tree.key_count:
                 holders = self._view.preference(*key_range).holders
@@ -214,13 +215,13 @@ class AntiEntropy:
 
     def _hashes(self, name: str, depth: int, parents: Sequence[int]) -> dict[int, int]:
         """Return the hashes below `parents`, over the ranges that this node shares with `name`."""
-        return hashes_at(self._shared(name).values(), depth, parents)
+        return hashes_at(self._shared(name).values(), depth, set(parents))
 
     def _digests(self, name: str, depth: int, branches: Sequence[int]) -> dict[bytes, int]:
         """Return the digest of each key in `branches`, over the ranges that this node shares with `name`."""
         requested = set(branches)
-        partitions = partitions_of(depth, branches)
-        shift = POSITION_BITS - BITS[depth]  # the first bits of a key's position are its branch
+        partitions = {partition_of(branch, depth) for branch in branches}
+        shift = SHIFTS[depth]  # the first bits of a key's position are its branch
         digests = {}
         for partition, n in self._shared(name):
             if partition not in partitions:

@@ -1,132 +1,130 @@
 """Merkle trees: the hashes by which two nodes find the keys in which they differ, without listing all keys.
 
-Each key has a *digest*, a hash of the key and this node's copy of it.  The hash of a branch is the XOR of all digests below
-it.  XOR needs no order and undoes itself, so a write updates the tree without reading any other key.
+Each key has a *digest*, a hash of the key and this node's copy of it.  The hash of a leaf is the XOR of its keys' digests.
+The hash of any other branch is the XOR of its children's hashes.  XOR needs no order and undoes itself, so a write updates
+the tree without reading any other key.
 
-Two nodes compare the hash of the root, and then descend only into the branches whose hashes differ.
-anti_entropy.py does this over the network:
+The root stands for the whole ring, and the children of a branch divide its part of the ring evenly.  At each depth, the
+branches are numbered from left to right:
 
-    differing = [ROOT]
-    for depth in range(LEAF_DEPTH + 1):
-        ours = hashes_at(our_subtrees, depth, parents=differing)
-        theirs = hashes_at(their_subtrees, depth, parents=differing)
-        differing = [branch for branch in ours | theirs if ours.get(branch) != theirs.get(branch)]
+    depth 0                        0                   the root, which has 32 children
+                           ┌───────┴───────┐
+    depth 1                0      ...      31          each has 32 children
+                       ┌───┴───┐       ┌───┴───┐
+    depth 2            0  ...  31     992 ... 1023     the partitions of the ring; each has 16 children
+                    ┌──┴──┐
+    depth 3         0 ... 15      ...        16383     each has 16 children
+                 ┌──┴──┐
+    depth 4      0 ... 15         ...       262143     the leaves
 
-A key's position on the ring is its path through the tree.  The number of a branch is the first bits of that position:
-
-    depth   a branch's number        branches                  its hash is
-    0       (no bits)                1, the root               computed from the partitions
-    1       00011                    32                        computed from the partitions
-    2       00011 00101              1,024 partitions          stored
-    3       00011 00101 0010         16 in each partition      computed from the leaves
-    4       00011 00101 0010 0111    256 leaves in each        stored
-
-Two nodes compare only the partitions that both hold, so the upper hashes differ from pair to pair.  That is why a node
-stores no whole tree, but only subtrees, each of one partition.
+Two nodes compare the hash of the root, and then descend only into the branches whose hashes differ (anti_entropy.py).
+They compare only the partitions that both hold.  So a node keeps a *subtree* for each partition, and builds the tree for a
+comparison from the subtrees that it shares with the other node.  If the keys of a partition differ in their number of
+replicas, that partition has several subtrees, and their hashes are combined by XOR too.
 
 Sources: Dynamo §4.7; Riak's "Tictac" trees, which use XOR too.
 """
 
 from array import array
 from collections import defaultdict
-from collections.abc import Iterable
-from functools import reduce
-from operator import xor
+from collections.abc import Collection, Iterable
 
-from ..keys import PARTITION_BITS, POSITION_BITS
+from ..keys import PARTITIONS, RING_SIZE
 
-BITS = (0, 5, PARTITION_BITS, PARTITION_BITS + 4, PARTITION_BITS + 8)
-"""How many bits the number of a branch has at each depth."""
+ROOT = 0
+"""The number of the only branch at depth 0."""
 PARTITION_DEPTH = 2
 LEAF_DEPTH = 4
-LEAVES = 1 << (BITS[LEAF_DEPTH] - PARTITION_BITS)
-"""The number of leaves in one partition."""
-LEAF_SHIFT = POSITION_BITS - BITS[LEAF_DEPTH]
-"""A key's position, shifted to the right by this much, is the number of its leaf."""
-ROOT = 0
-"""The number of the only branch at depth 0.  It counts as its own parent."""
+BRANCHES = (1, 32, PARTITIONS, PARTITIONS * 16, PARTITIONS * 16 * 16)
+"""How many branches there are at each depth."""
+LEAVES_PER_PARTITION = BRANCHES[LEAF_DEPTH] // PARTITIONS
+POSITIONS_PER_LEAF = RING_SIZE // BRANCHES[LEAF_DEPTH]
+
+Level = dict[int, int]
+"""The hashes of some branches at one depth, by the branches' numbers.  A branch without keys is left out."""
 
 
 class Subtree:
-    """The stored hashes of one partition, and the number of its keys."""
+    """The part of the tree that belongs to one partition."""
 
     __slots__ = ("hash", "key_count", "leaves", "partition")
 
     def __init__(self, partition: int) -> None:
         self.partition = partition
-        self.leaves = array("Q", [0]) * LEAVES  # the hash of each leaf; "Q" is an unsigned number of 64 bits
-        self.hash = 0  # the hash of the partition, which is the XOR of its leaves
+        self.leaves = array("Q", [0]) * LEAVES_PER_PARTITION  # their hashes; "Q" is an unsigned number of 64 bits
+        self.hash = 0  # the XOR of all these leaves
         self.key_count = 0
 
     def replace(self, position: int, old: int, new: int) -> None:
-        """Update the Merkle tree for a key whose digest has changed.  The digest 0 stands for no copy."""
-        # A hash is the XOR of its keys' digests, so this takes the old one out and puts the new one in.
-        change = old ^ new
-        index = (position >> LEAF_SHIFT) % LEAVES  # the leaf's number without the bits of the partition
-        self.leaves[index] ^= change
+        """Change the digest of the key at `position` on the ring from `old` to `new`.  The digest 0 stands for no copy."""
+        change = old ^ new  # an XOR with this takes the old digest out of a hash, and puts the new one in
+        leaf = position // POSITIONS_PER_LEAF
+        self.leaves[leaf % LEAVES_PER_PARTITION] ^= change
         self.hash ^= change
         if not old:  # the key is added
             self.key_count += 1
         if not new:  # the key is removed
             self.key_count -= 1
 
-    def add_all(self, keys: Iterable[tuple[int, int]]) -> None:
-        """Add many keys, each given by its position and digest.  This is faster than to call `replace` for each."""
-        self.key_count += self._xor_all(keys)
 
-    def remove_all(self, keys: Iterable[tuple[int, int]]) -> None:
-        """Remove many keys, each given by its position and digest.  A second XOR with a digest undoes the first."""
-        self.key_count -= self._xor_all(keys)
+def hashes_at(subtrees: Iterable[Subtree], depth: int, parents: Collection[int]) -> Level:
+    """Return the hashes of the children of `parents`.  The children are at `depth`.
 
-    def _xor_all(self, keys: Iterable[tuple[int, int]]) -> int:
-        """XOR the digest of each key into its leaf, and return how many keys there were."""
-        leaves = self.leaves.tolist()  # a list is faster to change than an array
-        count = 0
-        for position, digest in keys:
-            leaves[(position >> LEAF_SHIFT) % LEAVES] ^= digest
-            count += 1
-        self.leaves = array("Q", leaves)
-        self.hash = reduce(xor, leaves)
-        return count
+    This is one step of the descent: `parents` are the branches that differed in the step before.
+    The first step has the depth 0, and returns the hash of the root.
+    """
+    if depth > PARTITION_DEPTH:  # to read the leaves of all partitions would take too long
+        partitions = {partition_of(parent, depth - 1) for parent in parents}
+        subtrees = [subtree for subtree in subtrees if subtree.partition in partitions]
+    level = _level(subtrees, depth)
+    if depth == 0:  # the root has no parent
+        return dict(level)
+    fan_out = fan_out_at(depth - 1)
+    return {child: child_hash for child, child_hash in level.items() if child // fan_out in parents}
 
 
-def hashes_at(subtrees: Iterable[Subtree], depth: int, parents: Iterable[int]) -> dict[int, int]:
-    """Return the hash of each branch at `depth` that is a child of one of `parents`.  Empty branches are left out."""
-    parents = set(parents)
-    parent_depth = max(depth - 1, 0)
-    if depth <= PARTITION_DEPTH:
-        hashes = _hashes_from_partitions(subtrees, depth)
-    else:
-        wanted = partitions_of(parent_depth, parents)  # to read the leaves of all partitions would take too long
-        hashes = _hashes_from_leaves([subtree for subtree in subtrees if subtree.partition in wanted], depth)
-    return {branch: value for branch, value in hashes.items() if _ancestor(branch, depth, parent_depth) in parents}
+def _level(subtrees: Iterable[Subtree], depth: int) -> Level:
+    """Return the hashes of all branches at `depth`.  Above the leaves, each is the XOR of its children."""
+    if depth == LEAF_DEPTH:
+        return _leaves(subtrees)
+    if depth == PARTITION_DEPTH:  # a shortcut: each subtree knows its hash, so its leaves need not be read
+        return _partitions(subtrees)
+
+    children = _level(subtrees, depth + 1)
+    fan_out = fan_out_at(depth)
+    level: Level = defaultdict(int)
+    for child, child_hash in children.items():
+        parent = child // fan_out
+        level[parent] ^= child_hash
+    return level
 
 
-def _hashes_from_partitions(subtrees: Iterable[Subtree], depth: int) -> dict[int, int]:
-    """Return the hashes at depth 0, 1 or 2.  Each is the XOR of the partitions in its branch."""
-    hashes: defaultdict[int, int] = defaultdict(int)
+def _leaves(subtrees: Iterable[Subtree]) -> Level:
+    """Return the hashes of the leaves in `subtrees`."""
+    level: Level = defaultdict(int)
     for subtree in subtrees:
-        if subtree.hash:
-            hashes[_ancestor(subtree.partition, PARTITION_DEPTH, depth)] ^= subtree.hash
-    return hashes
-
-
-def _hashes_from_leaves(subtrees: Iterable[Subtree], depth: int) -> dict[int, int]:
-    """Return the hashes at depth 3 or 4.  Each is the XOR of the leaves in its branch."""
-    hashes: defaultdict[int, int] = defaultdict(int)
-    for subtree in subtrees:
-        first_leaf = subtree.partition * LEAVES  # the number of a leaf begins with the bits of its partition
+        first_leaf = subtree.partition * LEAVES_PER_PARTITION
         for leaf, leaf_hash in enumerate(subtree.leaves, start=first_leaf):
             if leaf_hash:
-                hashes[_ancestor(leaf, LEAF_DEPTH, depth)] ^= leaf_hash
-    return hashes
+                level[leaf] ^= leaf_hash
+    return level
 
 
-def partitions_of(depth: int, branches: Iterable[int]) -> set[int]:
-    """Return the partitions that hold `branches`, which are at PARTITION_DEPTH or deeper."""
-    return {_ancestor(branch, depth, PARTITION_DEPTH) for branch in branches}
+def _partitions(subtrees: Iterable[Subtree]) -> Level:
+    """Return the hashes of the partitions of `subtrees`."""
+    level: Level = defaultdict(int)
+    for subtree in subtrees:
+        if subtree.hash:
+            level[subtree.partition] ^= subtree.hash
+    return level
 
 
-def _ancestor(branch: int, depth: int, ancestor_depth: int) -> int:
-    """Return the branch at `ancestor_depth` that contains `branch`, which is at `depth`.  Its number has fewer bits."""
-    return branch >> (BITS[depth] - BITS[ancestor_depth])
+def fan_out_at(depth: int) -> int:
+    """Return how many children a branch at `depth` has."""
+    return BRANCHES[depth + 1] // BRANCHES[depth]
+
+
+def partition_of(branch: int, depth: int) -> int:
+    """Return the partition that contains `branch`, which is at PARTITION_DEPTH or deeper."""
+    branches_per_partition = BRANCHES[depth] // PARTITIONS
+    return branch // branches_per_partition

@@ -6,16 +6,19 @@ from random import Random
 import pytest
 
 from kvstore.keys import PARTITION_BITS, POSITION_BITS
-from kvstore.repair.merkle import BITS, LEAF_DEPTH, LEAF_SHIFT, LEAVES, ROOT, Subtree, hashes_at
-from kvstore.replica import Subtrees
+from kvstore.repair.merkle import LEAF_DEPTH, LEAVES_PER_PARTITION, ROOT, hashes_at
+from kvstore.repair.subtrees import SHIFTS, BulkSubtree, Subtrees
 
+BITS = (0, 5, 10, 14, 18)
+"""How many of a position's first bits are its branch at each depth.  Nodes of all releases must agree on that."""
+LEAF_SHIFT = POSITION_BITS - BITS[LEAF_DEPTH]
 RANDOM = Random(1)
 COPIES = [(RANDOM.getrandbits(POSITION_BITS - 4), RANDOM.getrandbits(64)) for _ in range(300)]
 """The position and the digest of each key.  The keys are close enough to share branches at every depth."""
 
 
 def tree_of(copies, partition=0):
-    tree = Subtree(partition)
+    tree = BulkSubtree(partition)
     for position, digest in copies:
         tree.replace(position, 0, digest)
     return tree
@@ -60,8 +63,12 @@ def test_each_child_of_a_branch_has_the_xor_of_the_digests_below_it(depth):
     assert hashes_at(trees_of(COPIES), depth, [parent]) == children
 
 
+def test_a_shift_gives_the_branch_of_a_position_at_each_depth():
+    assert [POSITION_BITS - shift for shift in SHIFTS] == list(BITS)
+
+
 def test_two_levels_of_32_branches_lead_to_a_partition_and_two_of_16_to_a_leaf():
-    one_key_in_each_leaf = [(leaf << LEAF_SHIFT, Random(leaf).getrandbits(64)) for leaf in range(LEAVES)]
+    one_key_in_each_leaf = [(leaf << LEAF_SHIFT, Random(leaf).getrandbits(64)) for leaf in range(LEAVES_PER_PARTITION)]
     trees = [tree_of(one_key_in_each_leaf[:1], partition) for partition in range(2**PARTITION_BITS)]
     trees[0] = tree_of(one_key_in_each_leaf)
     assert [len(hashes_at(trees, depth, [0])) for depth in range(LEAF_DEPTH + 1)] == [1, 32, 32, 16, 16]

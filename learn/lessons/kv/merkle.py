@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from kvstore.encoding import decode
-from kvstore.repair.merkle import BITS, hashes_at
+from kvstore.repair.merkle import fan_out_at, hashes_at
 from kvstore.replica import Change
 from kvstore.wire.peer import DIGESTS, HASHES, Message
 
@@ -68,7 +68,7 @@ async def merkle(cluster: SimulatedCluster) -> AsyncIterator[Part]:
         if message is HASHES:
             _, depth, (parent,) = arguments
             ours = hashes_at(n1.replica.trees.values(), depth, [parent])
-            width = 2 ** (BITS[depth] - BITS[max(depth - 1, 0)])
+            width = fan_out_at(depth - 1) if depth else 1
             rows[LEVELS[depth]] = "".join(letter(ours, theirs, parent * width + child) for child in range(width))
         elif message is DIGESTS:
             rows["keys"] = "".join(letter({key: n1.replica.digest(key)}, theirs, key) for key in theirs)
