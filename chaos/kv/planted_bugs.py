@@ -15,7 +15,7 @@ from kvstore.cluster.membership import Membership
 from kvstore.cluster.ring import _preference
 from kvstore.cluster.view import View
 from kvstore.node import Node
-from kvstore.repair.hints import Hints
+from kvstore.repair.hints import Handoff
 from kvstore.repair.merkle import Subtree
 from kvstore.repair.tombstones import Tombstones
 from kvstore.repair.transfer import Transfer
@@ -130,10 +130,10 @@ BUGS = [
         Change(Replica.merge, "if self.digest(key)", "if made_from and self.digest(key)"),
         verdict="overwritten", needs=under("crash"), seed=1),
     Bug("newer-hint-dropped", "A hint is dropped after its handoff, although a newer write has changed it meanwhile.",
-        Change(Hints._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
+        Change(Handoff._drop, "drop(key, digest)", "drop(key, self._replica.digest(key))"),
         verdict="never got", needs=under("one_way", "flapping", hot_keys=1, pause_s=0.02), seed=11),
     Bug("hint-dropped-early", "A hint is dropped while one of its owners is down.",
-        Change(Hints.hand_over, "if receivers == owners", "if True"),
+        Change(Handoff.__init__, "self._owners = owners", "self._owners = reachable"),
         verdict="never got", needs=under("crash"), seed=2),
     Bug("push-answered-before-fsync", "An owner confirms a handoff before the copies are durable.",
         Change(Transfer._on_push, "self._replica.store.when_durable(partial(reply, None))", "reply(None)"),

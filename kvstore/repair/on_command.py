@@ -7,13 +7,13 @@ from ..errors import KvError
 from ..network.peers import Peers
 from ..wire.peer import REPAIR
 from .anti_entropy import AntiEntropy
-from .hints import Hints
+from .hint_rounds import HintRounds
 
 
 class Repairs:
     """Asks all members to repair, and answers that request."""
 
-    def __init__(self, peers: Peers, hints: Hints, anti_entropy: AntiEntropy) -> None:
+    def __init__(self, peers: Peers, hints: HintRounds, anti_entropy: AntiEntropy) -> None:
         self._peers = peers
         self._hints = hints
         self._anti_entropy = anti_entropy

@@ -9,7 +9,7 @@ from chaos.redis.wire import as_bytes
 from kvstore.network.peers import Peers
 from kvstore.node import _isolated_round
 from kvstore.repair.anti_entropy import AntiEntropy
-from kvstore.repair.hints import Hints
+from kvstore.repair.hint_rounds import HintRounds
 from kvstore.repair.tombstones import Tombstones
 from kvstore.requests.operation import Operation
 from tests.contracts.bystander.cases import Loop, OddValues, count_answered, outlives_the_bug, strict_json
@@ -57,7 +57,7 @@ LOOPS = {
         ThreeNodes, AntiEntropy, "exchange", the_other_member_is_compared, lambda _, name, *more: name
     ),
     "anti-entropy": Loop(Repairing, AntiEntropy, "round", outlives_the_bug),
-    "hinted handoff": Loop(Repairing, Hints, "round", outlives_the_bug),
+    "hinted handoff": Loop(Repairing, HintRounds, "round", outlives_the_bug),
     "tombstones": Loop(Repairing, Tombstones, "round", outlives_the_bug),
     "a copy that never arrives in time": Exempt("It needs a slow link, and tests/kvstore/test_slow_links.py has one."),
     "the merge, changes of the ring, withheld copies": Exempt("They delete data, so a bug in them stops the node."),
