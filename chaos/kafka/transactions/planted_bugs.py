@@ -84,7 +84,7 @@ BUGS = [
         verdict="table:", needs=under("kill"), seed=1),
     Bug("marker-removed-early", "The cleaner removes a marker while records of its transaction remain.",
         Change(Markers.filter, "batch.producer_id in self._open_transactions", "False"),
-        verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=10),
+        verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=14),
     Bug("aborted-record-supersedes", "The cleaner lets an aborted record replace a committed one with the same key.",
         Change(Cleaning._map_keys, " and not self._aborted.contains(batch)", ""),
         verdict="table:|went back", needs=under("kill"), seed=2),
