@@ -165,7 +165,7 @@ TRACES = (
         "One of the key's owners dies, and gossip declares it dead. So a fallback takes its copy of a write, as a hint. "
         "When the owner is back, the fallback hands the copy over.",
         "nodes = 4\nsettings = { anti-entropy-interval = 0 }",
-        subject="Hints.hand_over",
+        subject="Handoff.hand_over",
     ),
     BuiltIn(
         "rabbit", 5, "rabbit", "a message is stored, confirmed and delivered",

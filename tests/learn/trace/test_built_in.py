@@ -78,7 +78,7 @@ DECIDES = {
     "kv-siblings": ["write"],
     "kv-gossip": ["Gossip._probe", "Membership.next_round"],
     "kv-merkle": ["AntiEntropy.exchange"],
-    "kv-handoff": ["Hints.hand_over"],
+    "kv-handoff": ["Handoff.hand_over"],
     "rabbit": ["WorkQueue.deliver_ready"],
     "rabbit-routing": ["DirectMatcher.match", "FanoutMatcher.match", "fits"],
     "rabbit-dead-letters": ["Queue.drop", "Queue.drop_expired"],
