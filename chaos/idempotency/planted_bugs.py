@@ -63,7 +63,7 @@ BUGS = [
         verdict="was executed twice by one attempt", needs=partial(SHORT_LEASES, faults=("kill",)), seed=3),
     Bug("lease-not-renewed", "A worker does not renew its lease while it works.",
         Change(Execution._renew_later, "if self._loop.time() < self._held_until:", "if False:"),
-        verdict="and there was no fault", needs=ONE_ORDER, seed=1),
+        verdict="and there was no fault", needs=ONE_ORDER, seed=3),
 
     # Responses
     Bug("response-not-stored", "The key is released after every response, so a retry is executed again.",
