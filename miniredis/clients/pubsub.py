@@ -9,7 +9,6 @@ A *pattern* such as `news.*` matches many channels.  A *shard channel* belongs t
 
 from typing import Protocol
 
-from miniredis.environment import Environment
 from miniredis.keyspace.glob import CompiledPatterns, compiled
 from miniredis.keyspace.slots import SlotIndex
 from miniredis.wire.replies import Push
@@ -27,18 +26,12 @@ class Subscriber(Protocol):
 
 
 class PubSub:
-    """The subscribers of each channel and pattern, as dicts that serve as ordered sets.
+    """The subscriptions of one server.  SUBSCRIBE and its relatives call `add` and `remove` on the three tables."""
 
-    A dict keeps its memory when entries leave, so `shrink` rebuilds one that has become mostly empty.
-    """
-
-    def __init__(self, engine: Environment) -> None:
-        self.engine = engine
-        self.channels: dict[bytes, dict[Subscriber, None]] = {}
-        self.patterns: dict[bytes, dict[Subscriber, None]] = {}
-        self.shard_channels: dict[bytes, dict[Subscriber, None]] = {}
-        self.shard_channels_by_slot: SlotIndex[bytes] = SlotIndex()
-        self._compiled = CompiledPatterns()  # the regular expression of each pattern
+    def __init__(self) -> None:
+        self.channels = Subscriptions()
+        self.patterns = PatternSubscriptions()
+        self.shard_channels = ShardSubscriptions()
 
     def publish(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the subscribers of `channel` and of the patterns that match it, and return their number."""
@@ -46,45 +39,13 @@ class PubSub:
         if subscribers := self.channels.get(channel):
             receivers += _send(subscribers, Push([b"message", channel, message]))
         for pattern, subscribers in self.patterns.items():
-            if self._compiled[pattern].fullmatch(channel):
+            if self.patterns.expressions[pattern].fullmatch(channel):
                 receivers += _send(subscribers, Push([b"pmessage", pattern, channel, message]))
         return receivers
 
     def publish_shard(self, channel: bytes, message: bytes) -> int:
         """Send `message` to the subscribers of a shard channel, and return their number.  Patterns do not apply."""
         return _send(self.shard_channels.get(channel, {}), Push([b"smessage", channel, message]))
-
-    def subscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
-        """Add a subscription to one of the three tables."""
-        if table is self.patterns and name not in table:
-            self._compiled[name] = compiled(name)  # or the next PUBLISH would compile all new patterns in one step
-        if table is self.shard_channels:
-            self.shard_channels_by_slot.add(name, name)
-        self.add(table, name, session)
-
-    def unsubscribe(self, table: dict[bytes, dict[Subscriber, None]], name: bytes, session: Subscriber) -> None:
-        """Remove a subscription from one of the three tables.  A pattern without subscribers is forgotten."""
-        self.remove(table, name, session)
-        if table is self.shard_channels and name not in table:
-            self.shard_channels_by_slot.remove(name, name)
-        if name not in self.patterns:
-            self._compiled.pop(name, None)
-            shrink(self._compiled)
-
-    @staticmethod
-    def add[Member](table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
-        table.setdefault(name, {})[session] = None
-
-    @staticmethod
-    def remove[Member](table: dict[bytes, dict[Member, None]], name: bytes, session: Member) -> None:
-        """Take `session` off the subscribers of `name`, and forget a name that has none left."""
-        subscribers = table[name]
-        del subscribers[session]
-        if subscribers:
-            shrink(subscribers)
-        else:
-            del table[name]
-            shrink(table)
 
 
 def _send(subscribers: dict[Subscriber, None], push: Push) -> int:
@@ -97,3 +58,58 @@ def _send(subscribers: dict[Subscriber, None], push: Push) -> int:
             data = session.encode(push)
         session.push_encoded(data)
     return len(subscribers)
+
+
+class Subscriptions(dict[bytes, dict[Subscriber, None]]):
+    """The subscribers of each channel, in a dict that serves as an ordered set."""
+
+    def add(self, name: bytes, subscriber: Subscriber) -> None:
+        self.setdefault(name, {})[subscriber] = None
+
+    def remove(self, name: bytes, subscriber: Subscriber) -> None:
+        remove_subscriber(self, name, subscriber)
+
+
+class PatternSubscriptions(Subscriptions):
+    """The subscribers of each pattern, and its regular expression."""
+
+    def __init__(self) -> None:
+        self.expressions = CompiledPatterns()
+
+    def add(self, name: bytes, subscriber: Subscriber) -> None:
+        if name not in self:
+            self.expressions[name] = compiled(name)  # or the next PUBLISH would compile all new patterns in one step
+        super().add(name, subscriber)
+
+    def remove(self, name: bytes, subscriber: Subscriber) -> None:
+        super().remove(name, subscriber)
+        if name not in self:
+            del self.expressions[name]
+            shrink(self.expressions)
+
+
+class ShardSubscriptions(Subscriptions):
+    """The subscribers of each shard channel.  `by_slot` finds the channels of a slot that moves to another node."""
+
+    def __init__(self) -> None:
+        self.by_slot: SlotIndex[bytes] = SlotIndex()
+
+    def add(self, name: bytes, subscriber: Subscriber) -> None:
+        self.by_slot.add(key=name, item=name)
+        super().add(name, subscriber)
+
+    def remove(self, name: bytes, subscriber: Subscriber) -> None:
+        super().remove(name, subscriber)
+        if name not in self:
+            self.by_slot.remove(key=name, item=name)
+
+
+def remove_subscriber[S](table: dict[bytes, dict[S, None]], name: bytes, subscriber: S) -> None:
+    """Take `subscriber` off the subscribers of `name`, and forget a name that has none left."""
+    subscribers = table[name]
+    del subscribers[subscriber]
+    if subscribers:
+        shrink(subscribers)  # a dict keeps its memory when entries leave, so this rebuilds one that is mostly empty
+    else:
+        del table[name]
+        shrink(table)

@@ -22,6 +22,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from miniredis.clients.pubsub import remove_subscriber
 from miniredis.wire.replies import Push
 from serving.shrinking import CHECKED_LENGTHS, shrink
 
@@ -89,7 +90,7 @@ class Tracking:
         """Send `session` no more invalidations.  As in Redis, its notes count again if it starts tracking again."""
         prefixes = session.tracker.prefixes if session.tracker else ()
         for prefix in prefixes:
-            self.engine.pubsub.remove(self.listeners, prefix, session)
+            remove_subscriber(self.listeners, prefix, session)
             if prefix not in self.listeners:
                 self.unsent.pop(prefix, None)
         session.tracker = None
@@ -99,7 +100,7 @@ class Tracking:
         """Remove all notes of a client whose connection has ended."""
         self.stop(session)
         for key in self.keys_of.pop(session, ()):
-            self.engine.pubsub.remove(self.readers, key, session)
+            remove_subscriber(self.readers, key, session)
         self.engine.tracked = bool(self.keys_of)
 
     # -- keys -----------------------------------------------------------------------------------------------------

@@ -40,7 +40,7 @@ def _subscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     for name in names:
         if name not in session_table:
             session_table[name] = None
-            session.engine.pubsub.subscribe(server_table, name, session)
+            server_table.add(name, session)
         session.confirm(Push([f"{kind}subscribe".encode(), name, _count(session, kind)]))
     session.state_changed()
     return NO_REPLY
@@ -56,7 +56,7 @@ def _unsubscribe(session: Session, kind: str, names: tuple[bytes, ...]) -> Any:
     for name in leaving:
         if name in session_table:
             del session_table[name]
-            session.engine.pubsub.unsubscribe(server_table, name, session)
+            server_table.remove(name, session)
         session.confirm(Push([word, name, _count(session, kind)]))
     shrink(session_table)
     session.state_changed()

@@ -46,10 +46,10 @@ def test_a_pattern_must_match_the_whole_name_of_a_channel():
 def test_subscribers_get_a_message_in_the_order_in_which_they_subscribed():
     pubsub = Redis().engine.pubsub
     clients = Mock()  # it records the calls of all its members in one list
-    pubsub.subscribe(pubsub.patterns, b"n*", clients.ann)
-    pubsub.subscribe(pubsub.patterns, b"*s", clients.bob)
-    pubsub.subscribe(pubsub.channels, b"news", clients.cy)
-    pubsub.subscribe(pubsub.channels, b"news", clients.dan)
+    pubsub.patterns.add(b"n*", clients.ann)
+    pubsub.patterns.add(b"*s", clients.bob)
+    pubsub.channels.add(b"news", clients.cy)
+    pubsub.channels.add(b"news", clients.dan)
     pubsub.publish(b"news", b"hi")
     sends = [name for name, _, _ in clients.method_calls if name.endswith("push_encoded")]
     assert sends == [f"{name}.push_encoded" for name in ("cy", "dan", "ann", "bob")]
@@ -120,7 +120,7 @@ def test_only_patterns_with_a_subscriber_stay_compiled():
     redis("SUBSCRIBE", "channel")
     redis("PSUBSCRIBE", "kept*", "left*")
     redis("PUNSUBSCRIBE", "left*")
-    assert list(redis.engine.pubsub._compiled) == [b"kept*"]
+    assert list(redis.engine.pubsub.patterns.expressions) == [b"kept*"]
 
 
 def test_a_shard_channel_is_found_by_its_slot_until_its_last_subscriber_leaves():
@@ -130,17 +130,17 @@ def test_a_shard_channel_is_found_by_its_slot_until_its_last_subscriber_leaves()
         redis("SSUBSCRIBE", "c", client=listener)
     for listener, found in zip(listeners, ([b"c"], []), strict=True):
         redis("SUNSUBSCRIBE", "c", client=listener)
-        assert redis.engine.pubsub.shard_channels_by_slot.within(1 << key_slot(b"c")) == found
+        assert redis.engine.pubsub.shard_channels.by_slot.within(1 << key_slot(b"c")) == found
 
 
 def test_subscriptions_that_end_give_their_memory_back():
     pubsub = Redis().engine.pubsub
-    pubsub.subscribe(pubsub.channels, b"c", "a subscriber that stays")
-    for change in (pubsub.subscribe, pubsub.unsubscribe):
+    pubsub.channels.add(b"c", "a subscriber that stays")
+    for change in ("add", "remove"):
         for subscriber in range(200):
-            change(pubsub.channels, b"c", subscriber)
-            change(pubsub.patterns, b"%d" % subscriber, subscriber)
-    assert max(map(sys.getsizeof, [pubsub.channels[b"c"], pubsub.patterns, pubsub._compiled])) < 2000
+            getattr(pubsub.channels, change)(b"c", subscriber)
+            getattr(pubsub.patterns, change)(b"%d" % subscriber, subscriber)
+    assert max(map(sys.getsizeof, [pubsub.channels[b"c"], pubsub.patterns, pubsub.patterns.expressions])) < 2000
 
 
 def test_each_subscriber_gets_a_message_in_its_own_protocol():
@@ -157,6 +157,6 @@ def test_a_message_is_encoded_once_for_subscribers_with_the_same_protocol():
     pubsub = Redis().engine.pubsub
     listeners = [Mock(protocol=2), Mock(protocol=2), Mock(protocol=3)]
     for listener in listeners:
-        pubsub.subscribe(pubsub.channels, b"c", listener)
+        pubsub.channels.add(b"c", listener)
     pubsub.publish(b"c", b"m")
     assert [listener.encode.call_count for listener in listeners] == [1, 0, 1]

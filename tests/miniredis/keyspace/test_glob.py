@@ -46,6 +46,6 @@ def test_a_pattern_is_forgotten_with_its_last_subscriber():
     for client in (one, other):
         redis.ask("PSUBSCRIBE a*", client=client)
     redis.ask("PUNSUBSCRIBE", client=one)
-    assert (redis.ask("PUBLISH ab x"), list(redis.engine.pubsub._compiled)) == (1, [b"a*"])
+    assert (redis.ask("PUBLISH ab x"), list(redis.engine.pubsub.patterns.expressions)) == (1, [b"a*"])
     redis.ask("RESET", client=other)
-    assert not redis.engine.pubsub._compiled
+    assert not redis.engine.pubsub.patterns.expressions
