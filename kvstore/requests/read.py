@@ -12,6 +12,7 @@ from ..network.route import ignore
 from ..replica import NO_DIGEST
 from ..storage.record import digest_of
 from ..wire.peer import GET, PUT
+from .moving_keys import MovingReadTally
 from .operation import Operation
 from .read_tally import ReadTally
 
@@ -27,7 +28,8 @@ class Read(Operation[ReadTally]):
     __slots__ = ("_arguments", "_hinted", "_merged", "_own")
 
     def new_tally(self) -> ReadTally:
-        return ReadTally(self.preference, self.quorum)
+        tally_type = MovingReadTally if self.preference.successors else ReadTally
+        return tally_type(self.preference, self.quorum)
 
     def begin(self) -> None:
         """Read this node's own copy, and ask the others.  Those whose copy has the same digest need not send it."""

@@ -14,12 +14,12 @@ A write with W = 2 to the owners a, b and c, where b is slow and c is down:
     on_reply(d)                b e       a d       MET          the client gets its response
 
 Source: Dynamo §4.5 and §4.6.  Next: operation.py sends the requests, watches the clock, and reports these events.
+moving_keys.py has the tally for a key that is moving to other owners.
 """
 
 from enum import Enum, auto
 
 from ..cluster.ring import Preference
-from .moving_keys import count_joint_votes, is_new_owner
 
 Votes = tuple[int, int]
 """The number of all votes, and how many of them come from owners."""
@@ -55,9 +55,7 @@ class Tally:
         self.votes_needed = votes_needed  # R or W
         self.owner_votes_needed = owner_votes_needed  # PR or PW
 
-        # The nodes that were asked, and have neither replied nor failed.  At first, these are the key's *holders*:
-        # its owners, and also its new owners if it is moving, because a node joins or leaves the cluster.
-        self.waiting = {*preference.holders}
+        self.waiting = {*preference.owners}  # the nodes that were asked, and have neither replied nor failed
         self.replied: set[str] = set()
         self.given_up: set[str] = set()  # the nodes that have failed or are slow
 
@@ -87,8 +85,6 @@ class Tally:
         if node in self.given_up:  # it has had its fallback
             return None
         self.given_up.add(node)
-        if is_new_owner(self.preference, node):  # the key is moving to it, and its old owner stands in
-            return None
         if not self.unused_fallbacks:
             return None
         fallback = self.unused_fallbacks[0]
@@ -117,11 +113,8 @@ class Tally:
 
     def count(self, voters: set[str]) -> Votes:
         """Return the votes that the nodes `voters` give."""
-        if self.preference.successors:  # the key is moving, and an old owner shares its vote with the new one
-            all_votes, owner_votes = count_joint_votes(self.preference, voters, self.given_up)
-        else:
-            all_votes = len(voters)
-            owner_votes = len(voters.intersection(self.preference.owners))
+        all_votes = len(voters)
+        owner_votes = len(voters.intersection(self.preference.owners))
         return all_votes, owner_votes
 
     def awaits_working_node(self) -> bool:

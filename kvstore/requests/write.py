@@ -13,6 +13,7 @@ from ..network.peers import Reply
 from ..replica import Change, Hiding
 from ..versions import join
 from ..wire.peer import PUT
+from .moving_keys import MovingTally
 from .operation import Operation
 from .tally import Tally
 
@@ -26,7 +27,8 @@ class Write(Operation[Tally]):
 
     def new_tally(self) -> Tally:
         quorum = self.quorum
-        return Tally(self.preference, quorum.w, quorum.pw, quorum.sloppy)
+        tally_type = MovingTally if self.preference.successors else Tally
+        return tally_type(self.preference, quorum.w, quorum.pw, quorum.sloppy)
 
     def begin(self, change: Change, copy: bytes, made_from: int, is_stored_here: bool) -> None:
         """Send `copy`, which `change` has led to, to the replicas.  `made_from` is the digest of our copy before it."""

@@ -9,6 +9,7 @@ import hashring
 from kvstore.cluster.buckets import Catalog
 from kvstore.cluster.ring import Preference, Ring
 from kvstore.keys import PARTITIONS, position_of
+from kvstore.requests.moving_keys import MovingTally
 from kvstore.requests.tally import Tally
 
 NAMES = ["n{}", "kv-{}", "node{}", "riak@10.0.0.{}", "dev{}@127.0.0.1"]
@@ -50,7 +51,7 @@ def test_two_votes_in_a_moving_range_are_a_quorum_of_the_old_and_of_the_new_owne
             preference, new = moving.preference(partition, 3), moving.moved().preference(partition, 3).owners
             for mask in range(1 << len(preference.holders)):
                 acked = {name for bit, name in enumerate(preference.holders) if mask >> bit & 1}
-                if Tally(preference, 2, 0, is_sloppy=False).count(acked)[0] >= min(2, len(preference.owners)):
+                if MovingTally(preference, 2, 0, is_sloppy=False).count(acked)[0] >= min(2, len(preference.owners)):
                     assert all(len(acked & set(each)) > len(each) // 2 for each in (preference.owners, new))
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from kvstore.cluster.ring import Preference
-from kvstore.requests.tally import Tally
+from kvstore.requests.moving_keys import MovingTally
 
 MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",))
 
@@ -20,7 +20,7 @@ MOVING = Preference(("a", "b", "c"), (("c", "d"),), ("a", "b", "c", "d"), ("e",)
     ],
 )
 def test_an_old_owner_votes_together_with_its_successor(acked, given_up, votes):
-    tally = Tally(MOVING, 2, 0, is_sloppy=True)
+    tally = MovingTally(MOVING, 2, 0, is_sloppy=True)
     for name in given_up:
         tally.on_failure(name)
     assert tally.count(set(acked)) == votes
@@ -28,4 +28,4 @@ def test_an_old_owner_votes_together_with_its_successor(acked, given_up, votes):
 
 @pytest.mark.parametrize(("name", "fallback"), [("c", "e"), ("d", None)])
 def test_only_an_old_owner_gets_a_fallback(name, fallback):
-    assert Tally(MOVING, 2, 0, is_sloppy=True).on_failure(name) == fallback
+    assert MovingTally(MOVING, 2, 0, is_sloppy=True).on_failure(name) == fallback
