@@ -1,7 +1,7 @@
 """Leader elections: which replica of a partition becomes its leader.
 
 The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the controller misses its heartbeats.
-The *ELR* (eligible leader replicas) have left the ISR, but still hold every acknowledged record; eligible.py says why.
+The *ELR* (eligible leader replicas) have left the ISR when it was too small to acknowledge more.  So they lack nothing.
 A leader is marked RECOVERING if it may lack acknowledged records.
 
     who may lead, in this order                        it holds                                recovery state

@@ -76,14 +76,19 @@ class SegmentedLog:
         is_too_far = last_offset - active.base_offset > RELATIVE_MAX  # an index stores this distance in 32 bits
         if active.size and (is_full or is_old or is_too_far):
             self.roll(now_ms)
-
-        # After a very wide gap in the offsets, even an empty segment begins too far back.  It is replaced.
-        if is_too_far and last_offset - self.active.base_offset > RELATIVE_MAX:
-            self.segments.pop().delete_files()
-            self.start_segment(base_offset, now_ms)
-
+        if is_too_far:
+            self._skip_gap(base_offset, last_offset, now_ms)
         self.active.changed_ms = now_ms
         return self.active
+
+    def _skip_gap(self, base_offset: int, last_offset: int, now_ms: int) -> None:
+        """Replace the empty active segment if a batch lies too far beyond even that.
+
+        Only a follower meets such a gap, when it copies a log from which compaction has removed billions of records.
+        """
+        if last_offset - self.active.base_offset > RELATIVE_MAX:
+            self.segments.pop().delete_files()
+            self.start_segment(base_offset, now_ms)
 
     def roll(self, now_ms: int) -> None:
         """End the active segment, and begin a new one at the log's end."""
