@@ -8,8 +8,8 @@ A *listener* is a port of the balancer, and a *pool* is a group of backends.  A 
 
 So two requests on one connection may go to different pools, which is not possible at layer 4.
 
-This file only decides, and sends nothing.  exchange.py carries the decision out: it sends the request to a backend of the
-pool, and passes the response back.
+This file decides, and edits the request for its backend, but sends nothing.  exchange.py carries the decision out: it sends
+the request to a backend of the pool, and passes the response back.
 """
 
 from dataclasses import replace

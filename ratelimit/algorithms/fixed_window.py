@@ -27,7 +27,7 @@ class FixedWindow(Algorithm):
         self._aligned = limit.aligned
         self._count_bits = limit.rate.bit_length()
         self._count_mask = (1 << self._count_bits) - 1
-        self.horizon_ms = limit.per_ms
+        self.horizon_ms = limit.per_ms  # the store keeps no state for longer
 
     def take(self, state: int | None, now_ms: int, cost: int = 1) -> tuple[int | None, Decision]:
         """Count a hit if its window has room for `cost`.  Return the new state and the decision."""

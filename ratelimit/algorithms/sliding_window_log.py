@@ -34,7 +34,7 @@ class SlidingWindowLog(Algorithm):
         self._period_ms = limit.per_ms
         self._log_denied = limit.log_denied
         self.keeps_denied = limit.log_denied
-        self.horizon_ms = limit.per_ms
+        self.horizon_ms = limit.per_ms  # the store keeps no state for longer
 
     def take(self, state: array[int] | None, now_ms: int, cost: int = 1) -> tuple[array[int] | None, Decision]:
         """Log a hit if the last period has room for `cost`.  Return the log and the decision."""
@@ -92,13 +92,13 @@ class SlidingWindowLog(Algorithm):
         return state or None
 
     def overdraw(self, state: array[int] | None, now_ms: int, cost: int) -> array[int]:
-        """Return the log with `cost` entries added.  Only the newest R are kept, since no older one can matter."""
+        """Return the log with `cost` entries added even if there is no room, for work that is done already."""
         log = array("q")
         if state and state[-1] - now_ms <= self._period_ms:
             log = state
             now_ms = max(now_ms, log[-1])  # a clock that went back is held, as in `take`
         log.extend([now_ms] * min(cost, self.capacity))
-        del log[: -self.capacity]
+        del log[: -self.capacity]  # no entry before the newest R can matter
         return log
 
     def peek(self, state: array[int] | None, now_ms: int, cost: int = 1) -> Decision:

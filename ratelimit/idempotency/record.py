@@ -7,6 +7,13 @@
                               │  ▼ release
                              RELEASED
 
+    `begin` finds                            its verdict
+    no record, or RELEASED                   TO_EXECUTE
+    ACQUIRED, and the lease runs             IN_PROGRESS
+    ACQUIRED, and the lease has run out      ABANDONED, or with `takeover` TO_EXECUTE
+    CONSUMED                                 ANSWERED
+    the record of another request            MISMATCH
+
 A worker that wants to execute a request calls `begin`.  If it gets the key, it is the key's *holder* for a limited time, its
 *lease*, which it renews while it works.  The lease bounds how long a dead worker blocks the key.
 
@@ -86,7 +93,7 @@ def begin(record: Record | None, claim: Claim, takeover: bool, now_ms: int) -> t
     if record is None:
         return _acquired(claim, last_fence=0, last_attempt=0, now_ms=now_ms)
     if _is_other_request(record, claim):
-        # The caller may excuse this if the stored response is a redirect, which the client follows with the same key.
+        # A client that follows a redirect sends the same key to another target.  `answer` lets the caller recognise that.
         return record, Outcome(Verdict.MISMATCH, answer=record.answer)
     if record.state == State.CONSUMED:
         return record, Outcome(Verdict.ANSWERED, answer=record.answer)

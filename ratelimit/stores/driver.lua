@@ -13,7 +13,8 @@
 --   IS_BATCH    true if the keys belong to unrelated requests, and false if they belong to one request
 --   MODE        'hit'   decide, and count the hit
 --               'peek'  decide, and write nothing
---               'try'   decide, and write only after a denial, which some algorithms record (see case 2)
+--               'try'   decide, and count no hit.  A denial is final, so it is stored if the algorithm stores denials,
+--                       as a log with `log_denied` does
 
 
 -- Read the clock.  That of Redis is the default, because the servers' clocks may differ.
