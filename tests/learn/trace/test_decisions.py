@@ -145,7 +145,7 @@ def test_a_denied_request_opens_at_the_algorithm_of_the_rule_that_denies_it(algo
     script.ask(b"GET a\r\n", calls=recorded(other.take, None, 0) + recorded(denying.take, state, 0))
     page = script.page()
     (call,) = deciding_calls(page)
-    assert page.code.sources[call.source]["name"] == f"{algorithm.__name__}.take"
+    assert page.code.sources[call.source]["name"] == algorithm.take.__qualname__
     assert "allowed=False" in call.outcome
 
 
