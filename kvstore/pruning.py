@@ -1,4 +1,4 @@
-"""Pruning keeps a vector clock short: the entries that were least recently used are dropped.
+"""The entries of a vector clock, and pruning, which keeps it short: the least recently used entries are dropped.
 
 Read versions.py first.  A vector has the entry `(counter, last_used)` for each actor.  `last_used` is the key's highest
 counter at the time when a sibling of that actor was last read or written.  It is never below `counter`.
@@ -15,13 +15,39 @@ holds that sibling would bring it back.
 
 from collections.abc import Iterable
 
-Entries = dict[int, tuple[int, int]]
+Entry = tuple[int, int]
+"""What a vector holds for one actor: `(counter, last_used)`."""
+Entries = dict[int, Entry]
 """The entries of a vector clock, by actor."""
 Siblings = Iterable[tuple[int, int, int, object, object]]
 """The siblings of a copy.  Only the first field of each matters here, which is its actor."""
 
 ACTORS_MAX = 50
 """The entries that a vector keeps besides those of its siblings.  Riak has the same number."""
+
+
+def new_entry(counter: int) -> Entry:
+    """Return the entry of an actor that has just written with `counter`."""
+    last_used = counter  # the counters of a key are also the clock by which its entries age
+    return counter, last_used
+
+
+def later_entry(one: Entry, other: Entry) -> Entry:
+    """Return what two entries of one actor know together."""
+    counter, last_used = one
+    other_counter, other_last_used = other
+    return max(counter, other_counter), max(last_used, other_last_used)
+
+
+def counter_of(vector: Entries, actor: int) -> int:
+    """Return the counter of `actor`, or 0 if `vector` has no entry for it."""
+    counter, _last_used = vector.get(actor, (0, 0))
+    return counter
+
+
+def counters(vector: Entries) -> dict[int, int]:
+    """Return the counter of each actor."""
+    return {actor: counter for actor, (counter, _last_used) in vector.items()}
 
 
 def highest_counter(vector: Entries) -> int:

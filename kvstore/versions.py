@@ -25,23 +25,24 @@ pruning.py keeps a vector short, and encoding.py turns a copy into bytes.
 from functools import partial
 from typing import NamedTuple
 
-from .pruning import ACTORS_MAX, highest_counter, mark_as_used, pruned
+from .pruning import (
+    ACTORS_MAX,
+    Entry,
+    counter_of,
+    counters,
+    highest_counter,
+    later_entry,
+    mark_as_used,
+    new_entry,
+    pruned,
+)
 
-Entry = tuple[int, int]
-"""What a vector holds for one actor: `(counter, last_used)`.
-
-Only the counter decides which dots are covered, so the examples above leave `last_used` out.  It serves a vector that grows
-too long, which is *pruned*: it loses the entries with the lowest `last_used`.
-"""
 Vector = dict[int, Entry]
-"""A vector clock: the entry of each actor."""
+"""A vector clock.  Each actor's entry holds its counter, and an age that only pruning looks at."""
 Dot = tuple[int, int]
 """The name of one write: its actor and its counter."""
 Headers = tuple[tuple[str, str], ...]
 """The HTTP headers that are stored with a value, such as its content type."""
-
-UNSEEN: Entry = (0, 0)
-"""The entry for an actor that a vector does not have."""
 
 
 class Sibling(NamedTuple):
@@ -91,8 +92,7 @@ as_versions = partial(tuple.__new__, Versions)
 
 def covers(vector: Vector, sibling: Sibling) -> bool:
     """Return whether `vector` has seen the write that made `sibling`."""
-    counter, _ = vector.get(sibling.actor, UNSEEN)
-    return counter >= sibling.counter
+    return counter_of(vector, sibling.actor) >= sibling.counter
 
 
 def join(one: Vector, other: Vector) -> Vector:
@@ -101,9 +101,7 @@ def join(one: Vector, other: Vector) -> Vector:
     for actor, entry in other.items():
         known = joined.setdefault(actor, entry)
         if known != entry:
-            known_counter, known_last_used = known
-            counter, last_used = entry
-            joined[actor] = (max(known_counter, counter), max(known_last_used, last_used))
+            joined[actor] = later_entry(known, entry)  # it has the higher of the two counters
     return joined
 
 
@@ -113,8 +111,7 @@ def write(
     """Return the copy `held` with a new sibling, which replaces exactly the siblings that `context` covers."""
     vector = join(held.vector, context)
     counter = highest_counter(vector) + 1
-    last_used = counter  # the counters of a key are also the clock by which its entries age
-    vector[actor] = (counter, last_used)
+    vector[actor] = new_entry(counter)
     new_sibling = Sibling(actor, counter, stamp_us, headers, value)
     concurrent = [sibling for sibling in held.siblings if not covers(context, sibling)]
     return normalised(vector, [*concurrent, new_sibling])
@@ -136,7 +133,7 @@ def merge(one: Versions, other: Versions) -> Versions:
     """Return what two copies know together: the siblings that survive, and all that either copy has seen."""
     ours = _by_dot(one.siblings)
     theirs = _by_dot(other.siblings)
-    dots = surviving(set(ours), _counters(one.vector), set(theirs), _counters(other.vector))
+    dots = surviving(set(ours), counters(one.vector), set(theirs), counters(other.vector))
     siblings = [ours.get(dot) or theirs[dot] for dot in dots]
     return normalised(join(one.vector, other.vector), siblings)
 
@@ -144,11 +141,6 @@ def merge(one: Versions, other: Versions) -> Versions:
 def _by_dot(siblings: tuple[Sibling, ...]) -> dict[Dot, Sibling]:
     """Return each sibling under its dot."""
     return {(sibling.actor, sibling.counter): sibling for sibling in siblings}
-
-
-def _counters(vector: Vector) -> dict[int, int]:
-    """Return the highest counter of each actor."""
-    return {actor: counter for actor, (counter, _) in vector.items()}
 
 
 def normalised(vector: Vector, siblings: list[Sibling]) -> Versions:
