@@ -5,6 +5,8 @@
     a marker                  is a control batch, which ends a transaction.  markers.py decides how long it stays
     an empty batch            stays if it is the last of its producer, whose sequence number a new replica must learn,
                               or the last of its segment, so that recovery after a crash sees which offsets it covers
+    a batch with a tombstone  gets its delete horizon only when the older records of that key are gone, or the key
+                              would come back after the tombstone's removal
 
 Source: Kafka `Cleaner`; KIP-534.
 """
@@ -16,7 +18,7 @@ from minikafka.compaction.batches import Span, horizon_of, keyed_records, payloa
 from minikafka.compaction.key_map import KeyMap
 from minikafka.compaction.markers import Markers
 from minikafka.compaction.plan import Job
-from minikafka.compaction.rule import CompactionRule
+from minikafka.compaction.rule import CompactionRule, Keyed
 from minikafka.records.batch import Batch, Buffer
 
 
@@ -81,4 +83,18 @@ class BatchFilter:
         payload = payload_of(batch, data)
         records = self._rule.records_that_stay(keyed_records(batch, payload), horizon_ms)
         spans = [(start, end) for _, _, _, start, end in records]
-        return Kept(payload, spans, self._rule.horizon_to_write(records, horizon_ms))
+        return Kept(payload, spans, self._horizon_to_write(records, horizon_ms))
+
+    def _horizon_to_write(self, kept: list[Keyed], horizon_ms: int | None) -> int | None:
+        """Return the delete horizon for the copy of a batch, of which the records `kept` stay, or None if it gets none."""
+        deleted_keys = [key for key, _offset, is_tombstone, _start, _end in kept if is_tombstone]
+        if not deleted_keys:  # the header stays as it is
+            return horizon_ms
+
+        # The older records are gone if an earlier cleaning has set the horizon.  They go now if the first pass has read
+        # this batch.  One of its keys shows that, because the first pass reads only whole batches.
+        was_cleaned_before = horizon_ms is not None
+        is_cleaned_now = any(key in self._rule.newest_offsets for key in deleted_keys)
+        if was_cleaned_before or is_cleaned_now:
+            return self._rule.assign_horizon(horizon_ms)
+        return None

@@ -65,23 +65,8 @@ class CompactionRule:
         """Return whether a delete horizon has passed, and this cleaning may act on that."""
         return self._may_expire and horizon_ms is not None and horizon_ms <= self._now_ms
 
-    def horizon_to_write(self, kept: list[Keyed], horizon_ms: int | None) -> int | None:
-        """Return the delete horizon for the copy of a batch, of which the records `kept` stay, or None if it gets none."""
-        deleted_keys = [key for key, _offset, is_tombstone, _start, _end in kept if is_tombstone]
-        if not deleted_keys:  # the header stays as it is
-            return horizon_ms
-
-        # A tombstone's time may begin only when the older records of its key are gone, or the key would come back after it.
-        # They are gone if an earlier cleaning has set the horizon.  They go now if the first pass has read this batch,
-        # which shows in any one of its keys, because that pass reads only whole batches.
-        was_cleaned_before = horizon_ms is not None
-        is_cleaned_now = any(key in self.newest_offsets for key in deleted_keys)
-        if was_cleaned_before or is_cleaned_now:
-            return self.assign_horizon(horizon_ms)
-        return None
-
     def assign_horizon(self, horizon_ms: int | None) -> int:
-        """Return the delete horizon that a batch has already, or else a new one."""
+        """Return the delete horizon for a batch that keeps a tombstone: the one that it has already, or else a new one."""
         if horizon_ms is None:
             horizon_ms = min(self._now_ms + self._delete_retention_ms, FOREVER)
         self.latest_horizon_ms = max(self.latest_horizon_ms, horizon_ms)

@@ -1,7 +1,8 @@
 """Leader elections: which replica of a partition becomes its leader.
 
 The *ISR* is the set of in-sync replicas.  A broker is *fenced* while the controller misses its heartbeats.
-The *ELR* (eligible leader replicas) have left the ISR when it was too small to acknowledge more.  So they lack nothing.
+While the ISR is smaller than `min.insync.replicas`, no write is acknowledged.  So a replica that leaves the ISR during that
+time still holds every acknowledged record.  Such replicas form the *ELR*, the eligible leader replicas.
 A leader is marked RECOVERING if it may lack acknowledged records.
 
     who may lead, in this order                        it holds                                recovery state
@@ -45,7 +46,7 @@ class Elected:
 
     leader: int
     from_elr: bool = False
-    unclean: bool = False  # the leader may lack committed records: rows 3 and 4 of the table above
+    may_lack_records: bool = False  # rows 3 and 4 of the table above
 
 
 def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], election: Election) -> Elected:
@@ -70,19 +71,19 @@ def elect(partition: PartitionRegistration, may_lead: Callable[[int], bool], ele
     if not partition.isr and not partition.elr:
         last_leader = last_leader_of(partition)
         if last_leader != NO_LEADER and may_lead(last_leader):
-            return Elected(last_leader, unclean=True)
+            return Elected(last_leader, may_lack_records=True)
     if election is Election.UNCLEAN:
         # A replica that is just being added to the partition may have nothing yet, so it comes last.
         for replica in sorted(partition.replicas, key=lambda replica: replica in partition.adding):
             if may_lead(replica):
-                return Elected(replica, unclean=True)
+                return Elected(replica, may_lack_records=True)
     return Elected(NO_LEADER)
 
 
-def can_lead(
+def may_lead_in(
     image: MetadataImage, partition: PartitionRegistration, unfencing: int | None = None
 ) -> Callable[[int], bool]:
-    """Return a function that says whether a replica of `partition` may lead.
+    """Return the function `may_lead` that `elect` needs, by what the cluster's metadata `image` says of the brokers.
 
     unfencing  a broker that counts as active, because the same decision is about to unfence it
     """
@@ -100,7 +101,7 @@ def can_lead(
 def with_leader(elected: Elected, partition: PartitionRegistration, min_isr: int) -> PartitionRegistration:
     """Return `partition` with the elected leader.  A leader from outside the ISR becomes its only member."""
     leader = elected.leader
-    if elected.unclean:
+    if elected.may_lack_records:
         # What the others hold beyond this leader's log is given up: they are neither in sync nor eligible.
         return partition._replace(leader=leader, isr=(leader,), elr=(), leader_recovery_state=RECOVERING)
     if elected.from_elr:

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from minikafka.controller.assignments import default_directory
-from minikafka.controller.elections import Election, can_lead
+from minikafka.controller.elections import Election, may_lead_in
 from minikafka.controller.image import (
     LOST_DIRECTORY,
     MISSING_DIRECTORY,
@@ -108,7 +108,7 @@ def change_partition(
             unclean_stopped = (*unclean_stopped, empty.id)
 
     # The image does not show this decision yet, so correct it for `unfencing` and `leaving`.
-    in_image = can_lead(state.image, reassigned or partition, unfencing)
+    in_image = may_lead_in(state.image, reassigned or partition, unfencing)
 
     def may_lead(replica: int) -> bool:
         """Return whether a replica may lead once this decision is applied."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from minikafka.controller.elections import Elected, Election, can_lead, elect
+from minikafka.controller.elections import Elected, Election, elect, may_lead_in
 from minikafka.controller.image import NO_LEADER, RECOVERING, Broker, MetadataImage, PartitionRegistration
 from minikafka.controller.partition_changes import change, end_reassignment
 from minikafka.records.metadata import PartitionChangeRecord
@@ -37,10 +37,10 @@ def changed(before, *brokers, min_isr=2, **arguments):
         ({"isr": (), "elr": (3, 2), "leader": -1}, (1, 2, 3), Election.ONLINE, Elected(2, from_elr=True)),
         ({"isr": (3,), "leader": -1, "last_known_elr": (1,)}, (1,), Election.ONLINE, Elected(NO_LEADER)),
         ({"isr": (), "elr": (3,), "leader": -1, "last_known_elr": (1,)}, (1,), Election.ONLINE, Elected(NO_LEADER)),
-        ({"isr": (), "leader": -1, "last_known_elr": (2,)}, (1, 2), Election.ONLINE, Elected(2, unclean=True)),
+        ({"isr": (), "leader": -1, "last_known_elr": (2,)}, (1, 2), Election.ONLINE, Elected(2, may_lack_records=True)),
         ({"isr": (), "leader": -1, "last_known_elr": (2,)}, (1,), Election.ONLINE, Elected(NO_LEADER)),
-        ({"isr": (), "leader": -1, "last_known_elr": (2,)}, (3,), Election.UNCLEAN, Elected(3, unclean=True)),
-        ({"isr": (1,), "elr": (2,)}, (3,), Election.UNCLEAN, Elected(3, unclean=True)),
+        ({"isr": (), "leader": -1, "last_known_elr": (2,)}, (3,), Election.UNCLEAN, Elected(3, may_lack_records=True)),
+        ({"isr": (1,), "elr": (2,)}, (3,), Election.UNCLEAN, Elected(3, may_lack_records=True)),
         ({}, (), Election.UNCLEAN, Elected(NO_LEADER)),
     ],
 )
@@ -64,7 +64,7 @@ def test_a_candidate_needs_an_active_broker_and_a_working_directory(broker, comi
     image = MetadataImage()
     image.brokers[1] = Broker(id=1, epoch=0, incarnation_id=bytes(16), **broker)
     in_directory_a = partition().with_directory(1, b"A" * 16)
-    assert can_lead(image, in_directory_a, coming)(1) is may_lead
+    assert may_lead_in(image, in_directory_a, coming)(1) is may_lead
 
 
 def test_a_new_isr_raises_the_partition_epoch_only():
@@ -142,7 +142,7 @@ def test_an_unclean_leader_forgets_who_was_in_sync_or_eligible():
 
 def test_an_unclean_election_prefers_an_old_replica_to_one_that_is_being_added():
     moving = partition(isr=(1,), adding=(2,))
-    assert elect(moving, alive(2, 3), Election.UNCLEAN) == Elected(3, unclean=True)
+    assert elect(moving, alive(2, 3), Election.UNCLEAN) == Elected(3, may_lack_records=True)
 
 
 def test_a_reassignment_ends_only_when_its_whole_target_is_in_sync():
