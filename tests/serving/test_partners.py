@@ -16,12 +16,6 @@ class Relay(Connection):
     def half_closed(self):
         self.partner.write_eof()
 
-    def crowded(self):
-        self.partner.hold("its partner is crowded", deaf=True)
-
-    def relieved(self):
-        self.partner.resume("its partner is crowded")
-
 
 async def joined():
     """Return two relays that are partners, and the streams of the peer of each."""
