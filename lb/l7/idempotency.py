@@ -54,7 +54,8 @@ class IdempotentRequest:
         head = request.head
         owner = b"%b %b" % (request.original_head.authority.lower(), who or b"")
         target = request.original_head.target  # two routes may turn different paths into the same one
-        self._request = Request(head.method.decode(), target, _lowered(head.fields), user=owner.decode("latin-1"))
+        fields = request.caller.without_forged(head.fields)  # X-Forwarded-Host counts only from a proxy
+        self._request = Request(head.method.decode(), target, _lowered(fields), user=owner.decode("latin-1"))
 
         self._gathered = bytearray()  # first the body of the request, then that of the response
         self._forward: Forward | None = None

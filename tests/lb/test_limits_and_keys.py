@@ -177,6 +177,16 @@ async def test_what_has_no_effect_in_a_file_of_rules_is_a_warning(rig):
     assert all(words in warning for words, warning in zip(expected, rig.server.warnings, strict=True))
 
 
+@pytest.mark.parametrize(("listener", "status"), [("", 200), ('trusted_proxies = "127.0.0.0/8"', 422)])
+@on_sockets
+async def test_a_retry_with_another_forwarded_host_is_refused_only_if_a_trusted_proxy_names_it(rig, listener, status):
+    origin = await rig.origin()
+    await rig.start(f"{KEYS}\n{listener}")
+    await rig.ask("POST", "/", KEY, b"pay")
+    retry = await rig.ask("POST", "/", KEY + "X-Forwarded-Host: other\r\n", b"pay")
+    assert (retry.status, len(origin.requests)) == (status, 1)
+
+
 @simulated
 async def test_a_key_follows_a_redirect_and_both_responses_are_replayed(rig):
     origin = await rig.origin()
