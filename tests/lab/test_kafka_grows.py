@@ -1,6 +1,7 @@
 """A fourth broker joins a busy lab and gets its share, the first one is emptied, and no acknowledged record is lost."""
 
 import json
+import select
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -62,7 +63,9 @@ def test_a_broker_joins_gets_its_share_and_the_first_is_emptied(mini):
         words = our_program("cli.main", "kafka", "rebalance", "--execute", "--throttle=1")
         with subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as command:
             try:
-                until(lambda: survey()["under_way"])
+                # The cluster shows a move before the command has its response.  The command's progress comes after that.
+                until(lambda: select.select([command.stderr], [], [], 0)[0])
+                assert survey()["under_way"]
                 yield command
             finally:
                 command.kill()
