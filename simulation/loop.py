@@ -42,6 +42,9 @@ CANCELLED_TIMERS_MIN = 100  # below this, cancelled timers wait in the heap unti
 EXECUTOR_SECONDS = (0.00005, 0.002)  # how long a function handed to a thread seems to take
 CLOSED = "Event loop is closed"
 
+Wait = Callable[[], Coroutine[Any, Any, None]]
+"""What a blocking call waits for.  No callback can stop midway, so the call returns at once, and the wait follows it."""
+
 UNSUPPORTED = """
     add_reader remove_reader add_writer remove_writer
     sock_recv sock_recv_into sock_recvfrom sock_recvfrom_into sock_sendall sock_sendto sock_connect sock_accept
@@ -105,6 +108,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         # a process killed with -9 does not.
         self.remains: list[object] = []
         self.process_exited: Callable[[Process, SystemExit], None] | None = None
+        self.thread_waits: list[Wait] | None = None  # while a function of the executor runs: what it has blocked for
         self._random = random
         self._resolvers: dict[Process | None, Resolver] = defaultdict(lambda: Resolver(self.look_up))
         self._time = 0.0
@@ -227,8 +231,23 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         """Run `func` on this thread, in one go, a little later."""
         future: asyncio.Future[T] = self.create_future()
-        self.call_later(self._random.uniform(*EXECUTOR_SECONDS), _work, future, func, args)
+        self.call_later(self._random.uniform(*EXECUTOR_SECONDS), self._work_in_thread, future, func, args)
         return future
+
+    def _work_in_thread[T](self, future: asyncio.Future[T], func: Callable[..., T], args: tuple[Any, ...]) -> None:
+        """Run `func`, and give `future` its outcome.  If `func` has blocked, the outcome comes when those waits are over."""
+        if future.cancelled():
+            return
+        outcome: asyncio.Future[T] = asyncio.Future(loop=self)
+        waits = self.thread_waits = []
+        try:
+            _work(outcome, func, args)
+        finally:
+            self.thread_waits = None
+        if waits:
+            self.create_task(_pass_on_after(waits, outcome, future))
+        else:
+            _pass_on(outcome, future)
 
     def set_default_executor(self, executor: Any) -> None:
         """Do nothing: there are no threads."""
@@ -391,8 +410,6 @@ class SimulatedLoop(asyncio.BaseEventLoop):
 
 
 def _work[T](future: asyncio.Future[T], func: Callable[..., T], args: tuple[Any, ...]) -> None:
-    if future.cancelled():
-        return
     try:
         result = func(*args)
     except SystemExit, KeyboardInterrupt:
@@ -401,6 +418,23 @@ def _work[T](future: asyncio.Future[T], func: Callable[..., T], args: tuple[Any,
         future.set_exception(error)
     else:
         future.set_result(result)
+
+
+def _pass_on[T](outcome: asyncio.Future[T], future: asyncio.Future[T]) -> None:
+    """Give `future` the result or the exception of `outcome`, unless it was cancelled."""
+    error = outcome.exception()
+    if future.cancelled():
+        return
+    if error is None:
+        future.set_result(outcome.result())
+    else:
+        future.set_exception(error)
+
+
+async def _pass_on_after[T](waits: list[Wait], outcome: asyncio.Future[T], future: asyncio.Future[T]) -> None:
+    for wait in waits:
+        await wait()
+    _pass_on(outcome, future)
 
 
 def _refuse(options: dict[str, Any], *names: str) -> None:

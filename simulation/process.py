@@ -82,6 +82,7 @@ class Process:
     alive: bool = True
     paused: bool = False
     held: list[Any] = field(default_factory=list)  # handles that became due while it was paused
+    waits: list[Any] = field(default_factory=list)  # those of its blocking calls; it is paused until all are over
     signal_handlers: dict[int, SignalHandler] = field(default_factory=dict)
     exception_handler: Callable[[asyncio.AbstractEventLoop, dict[str, Any]], object] | None = None
 

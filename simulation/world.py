@@ -14,6 +14,7 @@ So one more draw in the network does not change what the workload does.
     suspend          as pause, and its monotonic clock and its timers stand still too, as on a sleeping laptop
     exiting by itself (its coroutine ends, or raises)              as kill
     clock_rate, slow_disk: the machine goes on, a little faster or slower than its neighbours, or much slower
+    stall_disk: no fsync ends, and a process that makes a blocking one stands still
 
 A failed run raises the scenario's exception, or `HostFailure` if a host left an unexpected exception unhandled.  A run
 that does not end raises Deadlock, OutOfEvents or OutOfTime.  Next: runner.py runs a scenario over many seeds.
@@ -24,6 +25,8 @@ import gc
 import signal as signals
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
+from contextvars import Context
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -31,7 +34,7 @@ from simulation.disk import DiskOptions, SimulatedDisk
 from simulation.loop import HostError, SimulatedLoop
 from simulation.machine import SimulatedClock, hidden_machine
 from simulation.network import Network, NetworkOptions
-from simulation.process import Oscillator, Process, running_host
+from simulation.process import RUNNING, Oscillator, Process, running_host
 from simulation.tasks import SimulatedTask
 from simulation.trace import Trace
 
@@ -64,13 +67,21 @@ class Host:
         self.oscillator = Oscillator()
         self.clock = SimulatedClock(lambda: self.oscillator.read(world.loop.now))
         self.disk = SimulatedDisk(world.random(f"disk of {name}"), world.disk_options(name))
+        self.disk.on_blocking = partial(world.block, self)
         self.random = world.random(f"{name}, life 0")  # each start replaces it
         self.process = Process(name, self.oscillator)
         self.software: Software | None = None
         self.main: SimulatedTask[Any] | None = None
         self.exit_code: int | None = None  # of the last process; None if it was killed or is still running
         self.lives = 0
-        self.stays_paused = False  # whether its process is still paused when the machine wakes up
+        self.stays_paused = (
+            False  # whether its process is still paused when the machine wakes up, or a blocking call ends
+        )
+
+    def new_process(self) -> None:
+        """Replace the dead process with one that runs."""
+        self.process = Process(self.name, self.oscillator)
+        self.stays_paused = False
 
     @property
     def asleep(self) -> bool:
@@ -173,7 +184,7 @@ class World:
         self.wake(name)
         self.network.power(name, on=True)
         if not host.process.alive:
-            host.process = Process(name, host.oscillator)
+            host.new_process()
         host.lives += 1
         host.exit_code = None
         host.random = self.random(f"{name}, life {host.lives}")
@@ -214,7 +225,7 @@ class World:
             raise RuntimeError(f"{name} has no power")
         if not host.process.alive:
             self.wake(name)
-            host.process = Process(name, host.oscillator)
+            host.new_process()
         return self.loop.create_task(coroutine, context=host.process.context())
 
     def kill(self, name: str) -> None:
@@ -247,7 +258,7 @@ class World:
         self._unpause(host)
 
     def _unpause(self, host: Host) -> None:
-        host.process.paused = host.asleep or host.stays_paused
+        host.process.paused = host.asleep or host.stays_paused or bool(host.process.waits)
         if host.process.alive and not host.process.paused:
             self.loop.release(host.process)
 
@@ -258,7 +269,6 @@ class World:
         host = self.host(name)
         if not host.asleep:
             self.note(f"suspend {name}")
-            host.stays_paused = host.process.paused
             host.process.paused = True
             host.oscillator.suspend(self.loop.now)
             self.loop.reschedule(host.process)
@@ -297,6 +307,40 @@ class World:
         """Make every later fsync of a machine take `factor` times as long."""
         self.note(f"slow disk {name} {factor}")
         self.host(name).disk.options.slowness = factor
+
+    def stall_disk(self, name: str) -> None:
+        """Let no fsync of a machine end until `resume_disk`."""
+        self.note(f"stall disk {name}")
+        self.host(name).disk.stall()
+
+    def resume_disk(self, name: str) -> None:
+        """End the stall of a machine's disk.  The fsyncs that were due meanwhile end at once."""
+        self.note(f"resume disk {name}")
+        if not self._over:  # a scenario's `finally` may run after the loop has stopped
+            self.host(name).disk.end_stall(self.loop)
+
+    def block(self, host: Host, seconds: float) -> None:
+        """Make the code that has called a blocking fsync wait for so long, and then for the end of a stall.
+
+        A thread delays only its own result.  A call on the event loop stops the process, from the end of this callback on.
+        """
+        wait = partial(_wait_for_disk, host.disk, seconds)
+        process = host.process
+        if self.loop.thread_waits is not None:
+            self.loop.thread_waits.append(wait)
+        elif RUNNING.get() is process:  # a checker that uses the disk does not stop the server
+            process.paused = True
+            process.waits.append(wait)
+            if len(process.waits) == 1:
+                self.loop.create_task(self._unblock(host, process), context=Context())
+
+    async def _unblock(self, host: Host, process: Process) -> None:
+        """Let a process go on when its blocking calls have ended, one after the other."""
+        while process.waits:
+            await process.waits[0]()
+            process.waits.pop(0)
+        if host.process is process:
+            self._unpause(host)
 
     def signal(self, name: str, number: int) -> None:
         """Send a signal to the handler given to `loop.add_signal_handler`; a process without one ends, as is usual."""
@@ -387,6 +431,14 @@ class World:
 
     def _is_expected(self, error: HostError) -> bool:
         return any(isinstance(error.exception, kind) and host in (None, error.host) for kind, host in self._expected)
+
+
+async def _wait_for_disk(disk: SimulatedDisk, seconds: float) -> None:
+    await asyncio.sleep(seconds)
+    while disk.is_stalled:
+        ended = asyncio.Event()
+        disk.after_stall(ended.set)
+        await ended.wait()
 
 
 def _unretrieved(task: SimulatedTask[Any]) -> BaseException | None:
