@@ -5,8 +5,8 @@
 
 When `append` returns, the data is written, so it survives the death of the process.  `sync` starts an fsync and
 returns.  `on_durable` is called once when the fsync ends.  Each waiting request only compares an offset, so it needs no
-task of its own.  All calls of `sync` during an fsync are served by one further fsync (group commit).  The caller
-decides how often to sync.
+task of its own.  All calls of `sync` during an fsync are served by one further fsync, and
+group_commit.py says when that begins.  The caller decides how often to sync.
 
 Failures, and why they are treated so differently:
 
@@ -22,10 +22,11 @@ Next: miniredis/persistence/aof.py decides when to sync.
 import asyncio
 import errno
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Iterable
 from contextlib import suppress
 
 from durable.disk import DiskError, File
+from durable.group_commit import GroupCommit
 
 
 class Appender:
@@ -53,6 +54,9 @@ class Appender:
         self._on_durable = on_durable
         self._on_broken = on_broken
         self._wanted = self.durable  # how far somebody asked to sync
+        self._covered = self.durable  # how far the running fsync reaches
+        self._group = GroupCommit()
+        self._timer: asyncio.TimerHandle | None = None  # begins the next fsync, if that waits for more clients
         self._torn = False  # the file has bytes of a failed append after `written`
         self._was_truncated = False  # since the last `sync_now`
 
@@ -86,23 +90,45 @@ class Appender:
 
     # -- fsync --------------------------------------------------------------------------------------------------
 
-    def sync(self) -> None:
-        """Make all written bytes durable in the background, and then call `on_durable`."""
+    def sync(self, clients: Iterable[Hashable] = ()) -> None:
+        """Make all written bytes durable in the background, and then call `on_durable`.
+
+        clients  those whose replies wait for that; if no caller names any, each fsync begins as soon as it can
+        """
+        if self.broken or self.written == self.durable:
+            return
+        if self.syncing and self.written == self._covered:
+            self._group.join_running(clients)
+            return
         self._wanted = self.written
-        if not self.syncing and not self.broken and self._wanted > self.durable:
+        self._group.join_next(clients)
+        self._begin_if_due()
+
+    def _begin_if_due(self) -> None:
+        """Begin the next fsync if one is needed and none is running, unless it should wait for more clients."""
+        if self.syncing or self.broken or self._wanted <= self.durable:
+            return
+        loop = asyncio.get_running_loop()
+        wait_s = self._group.wait_s(loop.time())
+        if not wait_s:
             self._begin()
+        elif self._timer is None:
+            self._timer = loop.call_later(wait_s, self._begin)
 
     def _begin(self) -> None:
         """Begin an fsync in the background.  It covers only what is written by now."""
+        self._group.began(asyncio.get_running_loop().time())
+        self._cancel_timer()
         self.syncing = True
         self.syncs += 1
-        target = self.written
+        self._covered = self.written
         running = asyncio.ensure_future(self.file.fsync())
-        running.add_done_callback(lambda ended: self._synced(ended, target))
+        running.add_done_callback(self._synced)
 
-    def _synced(self, ended: asyncio.Future[None], target: int) -> None:
+    def _synced(self, ended: asyncio.Future[None]) -> None:
         """Report the end of an fsync, and begin the next one if `sync` has asked for more meanwhile."""
         self.syncing = False
+        self._group.ended(asyncio.get_running_loop().time())
         if ended.cancelled():
             return
         error = ended.exception()
@@ -111,9 +137,8 @@ class Appender:
         elif error is not None:
             raise error
         elif not self.broken:
-            self._advance_durable(target)
-            if self._wanted > self.durable and not self.syncing:
-                self._begin()
+            self._advance_durable(self._covered)
+            self._begin_if_due()
 
     def sync_now(self) -> None:
         """Block until all written bytes are durable.  If OSError is raised, the appender is broken.
@@ -134,6 +159,7 @@ class Appender:
             self._mark_broken(error)
             raise
         self._was_truncated = False
+        self._cancel_next_fsync()
         self._advance_durable(target)
 
     def _advance_durable(self, target: int) -> None:
@@ -144,9 +170,20 @@ class Appender:
     def _mark_broken(self, error: OSError) -> None:
         self.broken = True
         self.error = error
+        self._cancel_next_fsync()
         self._on_broken(error)
+
+    def _cancel_next_fsync(self) -> None:
+        self._wanted = self.durable
+        self._group.forget_clients()
+        self._cancel_timer()
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     def close(self) -> None:
         """Close the file without an fsync."""
-        self._wanted = self.durable  # or the end of a running fsync would begin another, on the closed file
+        self._cancel_next_fsync()  # or the end of a running fsync would begin another, on the closed file
         self.file.close()

@@ -11,7 +11,7 @@ queue (`settle`) and entering another (`keep`) happen in the same turn.
 """
 
 from array import array
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -97,8 +97,8 @@ class Store(Protocol):
     def flush_or_raise(self) -> None:
         """Write the batch and the declarations at once, because a client waits for the result.  Raises OSError."""
 
-    def sync(self) -> None:
-        """Make the current batch durable as soon as it is written, because a publisher waits for a confirm."""
+    def sync(self, client: Hashable = None) -> None:
+        """Make the current batch durable as soon as it is written, because `client` waits for a confirm."""
 
     def sync_now(self) -> None:
         """Write the batch, and block until everything is durable, because a client waits for a purge.  Raises OSError."""

@@ -27,7 +27,7 @@ Implementation of a Log-Structured File System" (1992), for segments that are cl
 import errno
 import os
 from array import array
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from contextlib import suppress
 from posixpath import join
 from typing import Protocol
@@ -130,7 +130,7 @@ class MessageLog:
         self._next_number = 1
         self._last_queue = 0
         self.last_written = 0  # the number of the last batch that was written
-        self._somebody_waits = False  # for the fsync of this batch
+        self._waiting_clients: set[Hashable] = set()  # who waits for the fsync of this batch
         self._queue_dropped = False
         self._leaves_segment = False  # the last segment is mostly dead, and the log moves on although it is not full
 
@@ -253,15 +253,15 @@ class MessageLog:
 
     # -- the end of a turn ------------------------------------------------------------------------------------------
 
-    def sync(self) -> None:
-        """Make the current batch durable as soon as it is written."""
-        self._somebody_waits = True
+    def sync(self, client: Hashable = None) -> None:
+        """Make the current batch durable as soon as it is written, because `client` waits for that."""
+        self._waiting_clients.add(client)
 
     def flush(self) -> None:
         """Write the batch that was gathered, unless there is nothing to write or the disk refused the last one."""
         if self.refusing is None and (
             self._gathered
-            or self._somebody_waits
+            or self._waiting_clients
             or self._queue_dropped
             or self._definitions.waiting
             or self._leaves_segment
@@ -304,9 +304,10 @@ class MessageLog:
         self._queue_dropped = False
         end.mark(self.batch)
         self.batch += 1
-        if self._somebody_waits:
-            self._somebody_waits = False
-            end.sync()
+        if self._waiting_clients:
+            clients = self._waiting_clients
+            self._waiting_clients = set()
+            end.sync(clients)
         elif self._sync_timer is None:
             self._sync_timer = self._later(SYNC_AFTER_S, self._on_sync_timer)
         if self.refusing is not None:

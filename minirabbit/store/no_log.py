@@ -5,7 +5,7 @@ can be confirmed at once.  After a restart nothing is left.
 """
 
 from array import array
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 
 from minirabbit.message import Message
 from minirabbit.store.contract import READ_BYTES_MAX, Read, Recovered
@@ -53,7 +53,7 @@ class NoLog:
     def flush_or_raise(self) -> None:
         """Nothing is written, so nothing can be refused."""
 
-    def sync(self) -> None:
+    def sync(self, client: Hashable = None) -> None:
         """Nobody has to wait."""
 
     def sync_now(self) -> None:

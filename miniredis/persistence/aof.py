@@ -24,7 +24,7 @@ Source: Redis 7.2 `aof.c`, feedAppendOnlyFile and flushAppendOnlyFile; redis.con
 Next: aof_repair.py says what follows when a write or an fsync fails.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Iterable
 
 from durable.disk import File
 from miniredis.persistence.aof_appender import LogAppender
@@ -124,14 +124,14 @@ class Log:
 
     # -- durable --------------------------------------------------------------------------------------------------
 
-    def sync(self) -> None:
-        """Make all flushed bytes durable in the background.  `_advance_durable` is called when the fsync has ended."""
+    def sync(self, clients: Iterable[Hashable] = ()) -> None:
+        """Make all flushed bytes durable in the background, for `clients`.  `_advance_durable` follows after the fsync."""
         appender = self._appender
         if appender is None or not appender.needs_sync:
             return
         if not appender.syncing:
             self._fsync_began_us = self.clock.monotonic_us()
-        appender.sync()  # if an fsync is running, one more follows it for all bytes flushed meanwhile: a group commit
+        appender.sync(clients)  # if an fsync is running, one more follows it for all bytes flushed meanwhile
 
     def sync_if_due(self) -> None:
         """Start the fsync of `everysec` if the last one began a second ago, and has ended."""
