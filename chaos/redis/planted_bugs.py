@@ -45,7 +45,7 @@ BUGS = [
     Bug("read-before-fsync", "A reader does not wait until the writes of other clients are durable.",
         Change(Server._end_turn, "durable_offset < position",
                "durable_offset < position\n"
-               "if self.gate and self.gate[-1][0] == position and not any(each.gated for each in clients):\n"
+               "if self.gate.last_position == position and not any(each.gated_bytes for each in clients):\n"
                "    must_wait = False"),
         verdict="was seen", needs=CRASHES, seed=16),
     Bug("everysec-never-syncs", "With appendfsync everysec, the fsync of every second never comes.",

@@ -88,7 +88,7 @@ class Servers:
         self.newest[name] = server
         self.masters.discard(name)
 
-        def look() -> None:
+        def look(*_: object) -> None:
             if not server.engine.loading:
                 self._look(name, server.engine)
 

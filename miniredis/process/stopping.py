@@ -69,7 +69,7 @@ def fail(server: Server, reason: str) -> None:
     server.failed = True
     server.engine.shutdown.finish()
     server.stop_talking_to_peers()
-    server.gate.clear()  # the replies that wait for an fsync
+    server.gate.drop_all()  # the replies that wait for an fsync
     server.answering.clear()  # the clients that would get replies at the end of this turn
     if server.rescuing:
         server.engine.abandon_unit()

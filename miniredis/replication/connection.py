@@ -67,6 +67,8 @@ class MasterConnection(Client):
             self.replica.receive(data)
             if self.session.blocked:
                 self.hold(BLOCKED, deaf=True)  # TCP holds the master back, so the stream piles up there and not here
+            elif self.server.gate.is_full:  # the stream may have messages for the subscribers of this replica
+                self.server.wait_for_room(self)
             self.server.after_background_work()
 
     def awaited_bytes(self) -> int:
@@ -87,6 +89,7 @@ class MasterConnection(Client):
             self.abort(session.closing)
             return
         if session.out:
+            self.only_checks_health = False  # WAIT counts an acknowledgement, so that waits for the fsync
             self.server.queue_replies(self)
         if not session.blocked:
             self.resume(BLOCKED)

@@ -62,7 +62,7 @@ class BusyScript:
         if server.bus is not None:  # this server is a node of a cluster
             server.bus.cluster.commit_commands()
         server.persistence.keep_now()
-        has_earlier_replies = client in server.answering or client.gated
+        has_earlier_replies = client in server.answering or client.gated_bytes
         if server.log_has_just_failed and has_earlier_replies:
             client.abort(NOT_LOGGED)
         elif not server.failed:

@@ -1,0 +1,101 @@
+"""The gate: the queue of replies that wait for an fsync.
+
+    position  120         120         180           the length that the log had when the reply was made
+    replies   +OK for A   $1 for B    +OK for C     they leave in this order, when the log is durable so far
+
+A disk may stall for seconds, and two rules keep that from doing harm:
+
+    the gate has a limit   When it is full, no further request begins.  Otherwise the replies would fill the memory, and a
+                           subscriber would get more messages at once than its output limit allows.
+    a health check passes  Otherwise the sentinels would replace a healthy master, and that loses writes.  But if the disk
+                           hangs for good, the check waits too, so that they do replace it.
+
+Next: server.py puts replies into the gate, and sends those that leave it.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Protocol
+
+from miniredis.command import CommandTable
+from miniredis.wire.requests import Request
+
+BYTES_MAX = 4 * 1024 * 1024
+"""With more than this, the gate is full.  It is well below the output limits of a subscriber."""
+ENTRY_BYTES = 128
+"""The memory of an entry without its replies, so that many tiny replies fill the gate too."""
+STUCK_S = 30.0
+"""If no reply has left for so long, the disk hangs.  This is Sentinel's default for `down-after-milliseconds`."""
+
+HEALTH_CHECKS = {"ping", "info", "role", "auth", "hello", "client", "select"}
+"""The commands of a health check, and those that set its connection up.  They neither show nor change a key."""
+SENTINEL_CHANNEL = b"__sentinel__:hello"
+
+
+def is_health_check(requests: list[Request], commands: CommandTable) -> bool:
+    """Return whether all these requests belong to a health check, so that their replies need no fsync."""
+    for request in requests:
+        command = commands.get(request[0])
+        if command is None:
+            return False
+        # A sentinel publishes on the connection of its PING, and replies keep their order.
+        is_hello = command.name == "publish" and len(request) > 1 and request[1] == SENTINEL_CHANNEL
+        if command.name not in HEALTH_CHECKS and not is_hello:
+            return False
+    return True
+
+
+class Recipient(Protocol):
+    gated_bytes: int  # how much of the gate is for this client
+
+
+class Gate[Client: Recipient]:
+    """Holds replies until the log is durable up to their position.  `now_s` is a monotonic clock."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self.entries: deque[tuple[int, Client, bytes]] = deque()  # position, client, replies
+        self.is_full = False
+        self._bytes = 0
+        self._now_s = now_s
+        self._moved_s = 0.0  # when the last reply left, or the first one came
+
+    @property
+    def last_position(self) -> int:
+        """The position that the newest reply waits for, or 0 if none waits."""
+        if not self.entries:
+            return 0
+        position, _, _ = self.entries[-1]
+        return position
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether replies have waited for so long that health checks should fail."""
+        return bool(self.entries) and self._now_s() - self._moved_s > STUCK_S
+
+    def hold(self, position: int, client: Client, replies: bytes) -> None:
+        """Keep `replies` back until the log is durable up to `position`.  Even a full gate takes them."""
+        if not self.entries:
+            self._moved_s = self._now_s()
+        self.entries.append((position, client, replies))
+        size = ENTRY_BYTES + len(replies)
+        client.gated_bytes += size
+        self._bytes += size
+        self.is_full = self._bytes > BYTES_MAX
+
+    def release(self, durable: int) -> Iterator[tuple[Client, bytes]]:
+        """Remove and yield the replies that may leave, now that the log is durable up to `durable`."""
+        self._moved_s = self._now_s()
+        while self.entries:
+            position, client, replies = self.entries[0]
+            if position > durable:
+                return
+            self.entries.popleft()
+            size = ENTRY_BYTES + len(replies)
+            client.gated_bytes -= size
+            self._bytes -= size
+            self.is_full = self._bytes > BYTES_MAX
+            yield client, replies
+
+    def drop_all(self) -> list[Client]:
+        """Remove all replies, which must never leave.  Return their clients."""
+        return [client for client, _ in self.release(self.last_position)]

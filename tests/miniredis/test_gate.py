@@ -1,0 +1,246 @@
+"""While the disk stalls: what passes the gate, what waits at it, and how much it holds."""
+
+import asyncio
+
+import pytest
+
+from chaos.redis.wire import as_bytes
+from chaos.slow_disks import stall_disks
+from miniredis import gate
+from tests.miniredis.replication.cluster import simulated
+from tests.waiting import eventually
+
+WAITS = "no reply within a second"
+LIMIT = 20_000
+
+
+@pytest.fixture(autouse=True)
+def small_gate(monkeypatch):
+    monkeypatch.setattr(gate, "BYTES_MAX", LIMIT)
+
+
+def send(client, *lines):
+    client.send(as_bytes(line.split() if isinstance(line, str) else line) for line in lines)
+
+
+async def reply_of(client):
+    try:
+        async with asyncio.timeout(1):
+            return await client.receive()
+    except TimeoutError:
+        return WAITS
+
+
+async def begin_stall(cluster, node):
+    """Stall the disk of `node` in the fsync of one write.  Return the client that waits for it."""
+    cluster.world.stall_disk(node.name)
+    writer = await node.client()
+    send(writer, "RPUSH jobs 1")
+    assert await reply_of(writer) == WAITS
+    return writer
+
+
+async def stalled(cluster, *settings):
+    node = await cluster.node("a", "appendonly yes", *settings)
+    await node(("SET", "large", b"x" * 5000))
+    return node, await begin_stall(cluster, node)
+
+
+async def fill_gate(node):
+    client = await node.client()
+    send(client, *["GET large"] * 5)
+    await eventually(lambda: node.server.gate.is_full)
+    return client
+
+
+# -- health checks -----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize("fast_paths", ["yes", "no"])
+@simulated
+async def test_all_that_a_sentinel_asks_is_answered(cluster, fast_paths, is_full):
+    node, _ = await stalled(cluster, f"fast-paths {fast_paths}", "rename-command INFO FACTS")
+    if is_full:
+        await fill_gate(node)
+    sentinel = await node.client()
+    for line in ("HELLO 2", "CLIENT SETNAME s", "select 1", "PUBLISH __sentinel__:hello hi", "FACTS", "ROLE", "ping"):
+        send(sentinel, line)
+        assert await reply_of(sentinel) != WAITS, line
+
+
+@pytest.mark.parametrize(
+    "reads",
+    [
+        [["LLEN jobs"]],
+        [["PING", "LLEN jobs"]],
+        [["LLEN jobs"], ["PING"]],
+        [["PUBLISH news hi"]],
+        [["PUBLISH"]],
+        [["CLIENT REPLY SKIP", "SET k v"], ["PING"]],
+        [["CLIENT REPLY OFF"], ["SET k v"], ["CLIENT REPLY ON"]],
+    ],
+    ids=str,
+)
+@simulated
+async def test_a_reply_waits_if_it_may_show_or_acknowledge_a_write(cluster, reads):
+    node, _ = await stalled(cluster)
+    client = await node.client()
+    for lines in reads:
+        send(client, *lines)
+        await asyncio.sleep(0.1)
+    assert await reply_of(client) == WAITS
+    cluster.world.resume_disk("a")
+    assert await reply_of(client) != WAITS
+
+
+@pytest.mark.parametrize("wait", ["BLPOP jobs 0", "SUBSCRIBE __keyspace@0__:jobs", "MONITOR"])
+@simulated
+async def test_a_client_that_has_sent_nothing_new_learns_of_a_write_only_after_its_fsync(cluster, wait):
+    node = await cluster.node("a", "appendonly yes", "notify-keyspace-events KA")
+    listener = await node.client()
+    send(listener, wait)
+    await reply_of(listener)
+    await begin_stall(cluster, node)
+    assert await reply_of(listener) == WAITS
+
+
+@simulated
+async def test_a_health_check_waits_once_the_disk_has_hung_for_30_seconds(cluster):
+    node, _ = await stalled(cluster)
+    sentinel = await node.client()
+    replies = []
+    for seconds in (28, 2):
+        await asyncio.sleep(seconds)
+        send(sentinel, "PING")
+        replies.append(await reply_of(sentinel))
+    cluster.world.resume_disk("a")
+    replies.append(await reply_of(sentinel))
+
+    await begin_stall(cluster, node)
+    send(sentinel, "PING")
+    assert [*replies, await reply_of(sentinel)] == [b"PONG", WAITS, b"PONG", b"PONG"]
+
+
+@simulated
+async def test_a_replica_counts_for_wait_only_after_its_fsync(cluster):
+    master, _ = await cluster.pair("appendonly yes")
+    cluster.world.stall_disk("b")
+    assert await master("SET k v", "WAIT 1 3000") == 0
+
+
+@simulated
+async def test_no_automatic_rewrite_begins_during_a_stall(cluster):
+    node, _ = await stalled(cluster, "auto-aof-rewrite-min-size 10kb")
+    send(await node.client(), ("SET", "larger", b"x" * 20_000))
+    await asyncio.sleep(1)
+    assert await asyncio.wait_for(node.info("aof_rewrites"), 1) == "0"
+    cluster.world.resume_disk("a")
+    await asyncio.sleep(1)
+    assert await node.info("aof_rewrites") == "1"
+
+
+# -- the limit ---------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("line", "reply"), [("GET large", b"x" * 5000), ("SET k v", b"OK")], ids=["large", "tiny"])
+@simulated
+async def test_replies_do_not_pile_up_and_all_arrive_after_the_stall(cluster, line, reply):
+    node, _ = await stalled(cluster)
+    client = await node.client()
+    for _ in range(300):
+        send(client, line)
+        await asyncio.sleep(0.01)
+    assert LIMIT < sum(gate.ENTRY_BYTES + len(replies) for *_, replies in node.server.gate.entries) < 2 * LIMIT
+    cluster.world.resume_disk("a")
+    assert [await client.receive() for _ in range(300)] == [reply] * 300
+
+
+@pytest.mark.parametrize("case", ["with replies", "without replies", "through the master"])
+@simulated
+async def test_a_subscriber_that_keeps_up_gets_every_message(cluster, case):
+    master, replica = await cluster.pair("appendonly yes", "client-output-buffer-limit pubsub 350kb 0 0")
+    node = replica if case == "through the master" else master
+    subscriber = await node.client()
+    await subscriber.call("SUBSCRIBE", "news")
+    cluster.world.stall_disk(node.name)
+    publisher = await master.client()
+    send(publisher, "CLIENT REPLY OFF" if case == "without replies" else "PING", "SET k v")
+    messages = [b"%5000d" % number for number in range(200)]
+
+    async def publish():
+        for message in messages:
+            send(publisher, ("PUBLISH", "news", message))
+            await asyncio.sleep(0.02)
+            await publisher._writer.drain()
+
+    async def receive():
+        return [(await subscriber.receive())[2] for _ in messages]
+
+    _, received, _ = await asyncio.gather(publish(), receive(), stall_disks(cluster.world, [node.name]))
+    assert received == messages
+
+
+@simulated
+async def test_greedy_clients_that_keep_the_gate_full_starve_nobody(cluster):
+    node = await cluster.node("a", "appendonly yes")
+    await node(("SET", "large", b"x" * LIMIT))
+    cluster.world.slow_disk("a", 10)
+    node.disk.options.stall = 0
+
+    async def be_greedy():
+        client = await node.client()
+        while True:
+            await client.pipeline(as_bytes(line) for line in [("INCR", "n"), ("GET", "large")])
+
+    greedy = [asyncio.create_task(be_greedy()) for _ in range(4)]
+    modest = await node.client()
+    for count in range(1, 10):
+        send(modest, "INCR mine")
+        assert await reply_of(modest) == count
+    for task in greedy:
+        task.cancel()
+
+
+@simulated
+async def test_a_client_that_waits_for_room_goes_on_if_the_fsync_fails(cluster):
+    node, _ = await stalled(cluster)
+    await fill_gate(node)
+    reader = await node.client()
+    send(reader, "STRLEN large")
+    assert await reply_of(reader) == WAITS
+    node.disk.fail_next("fsync")
+    cluster.world.resume_disk("a")
+    assert await reply_of(reader) == 5000
+
+
+@simulated
+async def test_a_client_that_stops_sending_at_a_full_gate_gets_its_reply(cluster):
+    node, _ = await stalled(cluster)
+    await fill_gate(node)
+    reader, writer = await asyncio.open_connection("a", 6379)
+    writer.write(b"SET k v\r\n")
+    writer.write_eof()
+    await asyncio.sleep(1)
+    cluster.world.resume_disk("a")
+    assert await reader.read() == b"+OK\r\n"
+    writer.close()
+
+
+# -- group commit ------------------------------------------------------------------------------------------------------
+
+
+@simulated
+async def test_readers_and_writers_share_most_fsyncs_also_beside_a_replica(cluster):
+    master, _ = await cluster.pair("appendonly yes")
+    master.disk.options.fsync_s = (0.02, 0.02)
+    master.disk.options.stall = 0
+
+    async def work(command):
+        client = await master.client()
+        for _ in range(30):
+            await client.call(command, "n")
+
+    before = master.disk.fsyncs
+    await asyncio.gather(*map(work, ["INCR", "INCR", "GET"]))
+    assert master.disk.fsyncs - before < 36  # taking turns, they would need 60
