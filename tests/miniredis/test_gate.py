@@ -12,6 +12,7 @@ from tests.waiting import eventually
 
 WAITS = "no reply within a second"
 LIMIT = 20_000
+MESSAGES = [b"%5000d" % number for number in range(200)]
 
 
 @pytest.fixture(autouse=True)
@@ -44,6 +45,10 @@ async def stalled(cluster, *settings):
     node = await cluster.node("a", "appendonly yes", *settings)
     await node(("SET", "large", b"x" * 5000))
     return node, await begin_stall(cluster, node)
+
+
+def bytes_at_the_gate(node):
+    return sum(gate.ENTRY_BYTES + len(replies) for *_, replies in node.server.gate.entries)
 
 
 async def fill_gate(node):
@@ -151,34 +156,46 @@ async def test_replies_do_not_pile_up_and_all_arrive_after_the_stall(cluster, li
     for _ in range(300):
         send(client, line)
         await asyncio.sleep(0.01)
-    assert LIMIT < sum(gate.ENTRY_BYTES + len(replies) for *_, replies in node.server.gate.entries) < 2 * LIMIT
+    assert LIMIT < bytes_at_the_gate(node) < 2 * LIMIT
     cluster.world.resume_disk("a")
     assert [await client.receive() for _ in range(300)] == [reply] * 300
 
 
-@pytest.mark.parametrize("case", ["with replies", "without replies", "through the master"])
-@simulated
-async def test_a_subscriber_that_keeps_up_gets_every_message(cluster, case):
-    master, replica = await cluster.pair("appendonly yes", "client-output-buffer-limit pubsub 350kb 0 0")
-    node = replica if case == "through the master" else master
+async def publish_in_a_stall(cluster, master, node, first_line):
+    """Publish 1 MB on `master` while the disk of `node` stalls.  Return what its subscriber gets, and its gate's peak."""
     subscriber = await node.client()
     await subscriber.call("SUBSCRIBE", "news")
-    cluster.world.stall_disk(node.name)
     publisher = await master.client()
-    send(publisher, "CLIENT REPLY OFF" if case == "without replies" else "PING", "SET k v")
-    messages = [b"%5000d" % number for number in range(200)]
+    sizes = []
 
     async def publish():
-        for message in messages:
+        send(publisher, first_line, "SET k v")
+        for message in MESSAGES:
             send(publisher, ("PUBLISH", "news", message))
             await asyncio.sleep(0.02)
+            sizes.append(bytes_at_the_gate(node))
             await publisher._writer.drain()
 
     async def receive():
-        return [(await subscriber.receive())[2] for _ in messages]
+        return [(await subscriber.receive())[2] for _ in MESSAGES]
 
-    _, received, _ = await asyncio.gather(publish(), receive(), stall_disks(cluster.world, [node.name]))
-    assert received == messages
+    _, _, received = await asyncio.gather(stall_disks(cluster.world, [node.name]), publish(), receive())
+    return received, max(sizes)
+
+
+@pytest.mark.parametrize("replies", ["ON", "OFF"])
+@simulated
+async def test_a_subscriber_that_keeps_up_gets_every_message(cluster, replies):
+    node = await cluster.node("a", "appendonly yes", "client-output-buffer-limit pubsub 350kb 0 0")
+    received, _ = await publish_in_a_stall(cluster, node, node, f"CLIENT REPLY {replies}")
+    assert received == MESSAGES
+
+
+@simulated
+async def test_a_replica_with_a_full_gate_does_not_read_its_master(cluster):
+    master, replica = await cluster.pair("appendonly yes")
+    received, peak = await publish_in_a_stall(cluster, master, replica, "PING")
+    assert (received, peak < 3 * LIMIT) == (MESSAGES, True)
 
 
 @simulated
