@@ -34,6 +34,8 @@ SENTENCES = {
     r"clock rate (\S+) (\d+(?:\.\d{1,3})?)\d*": "The clock of {} runs {} times as fast as it should.",
     r"slow disk (\S+) 1(?:\.0)?": "The disk of {} is quick again.",
     r"slow disk (\S+) (\d+)\S*": "The disk of {} becomes {} times slower.",
+    r"stall disk (\S+)": "The disk of {} stalls: no fsync ends.",
+    r"resume disk (\S+)": "The disk of {} goes on.",
     r"slow (\S+)>(\S+) (\S+)": "What {} sends to {} is delayed by {} s.",
     r"reset (\S+) all": "All connections of {} are reset.",
     r"reset (\S+) (\S+)": "The connections between {} and {} are reset.",
@@ -55,6 +57,7 @@ REPAIRS = {
     r"resume (\S+)": "pause {}",
     r"clock rate (\S+) 1(?:\.0)?": "clock rate {} ",
     r"slow disk (\S+) 1(?:\.0)?": "slow disk {} ",
+    r"resume disk (\S+)": "stall disk {}",
     r"heal all": "cut ",
 }
 """For each repair, how the line of its fault begins.  Scenarios also repair what is not broken, and that is not told."""

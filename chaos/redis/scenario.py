@@ -7,7 +7,7 @@
             ├─ cache writers     keys that may be evicted, while memory is short (cache.py)
             ├─ stream writers    producers and consumers of shared streams, and functions (streams.py)
             ├─ operator          changes settings, saves, rewrites and kills clients between two faults (operations.py)
-            └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing disk; a start; a check; and again
+            └─ nemesis           kill -9, power failure, SHUTDOWN, pause, cut, failing or stalling disk; a start; a check
                                  in the end: graceful shutdowns, crashes within a stop and a start, restored backups
 
 A client that loses its connection never learns what became of its last commands, so it ends its *session* there and
@@ -79,6 +79,12 @@ class ServerWithShutdown(Server, Protocol):
     def restore(self, backup: bytes) -> None: ...
 
 
+class ServerWithStalls(Server, Protocol):
+    """A server whose disk can stall.  `stall_disk` returns when the stall is over."""
+
+    async def stall_disk(self) -> None: ...
+
+
 Role = Callable[[Client, int, int, Random], Awaitable[None]]
 """What a writer does with one connection.  It is given its own number, and the number of the connection."""
 
@@ -93,7 +99,7 @@ class Plan:
     sharing_writers: int = 3
     cache_writers: int = 0  # for a server that evicts: no other writer can work with that
     leases: tuple[str, ...] = ("PX",)  # how keys get their deadlines: of shared_operations.LEASES
-    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, and DISK_FAULTS
+    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, stall, and DISK_FAULTS
     load_s: tuple[float, float] = (0.1, 0.6)
     pause_s: tuple[float, float] = (0.1, 1.0)  # how long a pause or a cut lasts
     request_deadline_s: float = 5.0
@@ -213,6 +219,9 @@ class Run:
                 await self._disturb(random, self.server.pause, self.server.resume)
             elif fault == "cut":
                 await self._disturb(random, self.server.cut, self.server.heal)
+            elif fault == "stall":
+                await cast(ServerWithStalls, self.server).stall_disk()
+                await asyncio.sleep(WINDOW_S["everysec"])  # `everysec` may lose all writes of the stall until then
             elif fault in DISK_FAULTS:
                 await self._fail_disk(fault, random, operator)
             else:

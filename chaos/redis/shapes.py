@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from chaos.clocks import draw_clocks
 from chaos.redis.guarantee import WINDOW_S
 from chaos.redis.operations import OPERATIONS
+from miniredis import gate
 from simulation.world import World
 
 STRESSES = ("crashes", "scripts", "memory", "streams")
@@ -16,6 +17,8 @@ LOADS_A_BACKUP = ("default", "snapshots")
 """The modes in which a snapshot can be restored.  With `appendonly yes`, a start reads only the log."""
 SPLIT_KEYS = (20_000, 3)
 """The server's own limit, which no seed reaches, and one that every seed reaches."""
+GATE_BYTES = (gate.BYTES_MAX, 300)
+"""The same for the limit of the gate."""
 SETTINGS = {
     "save": ("1 1", "3600 1"),
     "rdbcompression": ("yes", "no"),
@@ -48,6 +51,8 @@ class Shape:
     crashed_stops how often the server crashes within a graceful shutdown, and again within the next start
     restores     how often a backup is restored in the end
     slow_motion  whether the disk and the clients are slow, and the rounds long, so that a missing fsync shows
+    stalls       whether a stall of the disk is among the faults
+    gate_bytes   with more replies than this at the gate, no request begins
     """
 
     mode: str
@@ -63,6 +68,8 @@ class Shape:
     crashed_stops: int = 0
     restores: int = 0
     slow_motion: bool = False
+    stalls: bool = False
+    gate_bytes: int = GATE_BYTES[0]
 
 
 def draw_shape(world: World, appendfsync: str | None = None, stress: str | None = None) -> Shape:
@@ -102,4 +109,6 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         crashed_stops=world.draw("crashes within a stop", (0, 1, 2)),
         restores=world.draw("restored backups", (0, 1, 2)) if mode in LOADS_A_BACKUP else 0,
         slow_motion=may_be_slow and world.draw("slow motion", (False, True)),
+        stalls=world.draw("the disk stalls", (False, False, True)),
+        gate_bytes=world.draw("bytes in a full gate", GATE_BYTES),
     )

@@ -22,6 +22,7 @@ from chaos.redis.shapes import Shape, draw_shape
 from chaos.redis.shared_operations import LEASES
 from chaos.redis.wire import encode
 from chaos.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
+from chaos.slow_disks import drawn_group_commit, stall_disks
 from durable.replace_file import replace_file
 from simulation.disk import SimulatedDisk
 from simulation.world import Software, World
@@ -30,7 +31,7 @@ HOST = "redis"
 UNTIL_S = 900.0
 STOP_TRIES = 60
 STRIKES = ((0, ""), (0, ""), (8, ""), (4, "manifest"), (8, "appendonlydir"))  # see SingleServer
-FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS)
+FAULTS = (*scenario.CRASHES, "pause", "cut", "stall", *DISK_FAULTS)
 APPENDFSYNC_OF = {"default": "always", "snapshots": "everysec"}  # for the modes that are no value of it
 CHANGES_MAX = {"start": 15, "stop": 30}  # of the disk; a stop saves a snapshot, and deletes the default log
 SNAPSHOT = "dump.rdb"
@@ -95,6 +96,9 @@ class SimulatedServer(SingleServer):
     async def crash_midway(self, step: str, power_fails: bool) -> None:
         crash = self.world.power_loss if power_fails else self.world.kill
         await crash_midway(self.world, HOST, step, crash, self._random, CHANGES_MAX)
+
+    async def stall_disk(self) -> None:
+        await stall_disks(self.world, [HOST])
 
     def back_up(self) -> bytes:
         return self.host(HOST).disk.read(SNAPSHOT)
@@ -187,6 +191,8 @@ async def judge_shape(world: World, shape: Shape) -> object:
     if shape.slow_motion:
         plan = slow_plan(plan)
         slow_down(world.host(HOST).disk)
+    if shape.stalls:
+        plan = replace(plan, faults=(*plan.faults, "stall"))
     more = (*shape.settings, "--fast-paths", "yes" if shape.fast_paths else "no")
     if defaults:
         software = partial(miniredis, appendfsync=None, more=more)
@@ -207,7 +213,12 @@ async def judge_shape(world: World, shape: Shape) -> object:
         plan = replace(plan, faults=tuple(fault for fault in plan.faults if fault != "shutdown"))
     world.note(f"shape {shape}")
     clocks = WrongClocks(world, shape.clocks, lambda: [HOST])
-    with patch("miniredis.database.SPLIT_KEYS", shape.split_keys), clocks.going_wrong():
+    with (
+        patch("miniredis.database.SPLIT_KEYS", shape.split_keys),
+        patch("miniredis.gate.BYTES_MAX", shape.gate_bytes),
+        drawn_group_commit(world),
+        clocks.going_wrong(),
+    ):
         return await redis_run(world, software, plan, interruption)
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 OPERATIONS = ("reshard", "manual failover", "add a master", "add a replica", "remove a node", "fix a move")
 OUTAGES = ("kill", "power_loss", "pause", "partition", "bus partition")
-FAULTS = (*OUTAGES, "one-way partition", "reset", "forced failovers")
+FAULTS = (*OUTAGES, "one-way partition", "reset", "forced failovers", "stall_disk", "all disks stall")
 RUSH_WRITES = 25  # of each client that writes without a rest, so that writes meet the short steps of an operation
 
 

@@ -18,6 +18,7 @@ from chaos.redis_cluster.scenario import FAULTS, OPERATIONS, OUTAGES, Plan, Repo
 from chaos.redis_ha.invariants import after
 from chaos.redis_ha.simulated import PERSISTENCE
 from chaos.simulated import Harness, meet_all
+from chaos.slow_disks import drawn_group_commit
 from durable.replace_file import replace_file
 from miniredis.server import Server
 from simulation.world import World
@@ -131,6 +132,9 @@ class SimulatedHarness(Harness):
     def begin(self, fault: str, side: Collection[str]) -> None:
         """Let a fault strike the nodes of `side`.  It lasts until `heal`."""
         network = self.world.network
+        if fault == "all disks stall":
+            self.begin("stall_disk", self.admin.members)
+            return
         for name in side:
             if fault == "reset":
                 network.reset(name)
@@ -149,6 +153,7 @@ class SimulatedHarness(Harness):
         self.world.network.heal()
         self._firewalled.clear()
         for name in self.admin.members:
+            self.apply("resume_disk", name)
             if self.host(name).exit_code is not None:
                 self.checker.violations.append(f"{name} has ended by itself")
             self.apply("resume" if self.running(name) else "start", name)
@@ -164,7 +169,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # Lost segments and a small window could cause a failover at any time, and then no phase would be calm.
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0, window_bytes=64 * 1024)
-    report = await Run(SimulatedHarness(world, shape), shape.plan).run()
+    with drawn_group_commit(world):
+        report = await Run(SimulatedHarness(world, shape), shape.plan).run()
     meet_all(world, "fault", shape.plan.storm, FAULTS)
     meet_all(world, "operator", shape.plan.operations, OPERATIONS)
     meet_all(world, "cause of a loss", report.lost, ("failover", "restart", "open slot"))

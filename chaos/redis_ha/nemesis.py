@@ -9,8 +9,9 @@ from typing import Protocol
 from chaos.frame import Note, cancel
 from chaos.redis_ha.clients import FAILURES, Cluster
 
-UNDO = {"kill": "start", "power_loss": "start", "pause": "resume"}
+UNDO = {"kill": "start", "power_loss": "start", "pause": "resume", "stall_disk": "resume_disk"}
 """The faults of one node, each with the action that ends it."""
+SILENCING = ("kill", "power_loss", "pause")
 FAULTS = (*UNDO, "split", "one_link", "reset", "blackout", "abandoned_failover")
 OUTAGES = {
     "kill": "the master is killed",
@@ -38,7 +39,7 @@ FAILOVER_EVENTS = ("+try-failover", "+elected-leader", "+selected-slave", "+prom
 
 
 class Harness(Protocol):
-    """What can be done to the nodes.  Real processes have no power failures and no `reset`."""
+    """What can be done to the nodes.  Real processes have no power failures, no stalls and no `reset`."""
 
     cluster: Cluster
 
@@ -138,9 +139,9 @@ class Nemesis:
         elif fault == "one_link":
             self.harness.cut(victims[0], random.choice([node for node in nodes if node not in victims]))
         elif fault == "abandoned_failover":
-            self.strike(random.choice(list(UNDO)), victims[0])
+            self.strike(random.choice(SILENCING), victims[0])
             if leader := await self._first_to_publish(random.choice(FAILOVER_EVENTS), timeout_s=3 * seconds):
-                self.strike(random.choice(list(UNDO)), leader)
+                self.strike(random.choice(SILENCING), leader)
                 victims.append(leader)
         else:
             victims = random.sample(nodes, random.randint(2, len(nodes))) if fault == "blackout" else victims

@@ -8,6 +8,7 @@ from chaos.planted import Bug, Change
 from chaos.redis_ha.scenario import Plan
 from chaos.redis_ha.simulated import Shape, judge_shape
 from miniredis.commands import server
+from miniredis.gate import Gate, is_health_check
 from miniredis.replication.full_resync import FullResync
 from miniredis.replication.history import History, may_continue
 from miniredis.replication.liveness import Liveness
@@ -33,9 +34,9 @@ def under(
     return judge
 
 
-def _in_episode(episode: str, servers: int) -> Scenario[object]:
-    """Return the scenario that has only this episode."""
-    return partial(judge_shape, shape=Shape(Plan((), timeout_s=30, think_s=0.25), servers, episode=episode))
+def _in_episode(episode: str, servers: int, **fields: Any) -> Scenario[object]:
+    """Return the scenario that has only this episode, with these `fields` in its shape."""
+    return partial(judge_shape, shape=Shape(Plan((), timeout_s=30, think_s=0.25), servers, episode=episode, **fields))
 
 
 # fmt: off
@@ -80,6 +81,14 @@ BUGS = [
     Bug("empty-master-is-copied", "A replica copies a master that has restarted without its data, as in Redis.",
         Change(Replica._full_resync, "self._master_has_lost_data(resync.origin)", "False"),
         verdict="lost in an empty restart", needs=_in_episode("the master restarts empty", 2), seed=1),
+    # A disk that stalls
+    Bug("ping-waits-for-fsync", "A health check waits for the fsync like every reply, so a stall silences the master.",
+        Change(is_health_check, "return True", "return False"),
+        verdict="lost in a stall|only a disk has stalled", needs=_in_episode("all disks stall", 2, persistence="default"),
+        seed=1),
+    Bug("gate-without-limit", "No limit counts the replies that wait for an fsync.",
+        Change(Gate.hold, "self._bytes > BYTES_MAX", "False"),
+        verdict="replies pile up", needs=_in_episode("the master's disk stalls", 2, persistence="default"), seed=1),
     # Sentinel
     Bug("votes-twice", "A sentinel votes again in the same epoch.",
         Change(rules.may_vote, "epoch > last_vote_epoch", "epoch >= last_vote_epoch"),

@@ -6,8 +6,8 @@ and the storm.
 
 import asyncio
 import signal
-from collections.abc import Callable, Collection, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Callable, Collection
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -19,6 +19,7 @@ from chaos.redis_ha.nemesis import FAULTS, OPERATIONS, OUTAGES, SETTING_CHANGES
 from chaos.redis_ha.scenario import WRITERS, Plan, Report, Run
 from chaos.redis_ha.simulated_episodes import EPISODES, Episodes, is_possible
 from chaos.simulated import Harness, meet_all, stop_request
+from chaos.slow_disks import drawn_group_commit
 from durable.replace_file import replace_file
 from miniredis.sentinel.group import Group
 from miniredis.sentinel.main import UptimeClock
@@ -189,27 +190,6 @@ async def configured_sentinel(host: Host, started: Callable[[Server], object]) -
     await server.stop()
 
 
-def _keep_long_stalls_for_the_storm(harness: SimulatedHarness, run: Run) -> None:
-    """Let the servers' disks stall only briefly until the storm begins.
-
-    With `appendfsync always`, even a PING waits for the fsync.  After a long stall the sentinels would rightly replace the
-    master, and an episode or an outage would be blamed for the writes that this loses.
-    """
-    disks = [harness.host(name).disk for name in harness.cluster.servers]
-    drawn = [disk.options for disk in disks]
-    for disk in disks:
-        disk.options = replace(disk.options, stall_s=(0.1, harness.shape.down_after_s / 4))
-
-    @contextmanager
-    def with_long_stalls(other_faults: AbstractContextManager[None]) -> Iterator[None]:
-        for disk, options in zip(disks, drawn, strict=True):
-            disk.options = options
-        with other_faults:
-            yield
-
-    run.during_storm = with_long_stalls(run.during_storm)
-
-
 async def judge_shape(world: World, shape: Shape) -> Report:
     """Run one seed in this shape.  Raises Violated."""
     world.note(f"shape {shape}")
@@ -230,9 +210,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     clocks = WrongClocks(world, shape.clocks, lambda: harness.cluster.servers + harness.cluster.sentinels).going_wrong()
     if sleeps := shape.clocks in ("sleep", "night"):
         run.during_storm = clocks
-    if shape.persistence in DURABLE:
-        _keep_long_stalls_for_the_storm(harness, run)
-    with nullcontext() if sleeps else clocks:
+    with drawn_group_commit(world), nullcontext() if sleeps else clocks:
         await run.run()
     meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)
     meet_all(world, "operator", run.nemesis.operations, [*OPERATIONS, *SETTING_CHANGES])

@@ -2,17 +2,20 @@
 
 An outage may lose the last writes of the master.  A graceful shutdown may lose nothing at all.
 A master that restarts empty must not take away what its replicas have.
+A disk that stalls is no failure, so it must cause no failover.
 """
 
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any
+from unittest.mock import patch
 
 from chaos.frame import Violated, wait_until
 from chaos.redis_ha.checker import lost_of
 from chaos.redis_ha.clients import NAME, TIMEOUT_S, Write
 from chaos.redis_ha.scenario import Run
+from chaos.slow_disks import STALL_S, stall_disks
 from miniredis.sentinel.group import Group
 from miniredis.server import Server
 from simulation.world import World
@@ -21,6 +24,8 @@ STOP_S = 30.0  # `shutdown-timeout`, `drain-seconds`, and a slow disk
 LAG_S = 0.7  # the replicas get nothing for so long before the master's stop, and for so long after it
 LOAD_S = 3.0
 FOLLOW_S = 25.0  # for a replica that has returned; others may be before it in the queue of `parallel-syncs`
+GATE_BYTES = 5000  # the gate's limit during a stall; the server's own would need megabytes of requests
+FLOOD_REQUESTS = 30
 
 
 class Episodes:
@@ -178,6 +183,44 @@ class Episodes:
     async def _set(self, *words: str | int) -> None:
         await asyncio.gather(*(self.cluster.ask(each, "SENTINEL", "SET", NAME, *words) for each in self.groups))
 
+    # The disk stalls
+
+    async def stall_master(self) -> None:
+        master, _ = await self.run.until_stable()
+        await self._stall(master, [master])
+
+    async def stall_all(self) -> None:
+        master, _ = await self.run.until_stable()
+        await self._stall(master, self.cluster.servers + self.cluster.sentinels)
+
+    async def _stall(self, master: str, nodes: Sequence[str]) -> None:
+        """Stall the disks of `nodes`, while one more client floods the master.  The master must stay, and lose nothing."""
+        epoch = max(group.config_epoch for group in self.groups.values())
+        with patch("miniredis.gate.BYTES_MAX", GATE_BYTES):
+            await asyncio.gather(stall_disks(self.world, nodes), self._flood(master))
+        await asyncio.sleep(STALL_S)  # the votes of a failover may have waited for the disk too
+        await self._check_kept(self._acknowledged(), "a stall of the disk")
+        if any(group.config_epoch > epoch for group in self.groups.values()):
+            raise Violated(f"the sentinels have replaced {master}, although only a disk has stalled")
+
+    async def _flood(self, master: str) -> None:
+        """Send requests throughout a stall, without reading their replies.  These must stop piling up at the gate's limit."""
+        payload = b"x" * 1000
+        gate = self.servers[master].gate
+        held_before = 0
+        async with self.cluster.connected(master) as client:
+            for _ in range(FLOOD_REQUESTS):
+                client.send([(b"ECHO", payload)])
+                await asyncio.sleep(STALL_S / FLOOD_REQUESTS)
+                if not self.world.host(master).disk.is_stalled:
+                    return
+                held = sum(len(replies) for _, _, replies in gate.entries if payload in replies)
+                if GATE_BYTES < held_before < held:
+                    raise Violated(
+                        f"replies pile up on {master}: {held} bytes wait for an fsync, of at most {GATE_BYTES}"
+                    )
+                held_before = held
+
     # Waiting and checking
 
     async def _until(self, what: str, reached: Callable[[], bool]) -> None:
@@ -227,6 +270,8 @@ EPISODES: dict[str, Callable[[Episodes], Awaitable[None]]] = {
     "the master dies while a replica loads": Episodes.kill_master_during_load,
     "a replica restarts during a failover": Episodes.restart_replica_during_failover,
     "the master restarts empty": Episodes.restart_master_empty,
+    "the master's disk stalls": Episodes.stall_master,
+    "all disks stall": Episodes.stall_all,
 }
 
 
