@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench.compiler import compiled, output_of
+from tooling.compiler import compiled, output_of
 
 HERE = Path(__file__).parent
 SOURCE = HERE / "driver.c"

@@ -18,8 +18,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Self
 
-from bench.compiler import compiled, output_of
 from chaos.rabbit.wire import METHODS, NAMES, Octets, content, frame, method
+from tooling.compiler import compiled, output_of
 from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 

@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from redis import Redis
 
-from bench.compiler import output_of
 from bench.machine import with_cpu
 from bench.printer import Aim, Measured, compared, judged, medians, table
 from bench.runner import Note, Samples, collect
+from tooling.compiler import output_of
 from tooling.processes.child import ChildError
 from tooling.processes.peer import Peer
 

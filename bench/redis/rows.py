@@ -18,13 +18,13 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
-from bench.compiler import output_of
 from bench.machine import facts, memory_mb, resident_mb, with_cpu
 from bench.printer import MINI, Aim, compared, heading, judged, medians, of_row, table
 from bench.redis import jobs as redis_jobs
 from bench.redis import streams as redis_streams
 from bench.runner import Note, Samples, may_be_absent, turns
 from chaos.redis.wire import Command, encode
+from tooling.compiler import output_of
 from tooling.processes import redis
 from tooling.processes.child import ChildError, our_program
 from tooling.processes.peer import Peer, running

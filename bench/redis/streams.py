@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
-from bench.compiler import compiled, output_of
 from chaos.redis.wire import Command, encode
+from tooling.compiler import compiled, output_of
 from tooling.processes import redis
 
 DEADLINE_S = 300

@@ -1,4 +1,4 @@
-"""Builds the load generators that are written in C, in the user's cache folder, and runs load generators."""
+"""Builds our programs and libraries that are written in C, in the user's cache folder, and runs load generators."""
 
 import os
 import shutil
@@ -13,25 +13,26 @@ from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 
 
-def compiled(source: Path, *headers: Path) -> Path:
+def compiled(source: Path, *headers: Path, shared: bool = False) -> Path:
     """Return the program that is built from `source`.  Raises PeerMissing without Linux or a compiler, or ChildError.
 
     The program is named after a hash of its files, so it is built once for each version.  It is renamed into place, so
-    a concurrent run never sees half a program.
+    a concurrent run never sees half a program.  With `shared`, it is a shared library.
     """
     if not LINUX:
-        raise PeerMissing(f"the load generator {source.parent.name}/{source.name} runs only on Linux")
+        raise PeerMissing(f"{source.parent.name}/{source.name} runs only on Linux")
     digest = sha256(b"".join(path.read_bytes() for path in (source, *headers))).hexdigest()[:16]
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "mini"
-    program = cache / f"{source.stem}-{digest}"
+    program = cache / f"{source.stem}-{digest}{'.so' if shared else ''}"
     if program.exists():
         return program
     if (compiler := shutil.which("cc") or shutil.which("gcc")) is None:
-        raise PeerMissing("the load generator needs a C compiler that knows C23, such as GCC 16")
+        raise PeerMissing(f"{source.parent.name}/{source.name} needs a C compiler that knows C23, such as GCC 16")
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache) as folder:
         built = Path(folder) / source.stem
-        output_of([compiler, "-std=gnu23", "-O2", "-Wall", "-o", built, source], None)
+        kind = ["-shared", "-fPIC"] if shared else []
+        output_of([compiler, "-std=gnu23", "-O2", "-Wall", *kind, "-o", built, source], None)
         os.replace(built, program)
     return program
 
