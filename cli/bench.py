@@ -1,6 +1,7 @@
 """`mini bench ...`: each command measures one of our servers beside the real one, in the same run."""
 
 import json
+import math
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import replace
@@ -25,6 +26,18 @@ json_option = click.option(
 
 def rounds_option(default: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
     return click.option("--rounds", default=default, show_default=True, type=COUNT, help="How often each is measured.")
+
+
+def numbers(allowed: Callable[..., Any]) -> Callable[[click.Context, click.Parameter, str], list[float]]:
+    """Return the callback of an option that takes numbers with commas between them.  `allowed` is a range of click."""
+
+    def parse(context: click.Context, option: click.Parameter, text: str) -> list[float]:
+        found = [allowed(word, option, context) for word in text.split(",")]
+        if any(map(math.isnan, found)):  # a range lets it pass
+            raise click.BadParameter("nan is not a number")
+        return list(dict.fromkeys(found))
+
+    return parse
 
 
 class Benchmarks(Group):
@@ -142,6 +155,46 @@ def redis_fsync(rounds: int, requests: int) -> None:
     from bench.redis import fsync as benchmark
 
     show(benchmark.run(rounds, requests, note))
+
+
+@bench.command("slow-disk", context_settings={"show_default": True})
+@rounds_option(3)
+@click.option("--seconds", default=1.0, type=click.FloatRange(0.1, 30), help="The length of one measurement.")
+@click.option("--stores", default="", help=ONLY + "miniredis,kvstore,minirabbit.")
+@click.option(
+    "--delays",
+    "delays_ms",
+    default="0,4",
+    metavar="N,...",
+    callback=numbers(click.FloatRange(0, 200)),
+    help="Milliseconds that are added to each fsync; 0 is the machine's own disk.",
+)
+@click.option(
+    "--clients",
+    default="1,8,50",
+    metavar="N,...",
+    callback=numbers(click.IntRange(1, 64)),  # RabbitMQ's driver has no more connections
+    help="How many clients write, each waiting for its acknowledgement.",
+)
+@click.option(
+    "--arrivals",
+    "arrival_rates",
+    default="500",
+    metavar="N,...",
+    callback=numbers(click.IntRange(1, 20_000)),
+    help="The writes a second of clients that arrive at random.",
+)
+@click.option("--value-bytes", default=100, type=click.IntRange(1, 100_000), help="The size of a value or a message.")
+@click.option("--seed", default=1, help="Another seed gives other times of arrival.")
+def slow_disk(stores: str, **options: Any) -> None:
+    """Measure the durable writes of miniredis, kvstore and minirabbit beside the originals, with delayed fsyncs."""
+    from bench.slow_disk import rows as benchmark
+
+    chosen = named(stores, {store.name: store for store in benchmark.STORES}, "--stores")
+    lines, faults = benchmark.run(benchmark.Plan(chosen, **options), note)
+    show(lines)
+    if faults:
+        raise click.ClickException("a server has not waited for the delay; see FAULT at the top of the report")
 
 
 @bench.command("redis-replication", context_settings={"show_default": True})

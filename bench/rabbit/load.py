@@ -84,9 +84,10 @@ def version_at(port: int) -> str:
         return f" RabbitMQ has version {client.version}."
 
 
-def publish_frames(queue: str, body_bytes: int) -> bytes:
-    """Return the frames that publish one transient message to `queue`."""
-    return frame(1, 1, method("basic.publish", 0, "", queue, False, False)) + content(bytes(body_bytes), {})
+def publish_frames(queue: str, body_bytes: int, persistent: bool = False) -> bytes:
+    """Return the frames that publish one message to `queue`."""
+    properties = {"delivery-mode": 2} if persistent else {}
+    return frame(1, 1, method("basic.publish", 0, "", queue, False, False)) + content(bytes(body_bytes), properties)
 
 
 class Preparing:
@@ -130,12 +131,15 @@ class Preparing:
     def bind(self, queue: str, exchange: str, key: str = "") -> None:
         self._ask("queue.bind", 0, queue, exchange, key, False, {}, reply="queue.bind-ok")
 
+    def select_confirms(self) -> None:
+        self._ask("confirm.select", False, reply="confirm.select-ok")
+
     def publish_until_blocked(self, queue: str, body_bytes: int) -> tuple[int, float]:
         """Publish batches, each when the last one is confirmed, until the broker blocks this connection.
 
         Returns how many messages were confirmed, and the longest wait for a batch in seconds.
         """
-        self._ask("confirm.select", False, reply="confirm.select-ok")
+        self.select_confirms()
         message = publish_frames(queue, body_bytes)
         count = max(1, BATCH_BYTES // len(message))
         confirmed = 0
