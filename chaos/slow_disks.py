@@ -5,10 +5,10 @@ for some seconds no fsync ends.  It hits one node, or all of them at once, as wh
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext
+from unittest.mock import patch
 
-from durable import group_commit
 from simulation.world import World
 
 STALL_S = 3.0
@@ -26,16 +26,11 @@ async def stall_disks(world: World, hosts: Sequence[str], seconds: float = STALL
             world.resume_disk(host)
 
 
-@contextmanager
-def drawn_group_commit(world: World) -> Iterator[None]:
-    """Let some seeds run without the wait of group commit, until the end of the block.
+def drawn_group_commit(world: World) -> AbstractContextManager[object]:
+    """Return a block in which group commit does not wait, for two of three seeds.
 
     The wait makes most clients share one fsync.  That hides mistakes which need a write between two fsyncs.
     """
-    wait_max_s = group_commit.WAIT_MAX_S
-    if not world.draw("group commit waits", (True, False, False)):
-        group_commit.WAIT_MAX_S = 0.0
-    try:
-        yield
-    finally:
-        group_commit.WAIT_MAX_S = wait_max_s
+    if world.draw("group commit waits", (True, False, False)):
+        return nullcontext()
+    return patch("durable.group_commit.WAIT_MAX_S", 0.0)

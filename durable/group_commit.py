@@ -10,7 +10,7 @@ So after a slow fsync, the next one waits until most clients are back.  That tak
     fsync    |--- A ---|.|- A, B --|.|- A, B --|
 
 A lone client never waits, because nobody else is expected.  If the expected clients do not come, the wait ends after the
-time of one fsync.  After a wait that was in vain, the next few fsyncs begin at once.
+time of one fsync.  After a wait that has not paid, the next few fsyncs begin at once.
 
 The rule only chooses a moment, and never decides what is durable.  It has no timer, and gets the time as an argument.
 
@@ -27,7 +27,7 @@ WAIT_MAX_S = 0.02
 ENOUGH = 0.75
 """The share of the expected clients that ends the wait.  To wait for the slowest client would cost more than it gains."""
 BACKOFF_MAX = 64
-"""The most fsyncs that begin at once after a wait in vain."""
+"""The most fsyncs that begin at once after a wait that has not paid."""
 
 
 class _Wait(NamedTuple):
@@ -45,7 +45,7 @@ class GroupCommit:
         self._began_at = 0.0  # of the last fsync
         self._fsync_s = 0.0  # how long that has taken
         self._wait: _Wait | None = None
-        self._backoff = 0  # grows with each wait in vain, and shrinks with each useful one
+        self._backoff = 0  # shrinks with each wait that has paid, and grows with each other one
         self._waits_to_skip = 0
 
     def join_running(self, clients: Iterable[Hashable]) -> None:

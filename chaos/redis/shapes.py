@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from chaos.clocks import draw_clocks
 from chaos.redis.guarantee import WINDOW_S
 from chaos.redis.operations import OPERATIONS
-from miniredis import gate
 from simulation.world import World
 
 STRESSES = ("crashes", "scripts", "memory", "streams")
@@ -17,8 +16,6 @@ LOADS_A_BACKUP = ("default", "snapshots")
 """The modes in which a snapshot can be restored.  With `appendonly yes`, a start reads only the log."""
 SPLIT_KEYS = (20_000, 3)
 """The server's own limit, which no seed reaches, and one that every seed reaches."""
-GATE_BYTES = (gate.BYTES_MAX, 300)
-"""The same for the limit of the gate."""
 SETTINGS = {
     "save": ("1 1", "3600 1"),
     "rdbcompression": ("yes", "no"),
@@ -52,7 +49,7 @@ class Shape:
     restores     how often a backup is restored in the end
     slow_motion  whether the disk and the clients are slow, and the rounds long, so that a missing fsync shows
     stalls       whether a stall of the disk is among the faults
-    gate_bytes   with more replies than this at the gate, no request begins
+    small_gate   whether a few replies fill the gate, which no seed does at the server's own limit
     """
 
     mode: str
@@ -69,7 +66,7 @@ class Shape:
     restores: int = 0
     slow_motion: bool = False
     stalls: bool = False
-    gate_bytes: int = GATE_BYTES[0]
+    small_gate: bool = False
 
 
 def draw_shape(world: World, appendfsync: str | None = None, stress: str | None = None) -> Shape:
@@ -110,5 +107,5 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         restores=world.draw("restored backups", (0, 1, 2)) if mode in LOADS_A_BACKUP else 0,
         slow_motion=may_be_slow and world.draw("slow motion", (False, True)),
         stalls=world.draw("the disk stalls", (False, False, True)),
-        gate_bytes=world.draw("bytes in a full gate", GATE_BYTES),
+        small_gate=world.draw("small gate", (False, True)),
     )

@@ -7,7 +7,7 @@ The simulator, the scenario and the server do not know each other.  This module 
 """
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from random import Random
@@ -40,6 +40,7 @@ SLOW_FSYNC_S = (0.05, 0.3)
 SLOW_LOAD_S = (2.5, 5.0)
 SLOW_THINK_S = 0.6
 SLOW_ROUNDS = 3
+SMALL_GATE_BYTES = 300
 
 
 class SimulatedServer(SingleServer):
@@ -215,7 +216,7 @@ async def judge_shape(world: World, shape: Shape) -> object:
     clocks = WrongClocks(world, shape.clocks, lambda: [HOST])
     with (
         patch("miniredis.database.SPLIT_KEYS", shape.split_keys),
-        patch("miniredis.gate.BYTES_MAX", shape.gate_bytes),
+        patch("miniredis.gate.BYTES_MAX", SMALL_GATE_BYTES) if shape.small_gate else nullcontext(),
         drawn_group_commit(world),
         clocks.going_wrong(),
     ):

@@ -114,7 +114,7 @@ async def then_one_comes_back(store):
 
 
 @pytest.mark.parametrize(("fsync_s", "wait_s"), [(0.004, 0.004), (3, 0.02)])
-def test_a_wait_in_vain_takes_as_long_as_an_fsync_but_at_most_20_ms(fsync_s, wait_s):
+def test_a_wait_for_absent_clients_takes_as_long_as_an_fsync_but_at_most_20_ms(fsync_s, wait_s):
     async def load(store, _):
         await (await then_one_comes_back(store))
 
