@@ -122,7 +122,7 @@ BUGS = [
         verdict="GET returns b.* after the SET of", seed=2,
         needs=under("partition", sets=True, sync="always", usual=(QUORUM_OPTIONS[STRICT], QUORUM_OPTIONS[STRICT]))),
     Bug("condition-checked-anywhere", "Each node checks the condition of a write by itself, so two clients can both pass it.",
-        Change(ConditionalWrites._ask_first, "for name in owners:", "for name in ():"),
+        Change(ConditionalWrites.put, "ask(first, ", "ask(self._peers.name, "),
         verdict="have both created", needs=scenes.two_new_carts, seed=1),
 
     # Repair

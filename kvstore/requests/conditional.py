@@ -8,20 +8,17 @@ are refused.  Plain writes stay leaderless: they take no lock, and can come betw
 While a range moves, its former first owner decides.  The next ring may name another one, which must not overlook a write
 of the former.  So the read and the write each need most of the owners, and the ring's version is a fencing token: a write
 counts only under the ring of its read.  An owner that has answered the new first owner refuses the writes of the old ring.
-
-A node of 0.16.0 or older does not know the message, so the next owner decides in its place.  Such a node also checks the
-conditions of its own clients without a lock.  So the guarantee holds only when all nodes are upgraded.
 """
 
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any
 
 from ..cluster.buckets import Quorum
 from ..cluster.ring import Preference
-from ..errors import BadRequest, NoAnswer, NoQuorum, NotFound, StaleRing, Unavailable
+from ..errors import NoAnswer, NoQuorum, NotFound, StaleRing, Unavailable
 from ..network.peers import Reply, result_of
 from ..replica import Change
 from ..versions import Versions, join
@@ -58,9 +55,9 @@ class ConditionalWrites:
         self._coordinator.counts["node_puts_total"] += 1
         while True:
             version = self._view.version
-            owners = self._coordinator.preference(key, quorum).owners
+            first = self._coordinator.preference(key, quorum).owners[0]
             try:
-                return await self._ask_first(owners, version, key, change, condition, quorum, wants_copy)
+                return bytes(await self._peers.ask(first, PUT_IF, version, key, change, condition, quorum, wants_copy))
             except StaleRing:  # nothing was written, and the key may have another first owner now
                 if self._view.version == version:
                     raise
@@ -70,13 +67,6 @@ class ConditionalWrites:
                 raise Unavailable(
                     f"{error}; a conditional write needs the key's first owner, and most owners"
                 ) from None
-
-    async def _ask_first(self, owners: tuple[str, ...], version: int, *arguments: Any) -> bytes:
-        """Pass a write to the first of `owners` that knows the message, or else to this node.  Raises KvError."""
-        for name in owners:
-            with suppress(BadRequest):  # the reply of an older release
-                return bytes(await self._peers.ask(name, PUT_IF, version, *arguments))
-        return bytes(await self._peers.ask(self._peers.name, PUT_IF, version, *arguments))
 
     # The first owner
 

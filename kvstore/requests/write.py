@@ -80,7 +80,7 @@ class Overwrite(Write):
         coordinator ── put "new" again, with that context ──▶ all owners          only then is the client answered
 
     A write quorum includes an owner that has the earlier write, so one repetition is enough.  To read a quorum first would do
-    the same, but it would slow down every write.  A node of 0.16.0 or older never replies with a context.
+    the same, but it would slow down every write.
 
     _repetition    the change that also replaces the values that hide this write, or None if no owner has reported any
     """

@@ -15,8 +15,6 @@ from typing import Any, NamedTuple
 import msgpack
 
 PROTOCOL = 2
-PROTOCOLS = (1, PROTOCOL)
-"""The numbers that a greeting may name.  Both mean the same messages, and a node of 0.16.0 usually says 1."""
 HEADER = Struct(">Id")  # size, time
 HEADER_AND_ARRAY = Struct(">IdBI")  # size, time, ARRAY_32, the number of items
 HEADER_BYTES = HEADER.size
@@ -62,7 +60,7 @@ PUT       = Message("put",       REQUESTS, "key, copy, digest of the copy that i
                                           "hides the write, the context and the headers with which it would not")
 FORWARD   = Message("forward",   REQUESTS, "key, change, quorum, whether the copy is wanted -> copy.  It is never repeated.")
 PUT_IF    = Message("put-if",    REQUESTS, "ring version, key, change, condition, quorum, whether the copy is wanted -> "
-                                          "copy.  A node of 0.16.0 answers with BadRequest.")
+                                          "copy")
 HASHES    = Message("hashes",    BULK,     "sender, depth, parents -> the hashes of the branches below the parents")
 DIGESTS   = Message("digests",   BULK,     "sender, depth, branches -> the digests of the keys in these branches")
 REFILLING = Message("refilling", BULK,     "-> whether the receiver is refilling after a loss of data")

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 from minirabbit.broker import Broker
 from minirabbit.cluster.hosts import ClusterHost
-from minirabbit.cluster.log_format import BCC_FORMAT
 from minirabbit.definitions.access import Users
 from minirabbit.definitions.policies import Policies
 from minirabbit.settings.typed_settings import RabbitSettings
@@ -75,11 +74,6 @@ class ClusterBroker(Broker):
         return self.new_name or super().make_name(prefix)
 
     # -- messages ---------------------------------------------------------------------------------------------------
-
-    @property
-    def may_store_bcc(self) -> bool:
-        """Whether no member runs an earlier release, which would show the header BCC to its consumers."""
-        return self.cluster.replica.log_format >= BCC_FORMAT
 
     def real_queues(self) -> Iterator[Queue]:
         return (proxy.local for proxy in self.cluster.replica.proxies.values() if proxy.local is not None)

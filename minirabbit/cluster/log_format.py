@@ -8,8 +8,7 @@ writes an UPGRADE, and the rules of that format hold from this entry on.
     2       0.4.0    (every log begins in this format, also a new one)
     5       0.9.0    the length limit of a quorum queue spares the messages that its consumers have room for
     6       0.10.0   that limit subtracts their real sizes instead of the average
-    7       0.17.0   a message keeps its header BCC, which 0.16.0 would show to consumers.  A home may answer a "get" with
-                     ASK_AGAIN, and any queue server a "publish" with QueueGone (commands.py), which 0.16.0 would misread
+    7       0.17.0   the rules of 6.  But a message may have the header BCC, which 0.16.0 would show to consumers
 
 Stored joins may also name the formats 3 and 4, which have the rules of 2.
 

@@ -6,7 +6,7 @@ One turn of the event loop has three steps:
 2  this node's classic queues carry out its own commands            the message log is written
 3  events reach the sessions; commands and events leave             then each client gets its output
 
-A member whose log is upgraded is *guarded*: its links and its folder have a version that the previous release refuses
+A member whose log is upgraded is *guarded*: its links and its folder have a version that 0.16.0 refuses
 (log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
 """
 

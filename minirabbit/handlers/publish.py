@@ -29,7 +29,7 @@ from minirabbit.queues.expiration import parse_expiration
 from minirabbit.routing.destinations import Destination
 from minirabbit.routing.routes import extra_keys
 from minirabbit.wire.methods import BasicPublish
-from minirabbit.wire.properties import EMPTY, properties_of, without_bcc
+from minirabbit.wire.properties import EMPTY, properties_of
 from minirabbit.wire.types import check_table
 
 if TYPE_CHECKING:
@@ -183,9 +183,6 @@ def examine(
     if further_keys and user is not None and user.topic_permissions:
         check_keys(user, "write", channel.vhost, destination.exchange.name, *further_keys)
     route = channel.vhost.routing.route(destination.exchange, destination.key, properties, further_keys)
-    if not channel.session.broker.may_store_bcc:
-        message.header = without_bcc(message.header)
-        properties = properties_of(message.header)
     return route.queues, properties
 
 

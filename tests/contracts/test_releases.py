@@ -55,13 +55,8 @@ def test_a_server_has_histories_kinds_and_a_planted_bug_or_a_reason_why_not(row)
 # The kinds
 
 
-RENAMED = {
-    "value Greeting": {"news": "cluster_state"},
-    "snapshot OF_THE_QUEUE": {"ready": "ready_count"},
-    "snapshot OF_AN_ENTRY": {"deliveries": "delivery_count", "place": "position"},
-    "snapshot timer": {"expire": "delete_when_unused"},
-}
-"""Python names that differ from those of the release.  Only their positions are sent or stored, and those must stay."""
+RENAMED = {}
+"""For a kind: {Python name in the release: today's}.  Only the positions are sent or stored, and those must stay."""
 
 
 def with_todays_names(kind, details):

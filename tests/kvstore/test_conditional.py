@@ -12,10 +12,10 @@ from kvstore.errors import KvError, NoQuorum, PreconditionFailed, Unavailable
 from kvstore.keys import partition_of
 from kvstore.replica import Change
 from kvstore.wire.conditions import Condition
-from kvstore.wire.peer import GET, PUT, PUT_IF
+from kvstore.wire.peer import GET, PUT
 from tests.contracts.servers.kv.subjects import HTTP, ThreeNodes
 from tests.contracts.subject import play
-from tests.kvstore.guards.stepped import KEY, NAMES, RING, TIMEOUT_S, A, B, C, D, E, stepped
+from tests.kvstore.guards.stepped import KEY, NAMES, RING, TIMEOUT_S, A, B, C, D, stepped
 from tests.kvstore.rig import simulated
 
 # Over HTTP
@@ -101,16 +101,6 @@ async def test_a_write_replaces_a_tombstone_with_a_later_timestamp_that_the_firs
     cluster.nodes[C].replica.merge(KEY, copy)
     cluster.delays = {C: 1}  # so that the read repair comes too late
     assert [await create(cluster.nodes[D], value) for value in (b"1", b"2")] == [None, PreconditionFailed]
-
-
-@pytest.mark.parametrize("old", [(A,), (A, B, C)], ids=["the first owner", "all owners"])
-@stepped
-async def test_another_node_decides_in_place_of_owners_of_an_older_release(cluster, old):
-    for name in old:
-        del cluster.nodes[name].peers._answered_later[PUT_IF.name]
-    second = D if len(old) == 3 else E
-    outcomes = await asyncio.gather(create(cluster.nodes[D], b"1"), create(cluster.nodes[second], b"2"))
-    assert (outcomes, cluster.held()[A]) == ([None, PreconditionFailed], [b"1"])
 
 
 @pytest.mark.parametrize(("message", "outcome"), [(GET, PreconditionFailed), (PUT, NoQuorum)], ids=["read", "write"])

@@ -1,11 +1,9 @@
 """The keys in the header BCC route a message and its dead letter, and no client sees them."""
 
 from random import Random
-from unittest.mock import patch
 
 import pytest
 
-from minirabbit.cluster.log_format import SIZES_FORMAT
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header, properties_of, without_bcc
@@ -80,16 +78,6 @@ def test_neither_a_returned_message_nor_a_direct_reply_shows_them(clients):
     requester.call(m.BasicConsume(queue=PSEUDO_QUEUE, no_ack=True))
     responder.publish(key=requester.session.channels[1].reply_name, headers=BLIND)
     assert headers_after(requester, b"") == [{"n": 1}]
-
-
-@pytest.mark.parametrize("arguments", [{}, QUORUM])
-def test_they_leave_no_node_while_a_member_runs_an_earlier_release(arguments):
-    with patch("minirabbit.cluster.replica.LOG_FORMAT", SIZES_FORMAT):
-        cluster = Cluster()
-    publisher = cluster.start("b")
-    cluster.settle()
-    publish_blindly(publisher.client(), arguments)
-    assert properties_of(publisher.queue("jobs").head.header).headers == {"n": 1}
 
 
 @pytest.mark.parametrize("properties", [{"message_id": "BCC"}, {"headers": {"inner": {"BCC": []}, "text": "BCC"}}])

@@ -3,6 +3,7 @@
 They were made by `python -P tests/released/clusters.py FOLDER [SERVER...]`, with an export of that release in PYTHONPATH.
 All nodes were killed in the end.  An archive has the folder `data`, and in that a folder for each node.
 redis-cluster.tar.xz has sentinels.  The Redis Cluster is in redis-resharded-cluster.tar.xz, from b0b47ef8 on.
+From 332a93bf on, rabbit-cluster.tar.xz has a message with the header BCC.
 """
 
 import json
@@ -31,6 +32,7 @@ from tests.released.stores import (
     channel_of,
     guest_channel,
     pack,
+    write_blind_copy,
     write_priorities,
     write_rabbit,
     write_redis,
@@ -167,6 +169,7 @@ def write_rabbit_cluster(folder):
         write_rabbit(cluster.ports["rabbit-1"], cluster.management_ports["rabbit-1"])
     with Cluster(folder) as cluster:
         write_batched_imports(cluster, folder)
+        write_blind_copy(cluster.ports["rabbit-1"])
         channel = channel_of(cluster.ports["rabbit-3"])
         channel.queue_declare("tail", durable=True, arguments={"x-queue-type": "quorum"})
         channel.confirm_delivery()

@@ -27,6 +27,7 @@ COMMITS = {
     "0.14.0": "0813e071",
     "0.15.0": "7e595de8",
     "0.16.0": "e4d1027c",
+    "0.17.0": "332a93bf",
 }
 """All releases, the oldest first.  The folders of each must open whole."""
 

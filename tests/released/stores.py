@@ -5,6 +5,13 @@ store is there twice, shut down gracefully and killed.  up.tar.xz is the folder 
 From 134e189d on, redis-fields.tar.xz has hash fields that expire.
 From b0b47ef8 on, rabbit-4.2.tar.xz has run as RabbitMQ 4.2.
 From 6fed682d on, redis-moved.tar.xz has a log that CONFIG SET dir has moved from `data` to `data/new`.
+From 332a93bf on, there are these archives too:
+
+    redis-default.tar.xz   the log that a server keeps if nothing is set, and the snapshot that it continues
+    rabbit-routes.tar.xz   a consistent-hash exchange whose row has a gap, and a message with the header BCC
+    *-fsync-failed.tar.xz  a killed store, and the empty file of a failed fsync.  This module has added that file
+    up-named.tar.xz        the folder of a lab whose mini.toml names a server
+
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
 """
@@ -24,7 +31,8 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, To
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from mini_infra.testing import Kafka, KeyValueStore, Rabbit, Redis
-from tooling.processes.child import our_program
+from tooling.processes.child import Child, free_port, our_program
+from tooling.processes.redis import redis_answers
 
 TIMEOUT_S = 60
 YEAR_2100 = 4102444800
@@ -99,6 +107,28 @@ def write_moved_log(port, new_folder):
         client.set("before", "1")
         client.config_set("dir", str(new_folder))
         client.set("after", "2")
+
+
+@contextmanager
+def default_redis_in(folder):
+    """Run a server that is given no setting of persistence, and yield its port.  It is killed in the end."""
+    port = free_port()
+    command = our_program("cli.main", "redis", "start", "--port", str(port), "--dir", str(folder / "data"))
+    child = Child("redis", command, folder / "log")
+    try:
+        child.start()
+        child.wait_ready(lambda: redis_answers(port), TIMEOUT_S)
+        yield port
+    finally:
+        child.kill()
+
+
+def write_default_log(port):
+    """Only the log has the key "after"."""
+    write_redis(port)
+    with redis.Redis(port=port) as client:
+        client.save()
+        client.set("after", "the snapshot")
 
 
 # Kafka
@@ -222,6 +252,63 @@ def read_priorities(port, queue):
 
 PRIORITIES_DELIVERED = [9, 5, 0, 7, 1]
 
+SHARDS = {"shard-c": "3", "deleted": "1", "shard-a": "2", "shard-b": "2"}  # the weights, in the order of binding
+HASHED_KEYS = [f"key {number}" for number in range(30)]
+
+
+def write_hashed(port):
+    """Bind queues to a consistent-hash exchange, delete one, and publish each key.  The deletion leaves a gap."""
+    channel = guest_channel(port)
+    with channel.connection:
+        channel.exchange_declare("hashed", "x-consistent-hash", durable=True)
+        for queue, weight in SHARDS.items():
+            channel.queue_declare(queue, durable=True)
+            channel.queue_bind(queue, "hashed", weight)
+        channel.queue_delete("deleted")
+    publish_hashed(port)
+
+
+def publish_hashed(port):
+    channel = guest_channel(port)
+    with channel.connection:
+        channel.confirm_delivery()
+        for key in HASHED_KEYS:
+            channel.basic_publish("hashed", key, key, pika.BasicProperties(delivery_mode=2))
+
+
+def read_hashed(port):
+    """Return, for each key, the queue of each of its messages."""
+    queues_of = {key: [] for key in HASHED_KEYS}
+    channel = guest_channel(port)
+    with channel.connection:
+        for queue in SHARDS.keys() - {"deleted"}:
+            while body := channel.basic_get(queue)[2]:
+                queues_of[body.decode()].append(queue)
+    return queues_of
+
+
+def write_blind_copy(port):
+    """Leave a message in the queue "blind".  Only its header BCC can route its dead letter to the queue "witness"."""
+    channel = guest_channel(port)
+    with channel.connection:
+        channel.confirm_delivery()
+        channel.queue_declare("witness", durable=True)
+        channel.queue_bind("witness", "amq.direct", "secret")
+        arguments = QUEUES["quorum"] | {"x-dead-letter-exchange": "amq.direct"}
+        channel.queue_declare("blind", durable=True, arguments=arguments)
+        channel.basic_publish("", "blind", b"letter", pika.BasicProperties(headers={"BCC": ["secret"]}))
+
+
+def check_blind_copy(port):
+    """Assert that the stored header BCC is hidden from a consumer, and routes the dead letter."""
+    channel = guest_channel(port)
+    with channel.connection:
+        method, properties, _ = channel.basic_get("blind")
+        assert "BCC" not in (properties.headers or {})
+        channel.basic_reject(method.delivery_tag, requeue=False)
+        _, _, body = next(channel.consume("witness", inactivity_timeout=TIMEOUT_S))
+        assert body == b"letter"
+
 
 # The key-value store
 
@@ -260,6 +347,8 @@ STORES = {
     "rabbit": (Rabbit, write_rabbit, read_rabbit, IN_RABBIT),
     "kv": (KeyValueStore, write_kv, read_kv, IN_KV),
 }
+FSYNC_FAILED = {"redis": "appendonlydir/appendonly.aof.2.incr.aof.unsynced", "kv": "bitcask/fsync-failed"}
+"""The file that a failed fsync leaves in the folder of a store."""
 
 
 def ports_of(server):
@@ -267,18 +356,32 @@ def ports_of(server):
 
 
 @contextmanager
-def lab_in(folder):
-    """Run `mini up` in `folder`, and yield the ports of each store's first node."""
+def running_lab(folder, *arguments):
+    """Run `mini up` in `folder`, and yield its list of nodes."""
     mini = our_program("cli.main")
-    ports = [f"--port={name}=0" for name in (*STORES, "ratelimit", "demo", "lb")]
     try:
-        up = subprocess.run([*mini, "up", "-d", "--json", *ports], cwd=folder, capture_output=True, text=True)
+        up = subprocess.run([*mini, "up", "-d", "--json", *arguments], cwd=folder, capture_output=True, text=True)
         assert up.returncode == 0, up.stderr
-        first = {each["server"]: each for each in reversed(json.loads(up.stdout))}
-        management = first["rabbit"]["other_ports"]["management"]
-        yield {name: (first[name]["port"], *[management] * (name == "rabbit")) for name in STORES}
+        yield json.loads(up.stdout)
     finally:
         subprocess.run([*mini, "down"], cwd=folder, capture_output=True)
+
+
+@contextmanager
+def lab_in(folder):
+    """Run the default lab in `folder`, and yield the ports of each store's first node."""
+    with running_lab(folder, *(f"--port={name}=0" for name in (*STORES, "ratelimit", "demo", "lb"))) as nodes:
+        first = {each["server"]: each for each in reversed(nodes)}
+        management = first["rabbit"]["other_ports"]["management"]
+        yield {name: (first[name]["port"], *[management] * (name == "rabbit")) for name in STORES}
+
+
+@contextmanager
+def named_lab_in(folder):
+    """Run a lab in `folder` whose only server is a Redis called "sessions", and yield its port."""
+    Path(folder, "mini.toml").write_text('[sessions]\nkind = "redis"\n')
+    with running_lab(folder, "sessions") as [node]:
+        yield node["port"]
 
 
 def pack(folder, archive):
@@ -291,14 +394,19 @@ def pack(folder, archive):
         tar.add(folder, "data", filter=kept)
 
 
-def write_archives(into):
-    into.mkdir(exist_ok=True)
+def write_stores(into):
     for name, (kind, write, _, _) in STORES.items():
         for end in ("stop", "kill"):
             with kind() as server:
                 write(*ports_of(server))
                 getattr(server, end)()
                 pack(server.folder, into / f"{name}-{end}.tar.xz")
+                if end == "kill" and name in FSYNC_FAILED:
+                    (server.folder / FSYNC_FAILED[name]).touch()
+                    pack(server.folder, into / f"{name}-fsync-failed.tar.xz")
+
+
+def write_redis_variants(into):
     with Redis() as server:
         write_expiring_fields(server.port)
         server.kill()
@@ -307,15 +415,41 @@ def write_archives(into):
         write_moved_log(server.port, server.folder / "new")
         server.kill()
         pack(server.folder, into / "redis-moved.tar.xz")
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "data").mkdir()
+        with default_redis_in(Path(folder)) as port:
+            write_default_log(port)
+        pack(Path(folder, "data"), into / "redis-default.tar.xz")
+
+
+def write_rabbit_variants(into):
     with Rabbit({"rabbitmq_version": "4.2"}) as server:
         write_priorities(server.port, "jobs")
         server.kill()
         pack(server.folder, into / "rabbit-4.2.tar.xz")
+    with Rabbit() as server:
+        write_hashed(server.port)
+        write_blind_copy(server.port)
+        server.kill()
+        pack(server.folder, into / "rabbit-routes.tar.xz")
+
+
+def write_labs(into):
     with tempfile.TemporaryDirectory() as folder:
         with lab_in(folder) as ports:
             for name, (_, write, _, _) in STORES.items():
                 write(*ports[name])
         pack(Path(folder, "data"), into / "up.tar.xz")
+    with tempfile.TemporaryDirectory() as folder:
+        with named_lab_in(folder) as port:
+            write_redis(port)
+        pack(Path(folder, "data"), into / "up-named.tar.xz")
+
+
+def write_archives(into):
+    into.mkdir(exist_ok=True)
+    for write in write_stores, write_redis_variants, write_rabbit_variants, write_labs:
+        write(into)
 
 
 if __name__ == "__main__":

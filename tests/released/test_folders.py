@@ -3,6 +3,7 @@
 tests/contracts/test_backups.py opens the folder of `mini up` that 4cbee93 wrote.
 """
 
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,7 +13,22 @@ import redis
 
 from mini_infra.testing import Rabbit, Redis, ServerError
 from tests.released.sources import since
-from tests.released.stores import FIELD_DEADLINES, PRIORITIES_DELIVERED, STORES, lab_in, ports_of, read_priorities
+from tests.released.stores import (
+    FIELD_DEADLINES,
+    FSYNC_FAILED,
+    IN_REDIS,
+    PRIORITIES_DELIVERED,
+    STORES,
+    check_blind_copy,
+    default_redis_in,
+    lab_in,
+    named_lab_in,
+    ports_of,
+    publish_hashed,
+    read_hashed,
+    read_priorities,
+    read_redis,
+)
 
 
 def unpack(release, name, folder):
@@ -20,20 +36,52 @@ def unpack(release, name, folder):
     subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", folder], check=True)
 
 
+def check_opens_whole(name, folder):
+    """Assert that the store `name` reads all its content from `folder`.  Return the paths that its folder has then."""
+    kind, _, read, content = STORES[name]
+    with kind() as server:
+        server.kill()
+        shutil.rmtree(server.folder)
+        shutil.move(folder, server.folder)
+        for _ in range(2):  # the first start may migrate the folder
+            server.restart()
+            assert read(*ports_of(server)) == content
+        return {str(path.relative_to(server.folder)) for path in server.folder.rglob("*")}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("name", STORES)
 @pytest.mark.parametrize("release", since("0.2.0"))
 def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
-    kind, _, read, content = STORES[name]
     unpack(release, f"{name}-{end}", tmp_path)
-    with kind() as server:
-        server.kill()
-        shutil.rmtree(server.folder)
-        shutil.move(tmp_path / "data", server.folder)
-        for _ in range(2):  # the first start may migrate the folder
-            server.restart()
-            assert read(*ports_of(server)) == content
+    check_opens_whole(name, tmp_path / "data")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", FSYNC_FAILED)
+@pytest.mark.parametrize("release", since("0.17.0"))
+def test_a_folder_opens_whole_after_a_failed_fsync_and_loses_its_marker(release, name, tmp_path):
+    unpack(release, f"{name}-fsync-failed", tmp_path)
+    assert (tmp_path / "data" / FSYNC_FAILED[name]).exists()
+    assert FSYNC_FAILED[name] not in check_opens_whole(name, tmp_path / "data")
+
+
+def origin_in(snapshot):
+    return re.search(rb"(?s)mini-origin.([0-9a-f]{40})", snapshot.read_bytes())[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.17.0"))
+def test_a_default_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release, tmp_path):
+    unpack(release, "redis-default", tmp_path)
+    origin = origin_in(tmp_path / "data/dump.rdb")
+    for _ in range(2):
+        with default_redis_in(tmp_path) as port, redis.Redis(port=port) as client:
+            assert (read_redis(port), client.get("after")) == (IN_REDIS, b"the snapshot")
+            client.save()
+        assert origin_in(tmp_path / "data/dump.rdb") == origin
+    assert not list(tmp_path.rglob("*.unread-*"))
 
 
 @pytest.mark.slow
@@ -77,3 +125,23 @@ def test_a_rabbit_that_ran_as_4_2_keeps_its_priorities(release, version, tmp_pat
     unpack(release, "rabbit-4.2", tmp_path)
     with Rabbit({"dir": tmp_path / "data", "rabbitmq_version": version}) as server:
         assert read_priorities(server.port, "jobs") == PRIORITIES_DELIVERED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.17.0"))
+def test_a_rabbit_keeps_the_queue_of_each_hashed_key_and_a_blind_copy(release, tmp_path):
+    unpack(release, "rabbit-routes", tmp_path)
+    with Rabbit({"dir": tmp_path / "data"}) as server:
+        publish_hashed(server.port)
+        for key, queues in read_hashed(server.port).items():
+            assert queues == [queues[0]] * 2, key
+        check_blind_copy(server.port)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.17.0"))
+def test_a_lab_knows_the_folder_of_its_named_server(release, tmp_path):
+    unpack(release, "up-named", tmp_path)
+    (tmp_path / "data/sessions/.gitignore").unlink()  # so that only the file .lab says whose folder this is
+    with named_lab_in(tmp_path) as port:
+        assert read_redis(port) == IN_REDIS

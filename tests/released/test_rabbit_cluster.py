@@ -14,6 +14,7 @@ from tests.released.stores import (
     IN_RABBIT,
     PRIORITIES_DELIVERED,
     channel_of,
+    check_blind_copy,
     guest_channel,
     read_priorities,
     read_rabbit,
@@ -48,6 +49,8 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
         if any(release in archive for release in since("0.5.0")):
             channel = guest_channel(port)
             assert {queue: [channel.basic_get(queue)[2] for _ in range(3)] for queue in BATCHED} == BATCHED
+        if any(release in archive for release in since("0.17.0")):
+            check_blind_copy(port)
 
 
 @pytest.mark.slow

@@ -63,7 +63,7 @@ def writing(write, names):
                 writer.result()
 
 
-def test_minirabbit_keeps_every_confirmed_message_and_then_refuses_the_release(sources, tmp_path):
+def test_minirabbit_keeps_every_confirmed_message_and_refuses_0_16_0(sources, tmp_path, tmp_path_factory):
     old, new = sources
     cluster = Mixed(tmp_path)
     for name in cluster.names:
@@ -88,6 +88,8 @@ def test_minirabbit_keeps_every_confirmed_message_and_then_refuses_the_release(s
         for name in cluster.names:
             cluster.replace(name, new)
             wait_for_more()
+        cluster.replace(THREE, old)  # a member can go back
+        wait_for_more()
 
     def drain(queue):
         with cluster.connected(THREE) as channel:
@@ -97,13 +99,14 @@ def test_minirabbit_keeps_every_confirmed_message_and_then_refuses_the_release(s
     for name, values in confirmed.items():
         assert set(values) - in_quorum_queue == set()
         assert set(values) - drain(f"classic-{name}") == set()
-    check_refused(cluster, old)
+
+    older = released(COMMITS["0.16.0"], tmp_path_factory)
+    older.children = old.children  # so that the fixture kills them
+    check_refused(cluster, older)
 
 
 def check_refused(cluster, old):
-    """Assert that the release can use neither the folder of THREE, nor an empty one."""
-    for name in cluster.names:
-        until(lambda name=name: "none can go back to 0.16.0" in cluster.children[name].log.read_text())
+    """Assert that 0.16.0 can use neither the folder of THREE, nor an empty one."""
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
     until(lambda: not cluster.children[THREE].running)

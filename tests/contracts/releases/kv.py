@@ -7,9 +7,8 @@ from itertools import permutations
 
 from chaos.planted import Change
 from kvstore import keys
-from kvstore.requests.conditional import ConditionalWrites
 from kvstore.wire.peer import FrameReader
-from tests.contracts.releases.cases import Guard, History, Misread, both_ways
+from tests.contracts.releases.cases import History, Misread, both_ways
 from tests.contracts.releases.nodes import Tap, start, until
 from tooling.processes.child import free_port
 from tooling.processes.kv import Ports, http, is_member, node_command, stats_at
@@ -149,10 +148,6 @@ def run(first, second, folder):
 
 LEFT_OUT = {"message large": "A node sends it only after a pull has timed out, as in tests/kvstore/test_slow_links.py."}
 HISTORIES = both_ways("the {} node is the claimant", History(run, covers=("message *",), left_out=LEFT_OUT))
-GUARDS = [
-    # An older node refuses the message, and the next owner gets it.  The error is only ever a reply to that message.
-    Guard(("message put-if", "error PreconditionFailed", "value Condition"), ConditionalWrites._ask_first),
-]
 PLANTED_BUGS = {
     "a key ends with a zero byte": Misread(
         "the new node is the claimant",

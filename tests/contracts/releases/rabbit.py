@@ -13,12 +13,12 @@ from durable.real_disk import RealDisk
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.log_entries import ENTRY_HEADER, FROM_LEADER, TIME
-from minirabbit.cluster.server import ClusterServer
+from minirabbit.definitions.catalog import Catalog
+from minirabbit.management import limits
 from raft.messages import EntryKind
 from raft.storage import Store
-from tests.contracts.releases.cases import Guard, History, Misread
+from tests.contracts.releases.cases import History, Misread
 from tests.waiting import until
-from tooling.processes.child import ROOT
 from tooling.processes.rabbit import rabbit_answers
 from tooling.processes.rabbit_cluster import DEADLINE_S, Cluster
 
@@ -230,14 +230,20 @@ HISTORIES = {
         covers=("command *", "change *"),
         left_out={
             "change join_again": "only a member that has paused writes it, and these must not pause",
+            "change import": "only the logs of releases up to 0.16.0 have it",
+            "change join_whole": "only the logs of releases up to 0.16.0 have it",
         },
     )
 }
-GUARDS = [Guard(("hello: version=6",), ClusterServer._on_upgraded)]
 PLANTED_BUGS = {
-    "a message keeps its header BCC before the log is upgraded": Misread(
+    "the log has a parameter in a form that only this tree reads": Misread(
         "a rolling upgrade",
-        (Change(ROOT / "minirabbit/cluster/broker.py", "self.cluster.replica.log_format >= BCC_FORMAT", "True"),),
-        "shows the header BCC",
+        (
+            Change(limits.put_global_parameter, 'call["name"], value)', 'call["name"], [value])'),
+            Change(
+                Catalog.put_global_parameter, "[name] = value", "[name] = value[0] if type(value) is list else value"
+            ),
+        ),
+        "different definitions",
     )
 }

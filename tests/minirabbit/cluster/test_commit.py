@@ -5,7 +5,7 @@ from collections import deque
 import pytest
 
 from minirabbit.cluster import outbox
-from minirabbit.cluster.log_format import BCC_FORMAT, SIZES_FORMAT
+from minirabbit.cluster.commands import QueueGone
 from minirabbit.cluster.queue_server import Origin
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import EMPTY
@@ -168,14 +168,12 @@ def test_a_commit_fails_if_the_home_of_its_ack_is_lost_while_it_waits_for_its_me
     assert refusal(worker.received()) == PARTIAL
 
 
-@pytest.mark.parametrize(("log_format", "answer"), [(SIZES_FORMAT, [True]), (BCC_FORMAT, "QueueGone")])
-def test_a_node_of_an_earlier_release_is_not_told_that_a_queue_is_gone(cluster, log_format, answer):
+def test_a_home_answers_a_publish_to_a_deleted_queue_with_queue_gone(cluster):
     member = cluster.c.member
-    member.replica.log_format = log_format
     origin = Origin(deque())
     member.home.run(origin, [("publish", 7, [404], [(b"", EMPTY, b"late", False)])])
     [(_, _, value)] = origin.events
-    assert (value if isinstance(value, list) else type(value).__name__) == answer
+    assert isinstance(value, QueueGone)
 
 
 def test_a_commit_succeeds_if_a_message_has_lost_only_some_of_its_queues(cluster, worker):

@@ -1,13 +1,10 @@
 """Dead letters, policies and expiry, between the kinds of queues and between nodes."""
 
-from unittest.mock import patch
-
 import pytest
 
-from minirabbit.cluster.log_format import SIZES_FORMAT
 from minirabbit.cluster.proxies import LOG
 from minirabbit.wire import methods as m
-from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster, bodies_of, commands_of
+from tests.minirabbit.cluster.memory_cluster import QUORUM, bodies_of, commands_of
 
 TO_ALL = {"x-dead-letter-exchange": "amq.fanout"}
 AT_LEAST_ONCE = {**QUORUM, **TO_ALL, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
@@ -213,12 +210,6 @@ def get_behind_expired(cluster, node, arguments):
 @pytest.mark.parametrize("node", "ab")
 def test_basic_get_waits_for_the_live_message_behind_expired_ones(cluster, kind, node):
     assert bodies_of(get_behind_expired(cluster, getattr(cluster, node), kind)) == [b"live"]
-
-
-def test_a_home_does_not_ask_an_earlier_release_to_repeat_its_get():
-    with patch("minirabbit.cluster.replica.LOG_FORMAT", SIZES_FORMAT):
-        cluster = Cluster()
-    assert get_behind_expired(cluster, cluster.b, {}) == [m.BasicGetEmpty()]
 
 
 @pytest.mark.parametrize("count", [1, 600])

@@ -5,7 +5,7 @@ import asyncio
 import msgpack
 import pytest
 
-from minirabbit.cluster.links import HANDSHAKE_BYTES_MAX, REFUSALS_MAX, REFUSALS_S, Links
+from minirabbit.cluster.links import HANDSHAKE_BYTES_MAX, REFUSALS_MAX, REFUSALS_S, VERSION, Links
 from minirabbit.settings.option_kinds import Address
 from raft.transport import frame
 from simulation.network import NetworkOptions
@@ -72,7 +72,7 @@ def test_the_size_limit_of_the_handshake_does_not_hold_for_payloads():
     [("a", 0, "it did not answer in time"), ("a", 1, "only one end uses TLS"), ("aa", 0, "ours are ['a', 'b', 'c']")],
 )
 def test_a_hello_must_keep_the_size_limit_and_name_a_member(name, excess, reason, caplog):
-    fields = ["minirabbit-link", 2, list(MEMBERS), name, ""]
+    fields = ["minirabbit-link", VERSION, list(MEMBERS), name, ""]
     padding = HANDSHAKE_BYTES_MAX + excess - len(msgpack.packb([*fields, bytes(1000)])) + 1000
 
     async def scenario(world):

@@ -17,7 +17,7 @@ def kinds():
     records = {name: value for name, value in vars(record).items() if name.isupper() and type(value) is int}
     del records["HEADER_BYTES"]
     return {
-        "frame": [peer.HEADER.format, *(f"protocol={each}" for each in peer.PROTOCOLS)],
+        "frame": [peer.HEADER.format, f"protocol={peer.PROTOCOL}"],
         **{f"message {each.name}": [] for each in vars(peer).values() if isinstance(each, peer.Message)},
         **{f"error {name}": [] for name in sorted(BY_NAME)},
         **{f"value {each.__name__}": [",".join(each._fields)] for each in VALUES},
