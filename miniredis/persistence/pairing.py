@@ -143,6 +143,15 @@ class Pairing:
             return note.mentions(snapshot.name)
         return snapshot in note.snapshots
 
+    def start_would_load_log(self) -> bool:
+        """Return whether a start with the present settings would load our log.  Somebody may have changed the folder."""
+        folder = self.folder
+        paths = [join(folder.path, folder.manifest_name), *map(folder.path_of, folder.manifest.files)]
+        try:
+            return all(map(self.disk.exists, paths)) and self._is_newest(folder)
+        except OSError:
+            return False
+
     def _why_unread(self) -> str:
         if self._keeps_nothing:
             return "this server has neither appendonly yes nor save points"

@@ -231,12 +231,62 @@ async def test_shutdown_nosave_keeps_the_log_if_it_is_the_only_way_to_stop(reaso
     assert await value_at_a_start(server.disk) == "v"
 
 
-async def test_a_shutdown_whose_snapshot_finds_no_room_ends_and_keeps_the_default_log():
-    server = await start(new_disk())
+async def on_a_full_disk(arguments):
+    server = await start(new_disk(), arguments)
     server("SET", "k", "v")
+    server.persistence.log.flush_now()
     server.disk.options.capacity = server.disk.used()
+    return server
+
+
+def refuse_a_write(server):
+    server("SET", "k", "refused")
+    assert server.persistence.log.error.errno == errno.ENOSPC
+
+
+@pytest.mark.parametrize("has_refused", [False, True])
+@pytest.mark.parametrize("arguments", [DEFAULT, YES])
+async def test_a_shutdown_whose_snapshot_finds_no_room_ends_and_keeps_the_log(arguments, has_refused):
+    server = await on_a_full_disk(arguments)
+    if has_refused:
+        refuse_a_write(server)
+    assert not server.persistence.prepare_stop(ShutdownOptions(save=True))
     stop(server)
-    assert await value_at_a_start(server.disk) == "v"
+    server.disk.power_loss()
+    assert await value_at_a_start(server.disk, arguments) == "v"
+
+
+@pytest.mark.parametrize("deleted", [MANIFEST, "appendonlydir/appendonly.aof.1.incr.aof"])
+@pytest.mark.parametrize("arguments", [DEFAULT, YES])
+async def test_a_shutdown_without_a_snapshot_is_refused_if_somebody_has_deleted_the_log(arguments, deleted):
+    server = await on_a_full_disk(arguments)
+    server.disk.unlink(deleted)
+    server.disk.options.capacity = 0
+    assert not server.persistence.prepare_stop(ShutdownOptions())
+
+
+async def test_a_shutdown_without_a_snapshot_is_refused_if_another_snapshot_hides_the_default_log():
+    server = await on_a_full_disk(DEFAULT)
+    server.disk.restore({"dump.rdb": b"a backup"})
+    assert not server.persistence.prepare_stop(ShutdownOptions())
+
+
+async def test_a_shutdown_without_a_snapshot_is_refused_after_a_failed_fsync():
+    server = await start(new_disk(), YES)
+    server("SET", "k", "v")
+    server.disk.fail_next("fsync", errno.EIO)
+    server.disk.options.capacity = server.disk.used()
+    assert not server.persistence.prepare_stop(ShutdownOptions())
+
+
+async def test_a_promoted_replica_does_not_drop_what_its_log_has_refused():
+    server = await on_a_full_disk(YES)
+    refuse_a_write(server)
+    server.engine.replication.history.begin("a" * 40, 100, 0)  # as if that write had come from a master
+    server("REPLICAOF", "127.0.0.1", 1)
+    stop(server)  # its master still has the write
+    server("REPLICAOF", "NO", "ONE")
+    assert not server.persistence.prepare_stop(ShutdownOptions())
 
 
 @pytest.mark.parametrize("has_time_to_save", [False, True])
