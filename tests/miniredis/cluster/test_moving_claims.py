@@ -61,6 +61,18 @@ def test_any_other_claim_wins(case):
     assert bench.view.owner_of(SLOT) is bench.node(claimant)
 
 
+@pytest.mark.parametrize(("epochs_later", "owner"), [(0, "a"), (1, "e")], ids=["an overtaken claim", "an election"])
+def test_a_source_that_has_become_a_replica_wins_the_slot_back_only_by_an_election(epochs_later, owner):
+    bench = after_import()
+    epoch = bench.view.highest_epoch + 1
+    slots = bench.node("e").slots | BIT
+    bench.hear(
+        "e", Type.PONG, master="a" * 40, slots=bench.view.myself.slots, config_epoch=epoch - 1, current_epoch=epoch
+    )
+    bench.hear("e", Type.PONG, master="", slots=slots, config_epoch=epoch + epochs_later, current_epoch=epoch + 1)
+    assert bench.view.owner_of(SLOT) is bench.node(owner)
+
+
 def test_the_claim_of_redis_cli_fix_is_durable_but_waits_for_a_ping():
     bench = serving("a")
     run(bench, f"CLUSTER DELSLOTS {SLOT}", f"CLUSTER ADDSLOTS {SLOT}", "CLUSTER BUMPEPOCH")
