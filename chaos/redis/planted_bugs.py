@@ -108,7 +108,7 @@ BUGS = [
         verdict="after it had read", needs=CRASHES, seed=27),
     Bug("half-a-transaction", "The commands of a MULTI are replayed although its EXEC is missing from the log.",
         Change(Replay._replay, "unit.append((command, request, end))", "self._run(command, request, end)"),
-        verdict="no number of them explains", needs=CRASHES, seed=56),
+        verdict="no number of them explains", needs=CRASHES, seed=110),
 
     # Rewriting the log
     Bug("new-file-without-select", "A new file of the log does not begin with SELECT, so a replay writes to database 0.",
@@ -127,7 +127,7 @@ BUGS = [
     Bug("manifest-overwritten", "The manifest is overwritten in place, so a crash can leave half of it.",
         Change(LogFolder._replace, 'replace_file(self.disk, path, content, temporary=f"temp-{self.manifest_name}")',
                'file = self.disk.open(path, "w")\nfile.append(content)\nfile.fsync_now()\nself.disk.fsync_dir(self.path)'),
-        verdict="cannot read .*AOF manifest", needs=CRASHES, seed=36),
+        verdict="cannot read .*AOF manifest", needs=CRASHES, seed=72),
 
     # What goes into the log
     Bug("spop-logged-as-sent", "SPOP is logged as it was sent, so a replay takes another random member.",
@@ -152,7 +152,7 @@ BUGS = [
     # Eviction
     Bug("eviction-while-loading", "Keys are evicted while the log is being loaded.",
         Change(Eviction.allowed, "engine.loading or ", ""),
-        verdict="may only be", needs=MEMORY, seed=28),
+        verdict="may only be", needs=MEMORY, seed=30),
     Bug("eviction-not-logged", "An eviction is not logged, so the key is back after a restart.",
         Change(Eviction._remove, "engine.propagate(database.index, (delete_command, key))", "pass"),
         verdict="it was gone and has come back", needs=MEMORY, seed=1),
