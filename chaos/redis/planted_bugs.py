@@ -105,7 +105,7 @@ BUGS = [
         verdict="Bad file format", needs=CRASHES, seed=3),
     Bug("no-fsync-after-loading", "The loaded log counts as durable, although it may be only in the page cache.",
         Change(LogFolder.open_last, "self._make_durable()", "pass"),
-        verdict="after it had read", needs=CRASHES, seed=27),
+        verdict="after it had read", needs=CRASHES, seed=177),
     Bug("half-a-transaction", "The commands of a MULTI are replayed although its EXEC is missing from the log.",
         Change(Replay._replay, "unit.append((command, request, end))", "self._run(command, request, end)"),
         verdict="no number of them explains", needs=CRASHES, seed=110),
