@@ -41,7 +41,7 @@ Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020).  Nex
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import suppress
 from posixpath import join
 from struct import Struct
@@ -274,9 +274,9 @@ class Journal:
         self.syncs_before += previous.syncs
         previous.close()
 
-    def sync(self) -> None:
-        """Make all written records durable in the background, and then call `on_durable`."""
-        self._appender.sync()
+    def sync(self, clients: Iterable[Hashable] = ()) -> None:
+        """Make all written records durable in the background, and then call `on_durable`.  `clients` wait for that."""
+        self._appender.sync(clients)
 
     def sync_now(self) -> None:
         """Block until all written records are durable.  If OSError is raised, the journal is broken."""

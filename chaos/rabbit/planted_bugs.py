@@ -72,10 +72,10 @@ BUGS = [
 
     # What was answered is durable
     Bug("declared-before-fsync", "A durable declaration is answered before its fsync.",
-        Change(written._sync_record, "definitions.sync_now()", "pass"),
+        Change(written._sync_records, "channel.session.wait_for_disk(batch)", "pass"),
         verdict="is not there|is there again|is lost|is back", needs=BUSY_OWNERS, seed=1),
     Bug("purged-before-fsync", "A purge is answered before its fsync.",
-        Change(MessageLog.sync_now, "self._end.sync_now()", "pass"),
+        Change(written.check_written, "channel.session.wait_for_disk(", "("),
         verdict="had been taken out", needs=BUSY_OWNERS, seed=3),
 
     # What was settled does not come back

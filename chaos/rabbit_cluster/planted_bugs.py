@@ -122,7 +122,7 @@ BUGS = [
         Change(Home._answer_publish, "if logged:", "if False:"),
         verdict="is lost", needs=under("chores", "blackout"), seed=6),
     Bug("classic-purge-early", "A home node answers a purge before its message log is durable.",
-        Change(Home.purge, "self._store.sync_now()", "self._store.flush_or_raise()"),
+        Change(Home._answer_purge, "written_batch > store.durable_batch", "False"),
         verdict="undone an answered queue.purge", needs=under("nowhere", change="purge"), seed=7),
     Bug("commit-answered-early", "A transaction is answered as soon as its messages are in the outboxes.",
         Change(commit._publish, "yield all_of(answers)", "yield all_of([])"),

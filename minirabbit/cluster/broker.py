@@ -91,7 +91,7 @@ class ClusterBroker(Broker):
         return self.large_headers.size_bytes + of_quorum_queues.size_bytes
 
     def confirm(self, batch: int) -> None:
-        self.cluster.home.answer_publishes(batch, is_durable=True)
+        self.cluster.home.send_answers(batch, is_durable=True)
 
     def refuse_confirms(self) -> None:
-        self.cluster.home.answer_publishes(float("inf"), is_durable=False)
+        self.cluster.home.send_answers(float("inf"), is_durable=False)

@@ -5,7 +5,7 @@
     access.py      the obsolete request    queue.py      declare, delete, bind, purge
     basic.py       consume, get, ack       publish.py    Basic.Publish, the path that must be fast
     confirm.py     publisher confirms      tx.py         transactions
-    written.py     no reply before the change is written
+    written.py     no reply before the change is durable
 
 The methods of class `connection` belong to no channel: they are the states of connections/handshake.py.
 """

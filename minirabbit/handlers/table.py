@@ -12,7 +12,7 @@ around it, by `carry_out`, in RabbitMQ's order:
 3. The handler runs.  It raises one of errors.py if something is wrong.
 4. The reply is sent, unless the client asked for none (`no_wait`).  It comes before everything that the handler caused
    to be sent on this connection: Basic.ConsumeOk before the first delivery, Queue.DeleteOk before the Basic.Cancel of
-   its consumers.  A durable change gets its reply only when it is written (written.py).
+   its consumers.  The reply to a durable change leaves only after its fsync (written.py).
 
 A handler whose reply must come last sends it itself, and returns None.  Channel.Close does that.
 """

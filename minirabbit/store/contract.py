@@ -98,10 +98,7 @@ class Store(Protocol):
         """Write the batch and the declarations at once, because a client waits for the result.  Raises OSError."""
 
     def sync(self, client: Hashable = None) -> None:
-        """Make the current batch durable as soon as it is written, because `client` waits for a confirm."""
-
-    def sync_now(self) -> None:
-        """Write the batch, and block until everything is durable, because a client waits for a purge.  Raises OSError."""
+        """Make the current batch durable as soon as it is written, because `client` waits for that."""
 
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Return the messages of these queues, and drop those of all others.  Called once, at the start."""

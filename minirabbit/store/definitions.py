@@ -19,7 +19,7 @@ The journal holds the hashes of passwords, so only the server's user may read it
 """
 
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from hashlib import blake2b
 from typing import Any, cast
 
@@ -40,6 +40,8 @@ Record = tuple[Key, bool, bytes]
 _DECLARED = True
 _DROPPED = False
 
+SUBJECT_NAMES = 5
+"""So many names of a full key are its *subject*.  All bindings from one exchange to one destination have the same subject."""
 SEGMENT_BYTES = 1024 * 1024
 IDENTITY = "identity"
 CLOCK = "clock"
@@ -74,7 +76,8 @@ class Definitions:
 
     Keys are tuples of names, values are dictionaries of what a field table can hold.
 
-    owners  the number of each declared queue in the message log -> `owner_of` that queue
+    owners    the number of each declared queue in the message log -> `owner_of` that queue
+    unsynced  the subject of each change that is written but not durable -> the position in the journal after it
     """
 
     def __init__(
@@ -93,6 +96,7 @@ class Definitions:
         """
         self.on_durable: Callable[[], None] = lambda: None
         self.waiting: list[Record] = []  # for the next flush
+        self.unsynced: dict[Key, int] = {}
         self._records: dict[Key, tuple[int, bytes]] = {}  # full key -> its position in the journal, the record
         self.owners: dict[int, int] = {}
         self._numbers: dict[Key, int] = {}  # the key of each declared queue -> its number
@@ -105,7 +109,7 @@ class Definitions:
             disk,
             folder,
             replay=self._replay,
-            on_durable=lambda position: self.on_durable(),
+            on_durable=self._on_journal_durable,
             on_broken=on_broken,
             segment_bytes=segment_bytes,
             durable_up_to=durable_up_to,
@@ -156,9 +160,9 @@ class Definitions:
         if kind == "queue":
             self._note_owner(key, {})
 
-    def is_waiting(self, start: Key) -> bool:
-        """Return whether a change is not written yet whose full key begins with the names in `start`."""
-        return any(full_key[: len(start)] == start for full_key, _, _ in self.waiting)
+    def is_waiting(self, subject: Key) -> bool:
+        """Return whether a change with this subject is not written yet."""
+        return any(full_key[:SUBJECT_NAMES] == subject for full_key, _, _ in self.waiting)
 
     def everything(self) -> Iterator[tuple[str, Key, Value]]:
         """All that is declared: kind, key and value."""
@@ -214,6 +218,8 @@ class Definitions:
         if not self.waiting:
             return
         self._append(self.waiting)
+        for full_key, _, _ in self.waiting:
+            self.unsynced[full_key[:SUBJECT_NAMES]] = self.written
         self.waiting = []
 
         # Compact the journal: write what is still valid in its oldest segment again, and delete that segment.
@@ -242,9 +248,13 @@ class Definitions:
                 self._records.pop(full_key, None)
             position += HEADER.size + len(record)
 
-    def sync(self) -> None:
-        """Make all written declarations durable, in the background."""
-        self._journal.sync()
+    def sync(self, clients: Iterable[Hashable] = ()) -> None:
+        """Make all written declarations durable, in the background.  `clients` are those who wait for that."""
+        self._journal.sync(clients)
+
+    def _on_journal_durable(self, position: int) -> None:
+        self.unsynced = {subject: end for subject, end in self.unsynced.items() if end > position}
+        self.on_durable()
 
     def sync_now(self) -> None:
         """Make all written declarations durable, and wait for that.  Raises OSError."""

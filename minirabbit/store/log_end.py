@@ -16,7 +16,7 @@ were written before it are durable too: a message must not be confirmed while it
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Collection, Hashable
 from contextlib import suppress
 
 from crc32c import crc32c
@@ -111,9 +111,9 @@ class LogEnd:
         appender = self._appender
         self._marks.append((appender, appender.written, self._definitions.written, batch, self._last_written))
 
-    def sync(self, clients: Iterable[Hashable] = ()) -> None:
+    def sync(self, clients: Collection[Hashable] = ()) -> None:
         """Make everything written so far durable, in the background.  `clients` are those who wait for that."""
-        self._definitions.sync()
+        self._definitions.sync(clients)
         self._appender.sync(clients)
         self._advance()
 

@@ -280,11 +280,6 @@ class MessageLog:
         if self.refusing is not None and (self._is_broken or self._gathered or self._definitions.waiting):
             raise self.refusing.with_traceback(None)
 
-    def sync_now(self) -> None:
-        """Write the batch that was gathered, and block until everything is durable.  Raises OSError."""
-        self.flush_or_raise()
-        self._end.sync_now()
-
     def _write(self) -> None:
         """Write one batch.  If that fails, keep it and try again: at once after freeing the reserve, otherwise later."""
         end = self._end

@@ -56,9 +56,6 @@ class NoLog:
     def sync(self, client: Hashable = None) -> None:
         """Nobody has to wait."""
 
-    def sync_now(self) -> None:
-        """Nothing is written, so nothing needs an fsync."""
-
     def recover(self, queues: Collection[int]) -> dict[int, Recovered]:
         """Nothing is left of an earlier run."""
         self._last_queue = max(self._last_queue, *queues, 0)

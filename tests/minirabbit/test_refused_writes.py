@@ -134,7 +134,7 @@ async def prepared_client(live):
 async def test_a_change_over_amqp_survives_a_power_failure_right_after_its_reply(disk, change, repeats):
     async with live_server(disk=disk, dir="data", drain_seconds=0) as live:
         client = await prepared_client(live)
-        disk.options.fsync_s = (60, 60)  # no fsync in the background ends
+        disk.options.fsync_s = (0.05, 0.05)  # an early reply would come long before its fsync
         if repeats and hasattr(change, "no_wait"):
             client.send(type(change)(**vars(change) | {"no_wait": True}))
             await client.call(BasicQos())  # after this reply, the change is written

@@ -27,7 +27,7 @@ class Store(NoLog):
     def drop_queue(self, queue):
         self.dropped.append(queue)
 
-    def sync(self):
+    def sync(self, client=None):
         self.syncs += 1
 
 

@@ -301,7 +301,7 @@ async def test_an_fsync_comes_a_little_later_when_nobody_waits(folder):
 
 async def test_no_message_is_durable_before_the_declaration_of_its_queue(folder, monkeypatch):
     log = folder.open()
-    monkeypatch.setattr(folder.definitions, "sync", lambda: None)
+    monkeypatch.setattr(folder.definitions, "sync", lambda clients: None)
     folder.definitions.put("queue", ("/", "new"), {"number": 1})
     log.keep(message(), 1)
     batch = log.batch
