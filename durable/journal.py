@@ -35,14 +35,19 @@ replaces all entries from its index on).  Whole segments are removed from the fr
 (`drop_before`).  If an owner still needs a few records of an old segment, it appends them again.  Many owners can
 therefore share one journal and one fsync, if each puts its name into its records.
 
+To begin or to remove a segment takes fsyncs, which block the event loop.  An owner that must send heartbeats even while the
+disk stalls avoids them with `prepare_next` and `drop_before_soon`.
+
 Sources: the write-ahead log of etcd (wal/decoder.go: a record that ends in an empty sector is torn); Alagappan et al.,
 "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), why a torn and a corrupt record must not be confused;
 Rebello et al., "Can Applications Recover from fsync Failures?" (ATC 2020).  Next: raft/storage.py.
 """
 
+import asyncio
 from bisect import bisect_right
-from collections.abc import Callable, Hashable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
+from contextlib import closing, suppress
+from functools import partial
 from posixpath import join
 from struct import Struct
 
@@ -50,11 +55,14 @@ from crc32c import crc32c
 
 from durable.appender import Appender
 from durable.disk import Disk, File
+from durable.folder_names import fsync_dir_soon
 from durable.replace_file import leave_marker, replace_file, rewrite_or_sync
 
 MAGIC = b"mini-journal 1\n"
 SUFFIX = ".journal"
 FAILED_SUFFIX = ".fsync-failed"
+SPARE = f"next{SUFFIX}.new"
+"""An empty segment that waits for its name.  Opening deletes it, like any temporary file."""
 HEADER = Struct("<III")
 FIELDS = Struct("<II")  # the header without its own checksum
 SEGMENT_BYTES = 16 * 1024 * 1024
@@ -136,6 +144,14 @@ class Journal:
         self._opens_when_full = opens_when_full
         self.syncs_before = 0  # fsyncs of the earlier segments
 
+        # The work in the background.
+        self._prepares_spare = False
+        self._has_spare = False  # the file SPARE is durable
+        self._unnamed: Segment | None = None  # the last segment, while a power failure could undo its name
+        self._unneeded_before = 0
+        self._is_dropping = False
+        self._is_closed = False
+
         disk.mkdir(folder)
         self.segments = self._list_segments()
         failures = [name for name in disk.listdir(folder) if name.endswith(FAILED_SUFFIX)]
@@ -208,10 +224,9 @@ class Journal:
         self.segments.append(Segment(path, base, base + len(MAGIC)))
 
     def _open_last(self) -> None:
-        base = self.segments[-1].base
         self._appender = Appender(
             self._disk.open(self.segments[-1].path, "a"),
-            on_durable=lambda offset: self._on_durable(base + offset),
+            on_durable=lambda offset: self._on_durable(self.durable),
             on_broken=self._fsync_failed,
         )
 
@@ -236,6 +251,8 @@ class Journal:
     @property
     def durable(self) -> int:
         """The position up to which nothing can be lost."""
+        if self._unnamed is not None:
+            return self._unnamed.base
         return self.segments[-1].base + self._appender.durable
 
     @property
@@ -265,11 +282,15 @@ class Journal:
         size = self._appender.written
         if size < self.segment_bytes or self.broken:
             return
-        if self._appender.durable < size < 2 * self.segment_bytes:
+        would_block = self.durable < self.written or self._prepares_spare
+        if would_block and size < 2 * self.segment_bytes:
             return
-        self._appender.sync_now()  # also if all records are durable: a failed append may have left a truncation
+        self.sync_now()  # also if all records are durable: a failed append may have left a truncation
         previous = self._appender
-        self._create(self.written)
+        if self._has_spare:
+            self._rename_spare(self.written)
+        else:
+            self._create(self.written)
         self._open_last()
         self.syncs_before += previous.syncs
         previous.close()
@@ -281,6 +302,71 @@ class Journal:
     def sync_now(self) -> None:
         """Block until all written records are durable.  If OSError is raised, the journal is broken."""
         self._appender.sync_now()
+        if self._unnamed is not None:
+            self._disk.fsync_dir(self._folder)
+            self._on_named(self._unnamed)
+
+    # -- new and old segments, in the background ----------------------------------------------------------------
+
+    def prepare_next(self) -> None:
+        """Create the file of the next segment in the background, once the last one is half full."""
+        if self._has_spare or self._prepares_spare or 2 * self._appender.written < self.segment_bytes:
+            return
+        # If there is no room, the next call tries again.  A running fsync keeps its file open by itself.
+        with suppress(OSError), closing(self._disk.open(join(self._folder, SPARE), "w")) as file:
+            if file.append(MAGIC) == len(MAGIC):
+                self._prepares_spare = True
+                self._after_fsync(file.fsync(), self._on_spare_durable)
+
+    def _on_spare_durable(self) -> None:
+        self._prepares_spare = False
+        self._has_spare = True
+
+    def _rename_spare(self, base: int) -> None:
+        """Make the spare file the last segment.  Its records count as durable only when its new name is."""
+        segment = Segment(join(self._folder, f"{base:020}{SUFFIX}"), base, base + len(MAGIC))
+        self._disk.rename(join(self._folder, SPARE), segment.path)
+        self._has_spare = False
+        self.segments.append(segment)
+        self._unnamed = segment
+        self._after_fsync(fsync_dir_soon(self._disk, self._folder), partial(self._on_named, segment))
+
+    def _on_named(self, segment: Segment) -> None:
+        if segment is self._unnamed:  # `sync_now` may have been quicker than the fsync in the background
+            self._unnamed = None
+            self._on_durable(self.durable)
+
+    def drop_before_soon(self, position: int) -> None:
+        """Do what `drop_before` does, but with its fsyncs in the background.  Raises OSError."""
+        self._unneeded_before = max(self._unneeded_before, position)
+        if not self._is_dropping:
+            self._drop_next()
+
+    def _drop_next(self) -> None:
+        self._is_dropping = False
+        if self._is_oldest_before(self._unneeded_before):
+            self._disk.unlink(self.segments[0].path)
+            self._forget_oldest()
+            self._is_dropping = True
+            self._after_fsync(fsync_dir_soon(self._disk, self._folder), self._drop_next)
+
+    def _after_fsync(self, fsync: Awaitable[None], then: Callable[[], None]) -> None:
+        """Call `then` when an fsync has succeeded, unless the journal is closed by then.  A failure goes to the owner."""
+
+        def ended(outcome: asyncio.Future[None]) -> None:
+            if outcome.cancelled():
+                return
+            error = outcome.exception()
+            if self._is_closed:
+                return
+            if isinstance(error, OSError):
+                self._on_broken(error)
+            elif error is not None:
+                raise error
+            else:
+                then()
+
+        asyncio.ensure_future(fsync).add_done_callback(ended)
 
     # -- reading, forgetting, closing ---------------------------------------------------------------------------
 
@@ -307,17 +393,23 @@ class Journal:
 
     def drop_before(self, position: int) -> None:
         """Forget the segments that end at `position` or before.  The last one stays.  Raises OSError."""
-        while len(self.segments) > 1 and self.segments[0].end <= position:
-            gone = self.segments[0]
-            self._disk.unlink(gone.path)
+        while self._is_oldest_before(position):
+            self._disk.unlink(self.segments[0].path)
             # Sync after each removal, or a power failure could leave a gap between segments.
             self._disk.fsync_dir(self._folder)
-            del self.segments[0]
-            if gone.file is not None:
-                gone.file.close()
+            self._forget_oldest()
+
+    def _is_oldest_before(self, position: int) -> bool:
+        return len(self.segments) > 1 and self.segments[0].end <= position
+
+    def _forget_oldest(self) -> None:
+        gone = self.segments.pop(0)
+        if gone.file is not None:
+            gone.file.close()
 
     def close(self) -> None:
         """Close the files without an fsync."""
+        self._is_closed = True
         self._appender.close()
         for segment in self.segments:
             if segment.file is not None:

@@ -16,6 +16,7 @@ from contextlib import closing, suppress
 from posixpath import dirname, join
 
 from durable.disk import Disk, DiskError, File
+from durable.folder_names import fsync_dir_soon
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
@@ -78,7 +79,7 @@ async def replace_file_soon(
     temporary: str | None = None,
     wanted: Callable[[], bool] = lambda: True,
 ) -> None:
-    """Put `content` at `path` as `replace_file` does, but let other tasks run during the fsync of the file.
+    """Put `content` at `path` as `replace_file` does, but let other tasks run during the fsyncs.
 
     A large content should come in pieces.  Each piece gets an fsync of its own, so that neither the loop nor the fsync of
     another file has to wait for the whole content.
@@ -99,7 +100,7 @@ async def replace_file_soon(
     except OSError:
         _remove_temporary(disk, aside)
         raise
-    disk.fsync_dir(dirname(path) or ".")
+    await fsync_dir_soon(disk, dirname(path) or ".")
 
 
 def _temporary_path(path: str, temporary: str | None) -> str:

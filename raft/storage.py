@@ -117,6 +117,7 @@ class Store:
         """Call `callback` in a later turn, when all that is written by now is durable.  Callers share one fsync."""
         self._waiting.append((self.journal.written, callback))
         self.journal.sync()
+        self.journal.prepare_next()
         self._durable(self.journal.durable)
 
     def _durable(self, position: int) -> None:
@@ -141,14 +142,7 @@ class Store:
             return
         for group in self._groups.values():
             group.write_state_again(limit)
-        self.when_durable(lambda: self._drop_before(limit))
-
-    def _drop_before(self, limit: int) -> None:
-        """Delete the segments before position `limit`, but only one large segment in each turn of the loop."""
-        journal = self.journal
-        journal.drop_before(min(limit, journal.segments[0].end + SLICE_BYTES))
-        if len(journal.segments) > 1 and journal.segments[0].end <= limit:
-            self.when_durable(lambda: self._drop_before(limit))
+        self.when_durable(lambda: journal.drop_before_soon(limit))
 
     def close(self) -> None:
         """Close the files; what is not durable by then may never be."""

@@ -1,5 +1,6 @@
 """Records that survive, tails that are cut, and corruption that is not mistaken for a tail."""
 
+import asyncio
 import errno
 from random import Random
 
@@ -8,6 +9,7 @@ import pytest
 from durable.journal import HEADER, MAGIC, SECTOR, CorruptJournal, Journal, encode_record
 from durable.real_disk import RealDisk
 from simulation.disk import DiskOptions, SimulatedDisk
+from simulation.world import World
 from tests.waiting import eventually
 
 FIRST = "j/" + "0" * 20 + ".journal"
@@ -313,6 +315,60 @@ def test_power_may_fail_between_any_two_steps_of_dropping(seed, operation):
         disk.power_loss()
     found = opened(disk)[1]
     assert found == [b"%d" % number * 20 for number in range(9)][-len(found) :]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_segments_that_come_and_go_in_the_background_lose_nothing_and_block_nobody(seed):
+    world = World(seed, disk=DiskOptions(fsync_s=(0.001, 0.02), stall=0, blocks=True))
+    disk = world.host("a").disk
+    ends = {}  # of each record
+    power_failures = []  # for each: what it leaves, and the last durable record
+
+    def on_durable(position):
+        last = max((record for record, end in ends.items() if end <= position), default=None)
+        for keeps in (lambda change: False, lambda change: disk.random.random() < 0.5):
+            power_failures.append((disk.image(keeps), last))
+
+    async def scenario(world):
+        journal, _ = opened(disk, segment_bytes=200, on_durable=on_durable)
+        blocking_threads = []
+        disk.on_blocking = lambda seconds: blocking_threads.append(world.loop.thread_waits)
+        for number in range(30):
+            record = b"%020d" % number
+            journal.append([record])
+            ends[record] = journal.written
+            journal.sync()
+            journal.prepare_next()
+            await asyncio.sleep(0.03)
+            if number % 15 == 14:
+                journal.drop_before_soon(journal.written - 100)
+        await asyncio.sleep(0.1)
+        assert journal.start > 600
+        assert None not in blocking_threads
+
+    world.run(scenario)
+    for image, last in power_failures:
+        rebooted = SimulatedDisk(Random(1))
+        rebooted.restore(image)
+        assert last is None or last in opened(rebooted)[1]
+
+
+def test_a_record_in_a_prepared_segment_is_durable_only_with_the_name_of_that_segment(monkeypatch):
+    async def scenario(world):
+        folder_fsync = asyncio.Future()
+        monkeypatch.setattr("durable.journal.fsync_dir_soon", lambda disk, folder: folder_fsync)
+        journal, _ = opened(world.host("a").disk, segment_bytes=30)
+        for _ in range(2):
+            journal.append([bytes(20)])
+            journal.sync()
+            journal.prepare_next()
+            await asyncio.sleep(1)
+        assert journal.durable == journal.segments[1].base
+        folder_fsync.set_result(None)
+        await asyncio.sleep(0)
+        assert journal.durable == journal.written
+
+    World(1, disk=DiskOptions(stall=0)).run(scenario)
 
 
 def test_a_full_disk_refuses_and_the_journal_goes_on_when_there_is_room(disk):
