@@ -40,6 +40,8 @@ RETRY_TICKS = 5
 """The least pause after a write has found no room."""
 RETRY_BYTES_PER_TICK = 1 << 20
 """The pause is longer for a large snapshot, since each attempt fills the disk."""
+NEW_READS_MAX = 100_000
+"""Reads begin only between two saves.  So they pile up while the disk stalls, and further ones are refused."""
 BROKEN = (
     "Node %d stops, because an invariant of the replicated log is broken: %s.  If another node was restored from a backup, "
     "this folder may have data that the cluster has lost.  Move it aside, and start with an empty one to join again"
@@ -115,11 +117,11 @@ class Driver:
         self.waits_for_room = False  # a Ready has found the disk full
         self.snapshot_is_postponed = False  # the last snapshot has found the disk full
         self.coalesces_ticks = False  # an owner may set this, to wake its process less often: see `_until_tick`
+        self.slow_disk_ticks = slow_disk_ticks  # an owner may change this too
         self._send = send
         self._on_failed = on_failed
         self._tick_s = tick_s
         self._read_ticks = read_ticks
-        self._slow_disk_ticks = slow_disk_ticks
         self.snapshot_due = snapshot_due or (lambda: node.applied_index - self._snapshot_at >= snapshot_entries)
         self._loop = asyncio.get_running_loop()
 
@@ -195,11 +197,14 @@ class Driver:
         """Return a future that is done when the machine has applied all that was committed before this call ([T] §6.4).
 
         The caller may then read from the machine.  This also works on a follower that knows a leader.  All reads of one
-        turn share one round of heartbeats.  Raises NotLeader at once.  The future may raise OutcomeUnknown.
+        turn share one round of heartbeats.  Raises NotLeader or another `Refused` at once.  The future may raise
+        OutcomeUnknown.
         """
         self._check_running()
         if self.node.leader is None:
             raise NotLeader(None)
+        if len(self._new_reads) >= NEW_READS_MAX:
+            raise Refused(f"{NEW_READS_MAX} reads wait for the disk")
         future: asyncio.Future[None] = self._loop.create_future()
         self._new_reads.append(future)
         self._schedule_turn()
@@ -216,6 +221,11 @@ class Driver:
         if not self.stopped:
             self.node.forget_progress(member)
             self._schedule_turn()
+
+    @property
+    def saving_ticks(self) -> int:
+        """For how many ticks this node has been waiting for its disk.  0 if it is not waiting."""
+        return self._ticks - self._saving_since if self._saving else 0
 
     def _check_running(self) -> None:
         if self.stopped:
@@ -252,7 +262,7 @@ class Driver:
     def _schedule_turn(self) -> None:
         """Let `_turn` run soon, so that all input until then shares one write.  During an fsync, heartbeats still leave."""
         if self._saving:
-            if self._ticks - self._saving_since < self._slow_disk_ticks:
+            if self._ticks - self._saving_since < self.slow_disk_ticks:
                 for message in self.node.take_messages_at_once():
                     self._send(message)
         elif not self._scheduled:

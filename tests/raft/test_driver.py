@@ -14,7 +14,7 @@ from raft.example_server import ReplicatedTable, changed
 from raft.frames import NEWER
 from raft.host import Host
 from raft.membership import Membership
-from raft.ready import NotLeader, Role, Settings
+from raft.ready import NotLeader, Refused, Role, Settings
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
@@ -358,6 +358,25 @@ def test_heartbeats_may_pass_a_slow_fsync_but_not_a_disk_that_hangs(fsync_s, kee
         cluster.driver(leader).append(encode_command(session, 1, PUT, "k", "v"))
         await asyncio.sleep(3)
         assert (cluster.driver(leader).node.role is Role.LEADER) == keeps_leading
+
+    run(scenario)
+
+
+def test_only_so_many_reads_wait_for_a_stalled_disk(monkeypatch):
+    monkeypatch.setattr("raft.driver.NEW_READS_MAX", 3)
+
+    async def scenario(world):
+        cluster = Cluster(world, initial_voters=1)
+        leader, session = await cluster.opened()
+        driver = cluster.driver(leader)
+        world.stall_disk(f"n{leader}")
+        driver.append(encode_command(session, 1, PUT, "k", "v"))
+        await asyncio.sleep(0.1)
+        reads = [driver.read() for _ in range(3)]
+        with pytest.raises(Refused, match="wait for the disk"):
+            driver.read()
+        world.resume_disk(f"n{leader}")
+        await asyncio.gather(*reads)
 
     run(scenario)
 
