@@ -29,6 +29,7 @@ from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.passwords import refuse_unprotected_passwords
 from minirabbit.cluster.port import Port
 from minirabbit.cluster.waiting import waits_for
+from minirabbit.connections.session import Session
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.loading import read_definitions
 from minirabbit.management.reports import Reporter
@@ -50,16 +51,23 @@ STOP_CHECK_SECONDS = 0.01
 """A clean stop waits this long for a new leader and for open answers, and as long again for its departure to be committed."""
 WAITING_CHECKS = 6
 """A node that does not serve says why at every sixth regular check, unless the reason is the same as before."""
+STALL = "stall"
+"""Why all clients are held while the disks of a majority stall (member.py)."""
 
 
 class MemberClient(Client):
-    """A client's socket, which is closed at once if it came just before the node paused."""
+    """A client's socket, which is closed at once if it came just before the node paused.  A stall may hold it."""
 
     def made(self) -> None:
         super().made()
         member = self.server.broker.cluster
         if member is None or not member.serving:
             self.abort("the node does not serve")
+
+    def flush_session(self) -> None:
+        member = self.server.broker.cluster
+        if member is None or not member.is_holding:
+            super().flush_session()
 
 
 class ClusterServer(Server):
@@ -123,6 +131,7 @@ class ClusterServer(Server):
 
             member.on_question = Reporter(self, member).answer
             member.on_upgraded = self._on_upgraded
+            member.on_holding = self._on_holding
             self._member = member
             member.document = read_definitions(self.disk, settings)
             member.join()
@@ -347,6 +356,20 @@ class ClusterServer(Server):
         if reason != self._waits_for:
             self._waits_for = reason
             logger.warning("%s", reason)
+
+    def _on_holding(self) -> None:
+        """Stop reading all clients, or let them go on."""
+        for session, client in self.clients.items():
+            if self.broker.cluster.is_holding:
+                client.hold(STALL, deaf=True)
+            else:
+                self.broker.to_flush[session] = None
+                self.loop.call_soon(client.resume, STALL)  # a member that gives up closes the sessions first
+
+    def _check_connection(self, session: Session, client: Client, now: float, with_deadlines: bool) -> None:
+        if self.broker.cluster.is_holding:
+            client.heard = True  # we do not listen to it, so its silence says nothing
+        super()._check_connection(session, client, now, with_deadlines)
 
     def _on_wall_step(self, step_ms: int) -> None:
         super()._on_wall_step(step_ms)

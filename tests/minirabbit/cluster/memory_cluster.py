@@ -40,7 +40,7 @@ class Node:
     reads      the reads that have not succeeded yet
     """
 
-    term, may_vote = 1, True
+    term, may_vote, is_stalled = 1, True, False
 
     def __init__(self, cluster, name, store=None, **settings):
         self.cluster, self.links, self.inbox = cluster, set(), deque()
@@ -74,6 +74,9 @@ class Node:
 
     def read(self, on_success):
         self.reads.append(on_success)
+
+    def keep_leader(self, is_stall_shared):
+        pass
 
     def on_caught_up(self, cluster_id):
         self.caught_up_with.append(cluster_id)
