@@ -14,7 +14,7 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 from minirabbit.cluster.answers import Answer, Steps, all_of, run_to_end
 from minirabbit.cluster.commands import QueueGone
@@ -22,6 +22,7 @@ from minirabbit.cluster.commit import commit_steps
 from minirabbit.cluster.handlers import CLUSTER_HANDLERS
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proxies import LOG, QueueProxy
+from minirabbit.connections.confirms import UNCONFIRMED_MAX
 from minirabbit.connections.direct_replies import PREFIX
 from minirabbit.connections.fair_share import METHOD_WORK, ROUTE_WORK, Postponed, Waiting
 from minirabbit.connections.publications import enqueue
@@ -115,14 +116,15 @@ class Forwarder:
         for queue in queues:
             room = queue.outbox.wait_for_room()
             if room is not None:
-                channel.session.awaited = room
-                room.then(partial(channel.session.stop_waiting, room))
-                raise Postponed
+                postpone_until(channel.session, room)
+        # A home takes messages faster than a stalled disk lets it answer them, so its outbox never becomes full.
+        confirms = channel.confirms
+        if confirms is not None and confirms.unconfirmed >= UNCONFIRMED_MAX:
+            postpone_until(channel.session, self.member.next_tick)
         if len(queues) > 1:
             channel.session.share.spend(ROUTE_WORK * len(queues))
 
         on_answer = None
-        confirms = channel.confirms
         if confirms is not None:
             tag = confirms.begin()
             on_answer = partial(confirms.finish, tag)
@@ -228,6 +230,13 @@ class Forwarder:
         # The queues are on this node, which may need several turns for their rejections.  Later, these make no dead letters.
         yield self.outboxes[self.member.id].ask("close", ())
         yield self.member.everywhere(self.outboxes[LOG].ask("disconnect", connection))
+
+
+def postpone_until(session: Session, answer: Answer) -> NoReturn:
+    """Raise Postponed, and let the session repeat its present method when `answer` is done."""
+    session.awaited = answer
+    answer.then(partial(session.stop_waiting, answer))
+    raise Postponed
 
 
 def joint_answer(answers: Sequence[Answer]) -> bool | QueueGone:

@@ -24,6 +24,9 @@ from typing import NamedTuple
 
 from minirabbit.message import Message
 
+UNCONFIRMED_MAX = 50_000
+"""With this many open publishes on a channel, its connection is not read.  Each takes memory until a stalled disk goes on."""
+
 
 def waits_for_fsync(message: Message) -> bool:
     """Return whether a message is safe only after an fsync: it is persistent, and a queue has put it into the log."""

@@ -79,8 +79,9 @@ def _write_batch(channel: Channel) -> int:
     """Write all changes so far, and begin their fsync.  Return the number of the last batch.  Raises OSError."""
     broker = channel.session.broker
     store = broker.store
-    # A log that refuses would remember each refused channel.  If it takes this batch after all, its timer begins the fsync.
-    if store.refusing is None:
+    if (
+        store.refusing is None
+    ):  # a full disk would collect the refused clients; its batches get their fsync from a timer
         store.sync(channel)
     broker.end_turn()
     store.flush_or_raise()

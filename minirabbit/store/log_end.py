@@ -37,6 +37,8 @@ _Mark = tuple[
     int,  # written_batch: the last batch up to that one that was not empty
 ]
 """What a batch waits for until it is durable."""
+MARKS_MAX = 1000
+"""Each turn adds a mark, also while the disk stalls.  Beyond this number, batches wait together with a later one."""
 
 
 class LogEnd:
@@ -109,6 +111,10 @@ class LogEnd:
         """Record that the batch will be durable when everything written so far is durable."""
         self._last_marked = batch
         appender = self._appender
+        if (
+            len(self._marks) >= MARKS_MAX and self._marks[-1][0] is appender
+        ):  # the new mark needs all that this one does
+            self._marks.pop()
         self._marks.append((appender, appender.written, self._definitions.written, batch, self._last_written))
 
     def sync(self, clients: Collection[Hashable] = ()) -> None:

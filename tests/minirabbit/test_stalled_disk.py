@@ -4,6 +4,8 @@ import asyncio
 
 import pytest
 
+from minirabbit.handlers import publish
+from minirabbit.store import log_end
 from minirabbit.wire import methods as m
 from tests.contracts.servers.rabbit.subjects import PORT, Rabbit
 from tests.contracts.subject import play
@@ -170,5 +172,42 @@ def test_a_shutdown_sends_no_reply_before_its_fsync(stall_s, frames):
         asyncio.get_running_loop().call_later(stall_s, node.resume)
         assert await arrivals(client, 5) == [*frames, "the end"]
         await stopping
+
+    in_virtual_time(scenario)
+
+
+def test_a_publisher_waits_while_too_many_confirms_wait_for_the_disk(monkeypatch):
+    monkeypatch.setattr(publish, "UNCONFIRMED_MAX", 20)
+
+    async def scenario(node, client):
+        await client.call(m.ConfirmSelect())
+        node.stall()
+        for _ in range(50):
+            client.publish("jobs", delivery_mode=2)
+            await asyncio.sleep(0.01)
+        assert node.broker.counts.received == 20
+        node.resume()
+        await asyncio.sleep(0.1)
+        assert node.broker.counts.confirmed == 50
+
+    in_virtual_time(scenario)
+
+
+def test_the_log_remembers_only_so_many_batches_of_a_stall_and_confirms_none_early(monkeypatch):
+    monkeypatch.setattr(log_end, "MARKS_MAX", 5)
+
+    async def scenario(node, client):
+        await client.call(m.ConfirmSelect())
+        node.stall()
+        for _ in range(50):
+            client.publish("jobs", delivery_mode=2)
+            await asyncio.sleep(0.01)
+        assert len(node.broker.store._end._marks) == 5
+        node.disk.options.fsync_s = (1, 1)
+        node.resume()
+        await asyncio.sleep(0.5)
+        assert node.broker.counts.confirmed == 1
+        await asyncio.sleep(1)
+        assert node.broker.counts.confirmed == 50
 
     in_virtual_time(scenario)
