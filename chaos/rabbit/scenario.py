@@ -1,8 +1,8 @@
 """RabbitMQ under faults: clients publish and consume while faults happen, and then every queue is read to its end.
 
     clients    publish by all kinds of routes, consume, requeue, reject, disconnect       clients.py
-    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full or fails, alarms,
-               a crash in the middle of a start or a stop
+    nemesis    kill -9, power failure, a clean stop, pause, cut connections, a disk that is full, fails or stalls,
+               alarms, a crash in the middle of a start or a stop
     operators  purge and delete queues, change policies and bindings                      owners.py, operators.py
     progress   consumers go on during an alarm, and while the disk refuses writes         progress.py
     drained    publishers have their confirms, messages expire, and one consumer for each queue reads what is left
@@ -66,7 +66,7 @@ class Server(frame.Server, Protocol):
 
 
 class ManagedServer(Server, Protocol):
-    """A server for a plan with operators, ALARMS or MIDWAY."""
+    """A server for a plan with operators, ALARMS, MIDWAY or a stall."""
 
     async def manage(self, request: str, argument: Any) -> None:
         """Ask for a change of the definitions, and return when it is durable.  Raises one of LOST."""
@@ -76,6 +76,9 @@ class ManagedServer(Server, Protocol):
 
     async def crash_midway(self, step: str, how: str) -> None:
         """Begin a "start" or a "stop", and end it by a "kill" or a "power_failure"."""
+
+    async def stall_disk(self) -> None:
+        """Let no fsync end for some seconds, and return afterwards."""
 
 
 @dataclass(frozen=True)
@@ -87,7 +90,7 @@ class Plan:
     owners: int = 1
     consumers: int = 2  # of each queue that several may share
     routes: tuple[str, ...] = tuple(ROUTES)
-    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, DISK_FAULTS, ALARMS and MIDWAY
+    faults: tuple[str, ...] = ("kill",)  # of CRASHES, pause, cut, stall, DISK_FAULTS, ALARMS and MIDWAY
     workload: Workload = field(default_factory=Workload)
     windows: Windows = field(default_factory=Windows)
     load_s: tuple[float, float] = (0.1, 0.6)
@@ -269,6 +272,8 @@ class Run(BaseRun):
                 await for_a_while(self.server.pause, self.server.resume, random.uniform(*self.plan.pause_s))
             elif fault == "cut":
                 await for_a_while(self.server.cut, self.server.heal, random.uniform(*self.plan.pause_s))
+            elif fault == "stall":
+                await self._stall_disk()
             elif fault in DISK_FAULTS:
                 await self._fail_disk(fault, random)
             elif fault in ALARMS:
@@ -306,6 +311,11 @@ class Run(BaseRun):
         self.history.strikes.append(Strike(how, self.now(), may_be_clean=step == "stop"))
         await self.server.start()
         self.report.restarts += 1
+
+    async def _stall_disk(self) -> None:
+        """Let the disk stall, and then catch up.  The checker expects that old settlements survive the next fault."""
+        await cast(ManagedServer, self.server).stall_disk()
+        await asyncio.sleep(self.plan.windows.longest)
 
     async def _fail_disk(self, fault: str, random: Random) -> None:
         """Let the disk fail for a while.  The server may go on or end, but must confirm nothing that it cannot keep."""

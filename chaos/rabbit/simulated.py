@@ -37,6 +37,7 @@ from chaos.rabbit.operators import OPERATIONS
 from chaos.rabbit.owners import ARGUMENTS
 from chaos.rabbit.queues import ROUTES
 from chaos.simulated import LAST_BREATH_S, STRIKE_WITHIN_S, SingleServer
+from chaos.slow_disks import drawn_group_commit, stall_disks
 from minirabbit.connections import fair_share
 from simulation.world import Software, World
 
@@ -46,7 +47,7 @@ STRIKES = ((0, ""), (0, ""), (8, ""), (4, "definitions"), (8, "messages"))  # se
 SLOW_DISK_CHANCE = 0.3
 SLOWNESS = 30.0
 LOW_DISK_BYTES = 10_000_000  # the free space during a disk alarm
-FAULTS = (*scenario.CRASHES, "pause", "cut", *DISK_FAULTS, *scenario.ALARMS, *scenario.MIDWAY)
+FAULTS = (*scenario.CRASHES, "pause", "cut", "stall", *DISK_FAULTS, *scenario.ALARMS, *scenario.MIDWAY)
 PREFETCHES = {"no limit": (0,), "1": (1,), "mixed": (0, 1, 2, 5, 20)}
 GUARANTEES = {"confirms": (0.0, 0.0), "some transactions": (0.5, 0.0), "some without confirms": (0.0, 0.5)}
 """For each kind of publishers: the probability that a session uses transactions, and that it asks for no guarantee."""
@@ -89,6 +90,9 @@ class SimulatedServer(SingleServer):
     async def crash_midway(self, step: str, how: str) -> None:
         crash = self.world.kill if how == "kill" else self.world.power_loss
         await crash_midway(self.world, HOST, step, crash, self._random)
+
+    async def stall_disk(self) -> None:
+        await stall_disks(self.world, [HOST])
 
     async def _strike(self, crash: Callable[[str], None]) -> None:
         """Crash as every single server does, or sometimes while an fsync takes long."""
@@ -170,6 +174,8 @@ def draw_shape(world: World) -> Shape:
     faults = plan.faults + (alarms if world.draw("alarms", (False, True)) else ())
     if world.draw("crashes midway", (False, False, True)):
         faults += scenario.MIDWAY
+    if world.draw("stalls", (False, False, False, True)):
+        faults += ("stall",) * 2  # it is drawn as often as a crash
     return Shape(setup, work, replace(plan, workload=workload, faults=faults, operators=1))
 
 
@@ -190,7 +196,7 @@ async def rabbit_run(world: World, software: Software, plan: scenario.Plan) -> s
 async def run_shape(world: World, shape: Shape) -> scenario.Report:
     """Run one seed with this shape.  Raises Violated."""
     world.note(f"setup {shape.setup}, share {shape.share}")
-    with patch.object(fair_share, "SHARE", shape.share):
+    with patch.object(fair_share, "SHARE", shape.share), drawn_group_commit(world):
         return await rabbit_run(world, partial(minirabbit, setup=shape.setup), shape.plan)
 
 

@@ -1,7 +1,8 @@
 """Publishers and consumers use random nodes of a cluster, while nodes fail.
 
     1  outages   one fault at a time, with a witness on each node.  The clients of a majority notice only a pause, and
-                 get the deliveries that the others held.  A minority confirms nothing, and closes its clients in time
+                 get the deliveries that the others held.  A minority confirms nothing, and closes its clients in time.
+                 A short stall of some disks, or a long one of all, closes no client and causes no election
     2  a flood   a backlog above the limit blocks publishers on every node, until a consumer has taken it
     3  a storm   faults of all nodes, which overlap, and then a full or a lost disk; no progress is demanded (nemesis.py)
     4  stops     one node, each in turn, or all get SIGTERM and start again.  In 3 and 4, clocks may be wrong
@@ -222,6 +223,24 @@ class Run(BaseRun):
                 self.note(f"  confirms paused for {pause_s:.2f} s, and all nodes serve again")
                 if pause_s > self.plan.pauses_max_s.get(fault, pause_s):
                     self.report.violations.append(f"{name}: confirms paused for {pause_s:.2f} s")
+
+    async def check_stall(self, stall: Callable[[], Awaitable[None]]) -> None:
+        """Let disks stall.  Raises Violated if that closes or nacks a client, or causes an election."""
+        async with self._witnesses() as witnesses:
+            leader = await self.until_stable()
+            self.report.faults["stall"] = 1
+            self.note("fault: disks stall")
+            await stall()
+            ended = self.now()
+
+            def have_gone_on() -> bool:
+                return all(each.error or each.confirmed_since(ended) for each in witnesses)
+
+            await wait_until("confirms after a stall", have_gone_on, self.calm_s)
+            for witness in witnesses:
+                await self._check_survivor(witness)
+            if await self.until_stable() != leader:
+                raise Violated(f"a stall has cost node {leader} its leadership")
 
     async def _tell_election(self) -> None:
         """Name the new leader, if there is one.  It is told as a repair, so that the stories of this round name it too."""

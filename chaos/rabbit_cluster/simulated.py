@@ -1,6 +1,6 @@
 """`mini simulate rabbit-cluster`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
 
-The seed draws the number of nodes, their settings, the queues, the clients' workload, an outage, the storm's faults,
+The seed draws the number of nodes, their settings, the queues, the clients' workload, an outage, a stall, the storm's faults,
 a full or a lost disk, graceful shutdowns, wrong clocks, a sleep of all nodes, a rolling upgrade, a change
 right before a power failure, a crash during a start or a stop, a reused name, and a client that dies inside a commit.
 """
@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
+from random import Random
 from typing import Any
 from unittest.mock import patch
 
@@ -28,6 +29,7 @@ from chaos.rabbit_cluster.queues import DIRECT, ERRANDS
 from chaos.rabbit_cluster.scenario import Plan, Report, Run
 from chaos.redis_ha.invariants import after
 from chaos.simulated import meet_all, stop_request
+from chaos.slow_disks import STALL_S, drawn_group_commit, stall_disks
 from minirabbit.cluster import commands, consensus, outbox, proxies, queue_server, snapshots, transit
 from minirabbit.cluster.changes import encode_change
 from minirabbit.cluster.log_format import OLDEST_FORMAT
@@ -49,6 +51,7 @@ SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
 FULL_DISK_S = 3.0
 FREE_BYTES = 1024**3  # of a disk that is not full
 RESERVE_BYTES = 256 * 1024  # for the Raft log.  The default would only cost time
+STALLS_S = {"one disk": STALL_S, "all disks": STALL_S, "all disks, beyond the lease": 2 * STALL_S}
 SMALL_OUTBOX = ((outbox, "MARK_BYTES", 1000), (outbox, "FULL_BYTES", 2000))
 SMALL_LIMITS = (
     (consensus, "SETTINGS", replace(consensus.SETTINGS, kept_entries=30)),
@@ -89,6 +92,13 @@ class Shape:
     change: str = "none"  # one of scenario.CHANGES, right before a power failure of all nodes
     crashes_during: str = "none"  # a "start" or a "stop" that follows that power failure
     client_dies: bool = False  # inside a commit, after the calm
+    stall: str = "none"  # a key of STALLS_S.  It comes once before the storm, and once during it
+
+    @property
+    def must_outlast_stall(self) -> bool:
+        """Whether no client may be closed by the stall before the storm.  Otherwise that stall is left out."""
+        needs_snapshot = self.small_limits and self.stall == "one disk"  # the others keep too few entries for that node
+        return self.stall != "none" and self.plan.pause_after_s > STALL_S and not needs_snapshot
 
 
 def draw_shape(world: World) -> Shape:
@@ -140,6 +150,7 @@ def draw_shape(world: World) -> Shape:
     if shape.change != "none":
         shape = replace(shape, crashes_during=world.draw("crash during", ("none", "start", "stop")))
     shape = replace(shape, sleeps=world.draw("all sleep", (False, True)))
+    shape = replace(shape, stall=world.draw("stall", ("none",) * 7 + tuple(STALLS_S)))
     return replace(shape, client_dies=world.draw("death inside a commit", (False, True)))
 
 
@@ -241,6 +252,13 @@ class SimulatedHarness(nemesis.Cluster):
 
         return await self.world.spawn(self.host_name(node), propose())
 
+    async def stall(self, kind: str, random: Random) -> None:
+        """Cause one of STALLS_S.  A single disk is the leader's more often than another."""
+        nodes = list(self.nodes)
+        if kind == "one disk":
+            nodes = [random.choice([await self.leader(), None]) or random.choice(nodes)]
+        await stall_disks(self.world, [self.host_name(node) for node in nodes], STALLS_S[kind])
+
     async def leader(self) -> int | None:
         opinions = [server.broker.cluster.leader for node, server in self.servers.items() if self.running(node)]
         return next((node for node in self.nodes if 2 * opinions.count(node) > len(self.nodes)), None)
@@ -267,17 +285,30 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     for disk in disks:
         disk.stall = 0.0
 
+    stall_random = world.random("stall")
+    stall_once = partial(harness.stall, shape.stall, stall_random)
+
+    async def stall_in_storm() -> None:
+        await asyncio.sleep(stall_random.uniform(0, shape.storm_faults * shape.storm_s / 2))
+        await stall_once()
+
     async def run_faults() -> None:
         calm = network.options
         network.options = faulty
         for disk, stall in zip(disks, stalls, strict=True):
             disk.stall = stall
-        await storm.run_faults(shape.storm, shape.storm_faults, shape.storm_s)
+        storming = storm.run_faults(shape.storm, shape.storm_faults, shape.storm_s)
+        if shape.stall == "none":
+            await storming
+        else:
+            await asyncio.gather(storming, stall_in_storm())
         network.options = calm
         for disk in disks:
             disk.stall = 0.0
 
     async def run_faults_and_stop() -> None:
+        if shape.must_outlast_stall:
+            await run.check_stall(stall_once)
         run.history.wrong_clocks = shape.clocks not in ("right", "sleep")
         with clocks.going_wrong():
             await run_faults()
@@ -296,6 +327,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # Play, and note what this seed has met.
     with invariants.exceptions_logged_to(harness.violations), ExitStack() as patches:
         patches.enter_context(patch.object(ClusterServer, "reserve_bytes", RESERVE_BYTES))
+        patches.enter_context(drawn_group_commit(world))
         if shape.small_limits:
             for limit in SMALL_LIMITS:
                 patches.enter_context(patch.object(*limit))

@@ -43,6 +43,7 @@ FAULTS = (
 WAYS = ("kill", "power_loss", "pause", "cut_off")
 """How the nodes of an outage go down."""
 STOPS = ("one", "each in turn", "all")
+STALLS = ("stall of one disk", "stall of all disks")
 ACTIONS = ("add", "remove", "remove the leader", "transfer")
 """What an operator does.  The faults "members" and "transfer" ask for these."""
 OPERATOR_FAULTS = ("members", "transfer")
@@ -64,6 +65,9 @@ class Cluster(BaseCluster, Protocol):
         """Set whether the node's fsyncs fail.  The node must exit at the first one that does."""
 
     def wrong_clocks(self, kind: str) -> AbstractContextManager[None]: ...
+    async def stall(self, nodes: Collection[int]) -> None:
+        """Let no fsync of these nodes end for some seconds, and return afterwards."""
+
     async def lose_disk(self) -> None: ...
     def all_vote(self) -> bool:
         """Return whether no initial voter abstains because it began with an empty disk."""
@@ -107,6 +111,7 @@ class Plan:
     stops: str = "none"  # or one of STOPS
     clocks: str = "right"  # how clocks go wrong beside the faults: see ../clocks.py
     loses_disk: bool = False
+    stall: str = "none"  # or one of STALLS, which comes once beside the faults
 
 
 @dataclass
@@ -281,7 +286,10 @@ class Run:
                 await wait_until("every node to vote", self.cluster.all_vote, self.plan.calm_s)
                 await self.cluster.lose_disk()
             with self.cluster.wrong_clocks(self.plan.clocks):
-                await nemesis.run()
+                if self.plan.stall == "none":
+                    await nemesis.run()
+                else:
+                    await asyncio.gather(nemesis.run(), self._stall(self.plan.stall))
             self.report.calm_after_s = await self._served(clients, "after everything was healed")
             await wait_until("every node to vote", self.cluster.all_vote, self.plan.calm_s)
             if self.plan.outage:
@@ -302,6 +310,15 @@ class Run:
             if now() > began + self.plan.calm_s:
                 raise Violated(f"no progress {when}: {waiting} were not served for {self.plan.calm_s:g} s")
         return now() - began
+
+    async def _stall(self, kind: str) -> None:
+        """Cause one of STALLS, at some time during the first faults.  A single disk is the leader's, if there is one."""
+        await asyncio.sleep(self._random.uniform(0, self.plan.strikes * self.plan.between_s[1] / 2))
+        nodes = list(self.cluster.members)
+        if kind == "stall of one disk":
+            nodes = [self.cluster.leader() or self._random.choice(nodes)]
+        self.cluster.met("fault", kind)
+        await self.cluster.stall(nodes)
 
     async def _stop_gracefully(self, clients: list[Client], way: str) -> None:
         """Stop nodes and start them again, beginning with the leader.  Raises Violated unless the clients are served."""

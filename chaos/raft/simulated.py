@@ -25,6 +25,7 @@ from chaos.lost_disk import lose_disk
 from chaos.raft import scenario
 from chaos.raft.invariants import Report, WatchedHost
 from chaos.simulated import Nodes, stop_request
+from chaos.slow_disks import stall_disks
 from chaos.violations import Severity, with_story
 from durable.journal import SEGMENT_BYTES, CorruptJournal
 from raft.example_server import Client, ReplicatedTable
@@ -45,7 +46,7 @@ ELECTION_TICKS = {"defaults": 10, "minikafka": 5}
 """The users of Raft keep its default sizes, and differ in their timing."""
 FAULTS = [each for each in scenario.FAULTS if each not in scenario.OPERATOR_FAULTS]
 POSSIBLE = {
-    "fault": (*FAULTS, scenario.STALE_TAIL, *(f"outage by {way}" for way in scenario.WAYS)),
+    "fault": (*FAULTS, scenario.STALE_TAIL, *scenario.STALLS, *(f"outage by {way}" for way in scenario.WAYS)),
     "operator": scenario.ACTIONS,
 }
 
@@ -100,6 +101,9 @@ class SimulatedCluster(Nodes):
 
     def wrong_clocks(self, kind: str) -> AbstractContextManager[None]:
         return WrongClocks(self.world, kind, lambda: [*map(name_of, self.members)]).going_wrong()
+
+    async def stall(self, nodes: Collection[int]) -> None:
+        await stall_disks(self.world, [name_of(node) for node in nodes])
 
     async def lose_disk(self) -> None:
         random = self.world.random("lost disk")
@@ -266,6 +270,7 @@ async def judge_raft(world: World) -> object:
     plan = replace(plan, nodes=nodes, nodes_min=nodes_min, faults=faults, outage=random.choice(scenario.WAYS))
     plan = replace(plan, clocks=draw_clocks(world), stops=world.draw("orderly stops", ("none", *scenario.STOPS)))
     plan = replace(plan, loses_disk=nodes > 1 and world.draw("lost disk", (False, True)))
+    plan = replace(plan, stall=world.draw("stall", ("none",) * 6 + scenario.STALLS))
     return await raft_run(world, plan, shape)
 
 
