@@ -60,20 +60,20 @@ BUGS = [
     # Confirms
     Bug("confirm-before-fsync", "A persistent message is confirmed before it is durable.",
         Change(LogEnd.mark, "appender = self._appender", "self.durable_batch = batch\nreturn self._on_durable(batch)"),
-        verdict="is lost", needs=under("power_failure"), seed=3),
+        verdict="is lost", needs=under("power_failure"), seed=4),
     Bug("confirm-at-once", "Every publish is confirmed at once, even if its message waits for the disk.",
         Change(confirm, "not waits_for_fsync(message)", "True"),
         verdict="never done", needs=the_broker_crashes, seed=1),
     Bug("multiple-confirms-too-much", "A confirm with `multiple` also covers messages that still wait for their fsync.",
         Change(Confirms.take, "safe.sort()",
                "self._waiting.clear()\nreturn [*confirms, Answer(True, max(safe), True)]"),
-        verdict="is lost", seed=3,
+        verdict="is lost", seed=4,
         needs=under("power_failure", workload=MIXED, rounds=15, publishers=3, load_s=(0.1, 0.5), double_kill_chance=0.0)),
 
     # What was answered is durable
     Bug("declared-before-fsync", "A durable declaration is answered before its fsync.",
         Change(written._sync_records, "channel.session.wait_for_disk(batch)", "pass"),
-        verdict="is not there|is there again|is lost|is back", needs=BUSY_OWNERS, seed=1),
+        verdict="is not there|is there again|is lost|is back", needs=BUSY_OWNERS, seed=3),
     Bug("purged-before-fsync", "A purge is answered before its fsync.",
         Change(written.check_written, "channel.session.wait_for_disk(", "("),
         verdict="had been taken out", needs=BUSY_OWNERS, seed=3),
