@@ -97,6 +97,24 @@ def test_a_node_whose_disk_goes_on_stalling_alone_closes_the_clients_that_it_has
     assert on_three_nodes(scenario) == (["n1"], True)
 
 
+def test_a_follower_that_misses_a_thousand_entries_in_a_stall_needs_no_snapshot():
+    """A snapshot would close its clients."""
+
+    async def scenario(nodes):
+        await nodes.declare("q", **{"x-max-length": 1})
+        bystander = await nodes.channel("n3")
+        channel = await nodes.channel("n1")
+        for name in ALL:
+            nodes.disk(name).options.fsync_s = (0.0005, 0.0005)
+        nodes.world.stall_disk("n3")
+        while nodes.member("n1").log.driver.node.log.snapshot.index < 1100:
+            await channel.publish(b"", routing_key="q")
+        nodes.world.resume_disk("n3")
+        await bystander.declare_queue("q", passive=True)
+
+    on_three_nodes(scenario, "--cluster-snapshot-after 20000")
+
+
 def test_no_fsync_of_ordinary_work_blocks_a_node():
     """A stall that met such an fsync would silence the whole node."""
 
