@@ -79,9 +79,8 @@ def _write_batch(channel: Channel) -> int:
     """Write all changes so far, and begin their fsync.  Return the number of the last batch.  Raises OSError."""
     broker = channel.session.broker
     store = broker.store
-    if (
-        store.refusing is None
-    ):  # a full disk would collect the refused clients; its batches get their fsync from a timer
+    # A log that refuses would remember each refused channel.  If it takes this batch after all, its timer begins the fsync.
+    if store.refusing is None:
         store.sync(channel)
     broker.end_turn()
     store.flush_or_raise()
