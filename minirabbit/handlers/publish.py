@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from minirabbit.connections.confirms import UNCONFIRMED_MAX, Confirms, waits_for_fsync
+from minirabbit.connections.confirms import Confirms, waits_for_fsync
 from minirabbit.connections.direct_replies import PREFIX, with_reply_name
 from minirabbit.connections.fair_share import ROUTE_WORK
 from minirabbit.connections.publications import Publication, enqueue
@@ -94,8 +94,6 @@ def confirm(channel: Channel, confirms: Confirms, message: Message, accepted: bo
         is_first_to_wait = confirms.wait_for(session.broker.store.batch)
         if is_first_to_wait:
             channel.wait_for_disk()
-            if confirms.unconfirmed >= UNCONFIRMED_MAX:
-                session.wait_for_disk(session.broker.store.batch - 1)
 
 
 def find_destination(channel: Channel, payload: bytes) -> Destination:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from minirabbit.handlers import publish
+from minirabbit.connections import channel
 from minirabbit.store import log_end
 from minirabbit.wire import methods as m
 from tests.contracts.servers.rabbit.subjects import PORT, Rabbit
@@ -177,7 +177,7 @@ def test_a_shutdown_sends_no_reply_before_its_fsync(stall_s, frames):
 
 
 def test_a_publisher_waits_while_too_many_confirms_wait_for_the_disk(monkeypatch):
-    monkeypatch.setattr(publish, "UNCONFIRMED_MAX", 20)
+    monkeypatch.setattr(channel, "UNCONFIRMED_MAX", 20)
 
     async def scenario(node, client):
         await client.call(m.ConfirmSelect())
