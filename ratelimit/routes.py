@@ -116,7 +116,7 @@ class RouteLimit:
     name        routes with the same name, limit and store share their count; without a name each route has its own
     store       keeps the state: a RedisStore, or by default a new MemoryStore
     on_failure  while the store is down: open, closed or local.  The default is local, or what a GuardedStore says
-    timeout_ms  how long a request waits for a RedisStore before `on_failure` decides.  The default is 50
+    timeout_ms  how long a request waits for a RedisStore before `on_failure` decides.  The default is 250
     """
 
     def __init__(

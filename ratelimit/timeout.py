@@ -8,6 +8,12 @@ So this timeout passes in steps, and each step sets the timer for the next.  A p
 
 import asyncio
 
+TIMEOUT_MS = 250
+"""How long a hit waits for Redis by default.
+
+A Redis that syncs each write answers after up to two fsyncs: the one that is under way, and the hit's own.  On a busy disk
+each takes tens of milliseconds.  A shorter timeout would take such a Redis for dead.
+"""
 STEPS = 4
 STEP_S_MIN = 0.001
 """uvloop rounds a timer to whole milliseconds, so a shorter step might take no time at all."""

@@ -23,6 +23,7 @@ from ratelimit.routes import TooManyRequests
 from ratelimit.server import Server, store_of
 from ratelimit.service.options import OPTIONS
 from ratelimit.stores.redis_link import RedisLink
+from ratelimit.timeout import TIMEOUT_MS
 from serving.background import Background
 from serving.clock import steady_clock
 from tests.contracts.servers.lb.lifecycle import Echo, post
@@ -43,7 +44,7 @@ def rules_file():
 class Client:
     """One client of the servers at `url`.  It fails closed, so no answer without the store looks like one with it."""
 
-    timeout_s = 0.05
+    timeout_s = TIMEOUT_MS / 1000
 
     def __init__(self, world, name, url):
         self.world = world
@@ -103,8 +104,6 @@ def outcome(status, fields):
 
 
 class Idempotency(Middleware):
-    timeout_s = 0.1
-
     async def _start(self):
         store = idempotency.RedisStore(self.link())
         self.app = idempotency.IdempotencyMiddleware(hello, store, idempotency.anyone, random=self.host.random)

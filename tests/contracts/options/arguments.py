@@ -109,7 +109,7 @@ ROWS |= {
     "RedisLink.random": Works(probes.redials, True, False, True),
     "GuardedStore.store": Works(guard, Slow(), "200 200 429", "429 429 429", timeout_ms=None),
     "GuardedStore.timeout_ms": Works(guard, 100, "200 200 429", "429 429 429", store=Slow()),
-    "GuardedStore.timeout_ms, link": Warns(guard, 900, "gives up after 100 ms", store=RedisStore(NEVER_DIALLED)),
+    "GuardedStore.timeout_ms, link": Warns(guard, 900, "gives up after 250 ms", store=RedisStore(NEVER_DIALLED)),
     "GuardedStore.on_failure": Works(guard, "closed", "200 200 429", "503 503 503"),
     "GuardedStore.nodes": Works(guard, 2, "200 200 429", "200 429 429", on_failure="local"),
     "GuardedStore.memory": Works(guard, FORGETFUL, "200 200 429", "200 200 200", on_failure="local"),
@@ -122,7 +122,7 @@ ROWS |= {
     "RateLimitMiddleware.store, guard": Warns(
         in_asgi, GuardedStore(AsyncDown(), on_failure="closed"), "each rule has its own", line='on_failure = "open"'),
     "RateLimitMiddleware.store, link": Warns(
-        in_asgi, RedisStore(RedisLink(NEVER_DIALLED, timeout_ms=900)), "a hit gets 50 ms"),
+        in_asgi, RedisStore(RedisLink(NEVER_DIALLED, timeout_ms=900)), "a hit gets 250 ms"),
     "RateLimitMiddleware.user, async": Works(
         in_asgi, as_async(lambda _: 7), "200 429", "200 200", line='[allow]\nuser = "7"'),
     "RateLimitMiddleware.cost, async": Works(in_asgi, as_async(lambda _: 0), "200 429", "200 200"),

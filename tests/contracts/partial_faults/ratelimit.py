@@ -65,7 +65,7 @@ ROWS = [
     Row(Limiter, "", "200"),
     Row(Limiter, "L|S", **OUTAGE),
     Row(Limiter, "S>L", **OUTAGE),
-    Row(Limiter, "L~S=0.1", **OUTAGE),
+    Row(Limiter, "L~S=0.2", **OUTAGE),
     SLOW_PROBES,
     Row(Limiter, "L~S=3", **OUTAGE),
     Row(Limiter, "L~S=1.1 --store-timeout-ms 3000", "200", in_ci=True),
