@@ -88,9 +88,10 @@ class Table:
                 shard.states[key] = self.algorithm.give_back(state, cost)
             return state is not None
 
-    def overdraw(self, key: str, cost: int) -> None:
+    def overdraw(self, key: str, cost: int, now_ms: int | None = None) -> None:
         """Count `cost` even if it does not fit."""
-        now_ms = self._now_ms()
+        if now_ms is None:
+            now_ms = self._now_ms()
         shard = self.shard_of(key)
         with shard.lock:
             if now_ms >= shard.sweep_at:

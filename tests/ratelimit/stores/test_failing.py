@@ -8,6 +8,8 @@ import redis
 
 from chaos.redis.simulated import miniredis
 from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
+from ratelimit.limit import VARIANTS
+from ratelimit.stores import last_seen
 from ratelimit.stores.circuit_breaker import CircuitBreaker
 from ratelimit.stores.failing import RETRY_MS, GuardedStore, SyncGuardedStore, share
 from ratelimit.stores.redis import RedisStore
@@ -77,6 +79,93 @@ def test_local_counts_in_the_process():
     assert [guard.hit([ASK])[0].allowed for _ in range(4)] == [True, True, True, False]
 
 
+def admitted(guard, ask, hits=30):
+    return sum(guard.hit([ask])[0].allowed for _ in range(hits))
+
+
+@pytest.mark.parametrize("algorithm", VARIANTS)
+@pytest.mark.parametrize(("spent", "left"), [(0, 20), (17, 3), (20, 0), (25, 0)])
+def test_local_goes_on_from_the_last_decision_of_the_store(algorithm, spent, left):
+    store, guard = guarded()
+    ask = Ask(Limit(20, 60_000, algorithm=algorithm), "k")
+    store.down = False
+    admitted(guard, ask, spent)
+    store.down = True
+    assert admitted(guard, ask) == left
+
+
+def test_local_takes_its_share_of_what_was_left_after_the_hits_of_other_processes():
+    store, guard = guarded(nodes=3)
+    ask = Ask(Limit(20, 60_000), "k")
+    store.memory.hit([ask._replace(cost=12)])
+    store.down = False
+    guard.hit([ask])
+    store.down = True
+    assert admitted(guard, ask) == 7 // 3
+
+
+def test_a_denied_key_regains_hits_from_the_time_of_the_decision_on():
+    now = 0
+    store = Down()
+    guard = SyncGuardedStore(store, now_ms=lambda: now)
+    store.down = False
+    *_, [denial] = [guard.hit([ASK]) for _ in range(4)]
+    store.down = True
+    now = denial.retry_after_ms - 1
+    assert admitted(guard, ASK) == 0
+    now += 1
+    assert admitted(guard, ASK) == 1
+
+
+def test_a_second_outage_does_not_give_back_what_the_first_has_admitted():
+    store, guard = guarded()
+    assert admitted(guard, ASK) == 3
+    store.down = False
+    assert guard.hit([ASK])[0].remaining == 2
+    store.down = True
+    assert admitted(guard, ASK) == 0
+
+
+@pytest.mark.parametrize(
+    ("change", "left"), [(lambda guard: guard.give_back([ASK]), 1), (lambda guard: guard.reset(LIMIT, ASK.key), 3)]
+)
+def test_local_knows_of_a_refund_or_a_reset_after_the_last_decision(change, left):
+    store, guard = guarded()
+    store.down = False
+    admitted(guard, ASK)
+    change(guard)
+    store.down = True
+    assert admitted(guard, ASK) == left
+
+
+async def test_local_knows_of_an_overdraft_after_the_last_decision():
+    class Overdrawn(Down):
+        async def hit(self, asks, now_ms=None):
+            return super().hit(asks, now_ms)
+
+        async def overdraw(self, asks):
+            self.memory.overdraw(asks)
+
+    store = Overdrawn()
+    guard = GuardedStore(store, now_ms=lambda: 0)
+    store.down = False
+    await guard.hit([ASK])
+    await guard.overdraw([ASK._replace(cost=3)])
+    store.down = True
+    assert await guard.hit([ASK]) == store.memory.hit([ASK])
+
+
+def test_only_the_decisions_about_recent_keys_are_remembered(monkeypatch):
+    monkeypatch.setattr(last_seen, "GENERATION_KEYS", 5)
+    store, guard = guarded()
+    store.down = False
+    asks = [Ask(LIMIT, f"user:{number}", 3) for number in range(15)]
+    for ask in asks:
+        guard.hit([ask])
+    store.down = True
+    assert [admitted(guard, ask) for ask in asks] == [1] * 5 + [0] * 10
+
+
 def test_local_does_not_give_everybody_an_empty_bucket():
     _, guard = guarded()
     ask = Ask(Limit(3, 60_000, start_full=False), "user:7")
@@ -84,16 +173,15 @@ def test_local_does_not_give_everybody_an_empty_bucket():
 
 
 def test_a_refund_goes_to_the_counter_of_the_latest_hit():
-    store, guard = guarded()
+    local = MemoryStore(now_ms=lambda: 0)
+    store, guard = guarded(memory=local)
     store.memory.hit([ASK])
     guard.hit([ASK])
     store.down = False
     guard.give_back([ASK])
     assert (store.asked, guard.hit([ASK])[0].remaining) == (1, 1)
     guard.give_back([ASK])
-    assert store.memory.peek([ASK])[0].remaining == 2
-    store.down = True
-    assert guard.hit([ASK])[0].remaining == 2
+    assert (store.memory.peek([ASK])[0].remaining, local.peek([ASK])[0].remaining) == (2, 3)
 
 
 def test_a_refund_that_the_store_misses_does_not_undo_a_local_hit():
@@ -103,7 +191,7 @@ def test_a_refund_that_the_store_misses_does_not_undo_a_local_hit():
     store.down = True
     guard.hit([ASK])
     guard.give_back([ASK], decisions)
-    assert guard.hit([ASK])[0].remaining == 1
+    assert guard.hit([ASK])[0].remaining == 0
 
 
 def test_local_admits_a_nodes_share():
