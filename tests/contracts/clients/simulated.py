@@ -33,18 +33,15 @@ from tests.contracts.subject import Subject
 PASSED = 200
 DENIED = 429
 UNAVAILABLE = 503
-RULES = '[[rules]]\nname = "once"\nwho = "path"\nlimit = "1/day"\non_failure = "closed"\n'
 LEASE_S = 3
-
-
-def rules_file():
-    return RulesFile("rules.toml", read=lambda _: RULES, sign=len)
 
 
 class Client:
     """One client of the servers at `url`.  It fails closed, so no answer without the store looks like one with it."""
 
     timeout_s = TIMEOUT_MS / 1000
+    limit = "1/day"
+    on_failure = "closed"
 
     def __init__(self, world, name, url):
         self.world = world
@@ -56,7 +53,17 @@ class Client:
         await self.world.spawn(self.name, self._start())
 
     async def ask(self, user):
-        return await self.world.spawn(self.name, self._ask(f"{self.name}-{user}"))
+        return await self.ask_shared(f"{self.name}-{user}")
+
+    async def ask_shared(self, user):
+        """Ask for a user whom all clients know by this name."""
+        return await self.world.spawn(self.name, self._ask(user))
+
+    def rules(self):
+        return f'[[rules]]\nname = "all"\nwho = "path"\nlimit = "{self.limit}"\non_failure = "{self.on_failure}"\n'
+
+    def rules_file(self):
+        return RulesFile("rules.toml", read=lambda _: self.rules(), sign=len)
 
     def link(self):
         return RedisLink(self.url, random=self.host.random)
@@ -75,11 +82,11 @@ def scope_of(user):
 class Route(Client):
     async def _start(self):
         store = RedisStore(self.link())
-        self.limit = RouteLimit("1/day", key=lambda request: request["path"], store=store, on_failure="closed")
+        self.route = RouteLimit(self.limit, key=lambda scope: scope["path"], store=store, on_failure=self.on_failure)
 
     async def _ask(self, user):
         try:
-            await self.limit.count(Request(scope_of(user)))
+            await self.route.count(Request(scope_of(user)))
         except TooManyRequests as denial:
             return denial.status_code
         return PASSED
@@ -87,7 +94,7 @@ class Route(Client):
 
 class Middleware(Client):
     async def _start(self):
-        self.app = RateLimitMiddleware(hello, rules_file(), RedisStore(self.link()))
+        self.app = RateLimitMiddleware(hello, self.rules_file(), RedisStore(self.link()))
 
     async def _ask(self, user):
         received = asyncio.Queue()
@@ -104,9 +111,12 @@ def outcome(status, fields):
 
 
 class Idempotency(Middleware):
+    application = staticmethod(hello)
+
     async def _start(self):
         store = idempotency.RedisStore(self.link())
-        self.app = idempotency.IdempotencyMiddleware(hello, store, idempotency.anyone, random=self.host.random)
+        random = self.host.random
+        self.app = idempotency.IdempotencyMiddleware(self.application, store, idempotency.anyone, random=random)
 
 
 class Service(Client):
@@ -116,7 +126,7 @@ class Service(Client):
         settings = OPTIONS.load()
         settings.bind = self.name
         settings.store = self.url
-        await Server(settings, rules_file(), store_of(settings, self.host.random), Background()).start()
+        await Server(settings, self.rules_file(), store_of(settings, self.host.random), Background()).start()
 
     async def _ask(self, user):
         status, _, _ = await post(PORT, "/check", json.dumps({"path": f"/{user}"}).encode(), host=self.name)
@@ -144,7 +154,7 @@ class LbLimits(Client):
     def _balancer(self, store, pool):
         settings = LB_OPTIONS.load()
         settings.store = store
-        files = Files(lambda _: RULES.encode(), len, None)
+        files = Files(lambda _: self.rules().encode(), len, None)
         now = asyncio.get_running_loop().time
         machine = Machine(now, self.host.clock.now_ms, self.host.random, b"key", files, None, steady_ms=steady_clock())
         text = f'[[listeners]]\nlisten = "{self.name}:80"\npool = "web"\n{self.listener}\n[pools.web]\n{pool}'

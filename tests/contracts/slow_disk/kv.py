@@ -1,0 +1,19 @@
+"""kvstore on a slow disk."""
+
+from functools import partial
+
+from tests.contracts.servers.kv.subjects import RESP, OneFile, ThreeNodes
+from tests.contracts.slow_disk.cases import Flood, Store
+from tests.contracts.slow_disk.redis import READS_BEHIND_A_WRITE, WRITES, repeating
+
+
+class Cluster(ThreeNodes):
+    options = ""
+
+
+STORES = {"alone": Store(OneFile), "cluster": Store(Cluster, "suspects|declares")}
+FLOODS = {
+    "writes": Flood(OneFile, partial(repeating, WRITES, port=RESP)),
+    "reads behind a write": Flood(OneFile, partial(repeating, READS_BEHIND_A_WRITE, port=RESP)),
+    "writes to a cluster": Flood(Cluster, partial(repeating, WRITES, port=RESP)),
+}
