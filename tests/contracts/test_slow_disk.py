@@ -7,8 +7,7 @@ There are two conditions: each fsync takes 40 ms, or no fsync of any node ends f
     LIMITS   Two limiters that share a Redis admit exactly the limit.  In a stall, each admits what it knew to be left.
     KEYS     No request with an idempotency key is executed twice.
 
-slow_disk/NAME.py has the cases of a server, with the classes of slow_disk/cases.py.  Its PLANTED_BUGS are rows of a check,
-the name of a case, a change, and a pattern for the failure.
+slow_disk/NAME.py has the cases of a server, with the classes of slow_disk/cases.py.
 """
 
 import asyncio
@@ -16,20 +15,22 @@ import gc
 import logging
 import sys
 import tracemalloc
-from collections import Counter
-from contextlib import asynccontextmanager, closing, suppress
+from collections import Counter, deque
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from itertools import count
 
 import pytest
 
 from chaos.frame import LOST, cancel
+from chaos.planted import Change
 from chaos.slow_disks import STALL_S
-from ratelimit.stores.failing import ON_FAILURE
-from simulation.disk import Inode
+from miniredis.gate import Gate, is_health_check
+from ratelimit.stores.failing import ON_FAILURE, GuardedStore, Substitute
 from tests.contracts.cases import Exempt
 from tests.contracts.clients.simulated import DENIED, PASSED, Backend, hello
 from tests.contracts.each_server import ROWS, declared, each_server
-from tests.contracts.slow_disk.cases import CHUNK, CHUNK_BYTES, slow_down, slow_fsyncs, stall
+from tests.contracts.slow_disk.cases import CHUNK, CHUNK_BYTES, FSYNC_S, slow_down, slow_fsyncs, stall
 from tests.contracts.slow_disk.redis import Alone
 from tests.contracts.subject import Refused, play
 
@@ -126,8 +127,12 @@ def test_a_store_keeps_its_nodes_and_all_that_it_has_acknowledged(case, conditio
 # -- floods ---------------------------------------------------------------------------------------------------------------
 
 
-def memory_bytes(inodes):
+def memory_bytes(subject):
     """Return the traced memory, without the simulated files.  On a real machine, those are in the kernel's page cache."""
+    inodes = {inode for name in subject.hosts for inode in subject.world.host(name).disk._names.values()}
+    for inode in inodes:  # a file shares the bytes of an append with the server, which may keep them too
+        inode.pending = deque(bytes(memoryview(each)) if type(each) is bytes else each for each in inode.pending)
+    gc.collect()
     traced, _peak = tracemalloc.get_traced_memory()
     in_files = sum(sys.getsizeof(part) for inode in inodes for part in (inode.written, inode.durable, *inode.pending))
     return traced - in_files
@@ -143,8 +148,6 @@ def growth_of(case):
                     send()
                     await writer.drain()
                 await asyncio.sleep(STALL_S)  # the server works on what it has got
-        gc.collect()
-        return memory_bytes(each for each in gc.get_objects() if type(each) is Inode)
 
     async def scenario(subject):
         await subject.start()
@@ -154,12 +157,13 @@ def growth_of(case):
             subject.world.stall_disk(name)
         tracemalloc.start()
         try:
-            after_first = await flood(writer, send)
-            after_second = await flood(writer, send)
+            await flood(writer, send)
+            after_first = memory_bytes(subject)
+            await flood(writer, send)
+            after_second = memory_bytes(subject)
         finally:
             tracemalloc.stop()
             writer.transport.abort()
-        print("FLOOD", after_first, after_second)
         return after_second - after_first
 
     return play(case.subject, scenario)
@@ -175,7 +179,7 @@ def test_memory_is_bounded_while_a_client_floods_in_a_stall(case):
     check_flood(case)
 
 
-def test_a_redis_subscriber_that_keeps_up_gets_every_message_of_a_stall():
+def check_subscriber(kind):
     """The messages are more than a subscriber's output limit of 32 MB, so they must not reach it all at once."""
     messages = 3 * FLOOD_BYTES // 2 // CHUNK_BYTES
 
@@ -188,14 +192,22 @@ def test_a_redis_subscriber_that_keeps_up_gets_every_message_of_a_stall():
             stalling = asyncio.create_task(stall(subject))
             await asyncio.sleep(0.1)  # by now a write waits for the disk, and each later reply waits with it
             publisher.send([(b"PUBLISH", b"news", CHUNK)] * messages)
-            async with asyncio.timeout(2 * STALL_S):
-                for _ in range(messages):
-                    assert await subscriber.receive() == [b"message", b"news", CHUNK]
+            received = 0
+            with suppress(*LOST):
+                async with asyncio.timeout(2 * STALL_S):
+                    while received < messages:
+                        assert await subscriber.receive() == [b"message", b"news", CHUNK]
+                        received += 1
+            assert received == messages, f"the subscriber gets {received} of {messages} messages"
             await stalling
         await subscriber.close()
         await publisher.close()
 
-    play(Alone, scenario)
+    play(kind, scenario)
+
+
+def test_a_redis_subscriber_that_keeps_up_gets_every_message_of_a_stall():
+    check_subscriber(Alone)
 
 
 # -- limits and idempotency keys ------------------------------------------------------------------------------------------
@@ -229,7 +241,10 @@ async def two_clients(kind, store, on_execution=lambda: None):
 
 async def admitted(client, user, requests):
     """Send so many requests one after the other, and return how many have passed."""
-    statuses = Counter([await client.ask_shared(user) for _ in range(requests)])
+    statuses = Counter()
+    for _ in range(requests):
+        await asyncio.sleep(client.host.random.uniform(0, FSYNC_S))  # so that most arrive in the middle of an fsync
+        statuses[await client.ask_shared(user)] += 1
     assert statuses.keys() <= {PASSED, DENIED}
     return statuses[PASSED]
 
@@ -306,3 +321,41 @@ def test_no_request_with_an_idempotency_key_is_executed_twice(case, condition):
 
     play(Alone, scenario)
     assert next(executions) == orders
+
+
+# -- planted bugs ---------------------------------------------------------------------------------------------------------
+
+GATE_WITHOUT_LIMIT = Change(Gate.hold, "self._bytes > BYTES_MAX", "False")
+PLANTED_BUGS = {
+    "a sign of life waits for the disk": (
+        Change(is_health_check, "return True", "return False"),
+        partial(check_store, cases_of("STORES")["redis: sentinels"], stall),
+        "a failover without a failure",
+    ),
+    "no limit counts a queue": (
+        GATE_WITHOUT_LIMIT,
+        partial(check_flood, cases_of("FLOODS")["redis: reads behind a write"]),
+        "memory grows with the flood",
+    ),
+    "a subscriber gets that queue at once": (
+        GATE_WITHOUT_LIMIT,
+        partial(check_subscriber, Alone),
+        "the subscriber gets",
+    ),
+    "a hit waits only 50 ms": (
+        Change(GuardedStore.__init__, "timeout_ms / 1000", "0.05"),
+        partial(check_limit_on_slow_fsyncs, cases_of("LIMITS")["ratelimit: RouteLimit"]),
+        f"a limit of {LIMIT} admits",
+    ),
+    "the local count begins at zero": (
+        Change(Substitute._catch_up, "if excess > 0:", "if False:"),
+        partial(check_limit_in_a_stall, cases_of("LIMITS")["ratelimit: RouteLimit"]),
+        "in a stall, the limiters admit",
+    ),
+}
+
+
+@pytest.mark.parametrize(("change", "check", "failure"), PLANTED_BUGS.values(), ids=PLANTED_BUGS)
+def test_the_contract_catches_a_planted_bug(change, check, failure):
+    with change.applied(), pytest.raises(AssertionError, match=failure):
+        check()

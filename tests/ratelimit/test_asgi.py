@@ -424,10 +424,12 @@ async def test_a_refund_goes_to_the_counter_of_its_own_hit():
             await client.get("/missing")
         return status >= 400
 
-    guard = GuardedStore(Unsteady(missed={1, 4}), timeout_ms=None)
+    local = MemoryStore()
+    guard = GuardedStore(Unsteady(missed={1}), timeout_ms=None, memory=local)
     async with client_of(starlette(read_rules(TWO), store=guard, charge=charge)) as client:
         await client.get("/")
         in_store = await client.get("/missing")
-        locally = await client.get("/missing")
     assert ";r=0;" in in_store.headers["ratelimit"]
-    assert ";r=1;" in locally.headers["ratelimit"]
+    [table] = local._tables.values()
+    [key] = [key for shard in table._shards for key in shard.states]
+    assert table.peek(key).remaining == 2

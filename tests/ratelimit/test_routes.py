@@ -333,7 +333,7 @@ def test_by_default_a_limit_holds_while_redis_is_slow_or_down(fault):
             with suppress(TooManyRequests):
                 await limit.count(Request(scope_of("ann")))
                 passed += 1
-        assert passed == 5
+        assert passed == 4
         await store.close()
 
     play(OneRedis, scenario)

@@ -33,7 +33,13 @@ from tests.contracts.subject import Subject
 PASSED = 200
 DENIED = 429
 UNAVAILABLE = 503
+RULE = '[[rules]]\nname = "all"\nwho = "path"\nlimit = "{}"\non_failure = "{}"\n'
+ONCE = RULE.format("1/day", "closed")
 LEASE_S = 3
+
+
+def rules_file(rules=ONCE):
+    return RulesFile("rules.toml", read=lambda _: rules, sign=len)
 
 
 class Client:
@@ -60,10 +66,7 @@ class Client:
         return await self.world.spawn(self.name, self._ask(user))
 
     def rules(self):
-        return f'[[rules]]\nname = "all"\nwho = "path"\nlimit = "{self.limit}"\non_failure = "{self.on_failure}"\n'
-
-    def rules_file(self):
-        return RulesFile("rules.toml", read=lambda _: self.rules(), sign=len)
+        return RULE.format(self.limit, self.on_failure)
 
     def link(self):
         return RedisLink(self.url, random=self.host.random)
@@ -94,7 +97,7 @@ class Route(Client):
 
 class Middleware(Client):
     async def _start(self):
-        self.app = RateLimitMiddleware(hello, self.rules_file(), RedisStore(self.link()))
+        self.app = RateLimitMiddleware(hello, rules_file(self.rules()), RedisStore(self.link()))
 
     async def _ask(self, user):
         received = asyncio.Queue()
@@ -126,7 +129,7 @@ class Service(Client):
         settings = OPTIONS.load()
         settings.bind = self.name
         settings.store = self.url
-        await Server(settings, self.rules_file(), store_of(settings, self.host.random), Background()).start()
+        await Server(settings, rules_file(self.rules()), store_of(settings, self.host.random), Background()).start()
 
     async def _ask(self, user):
         status, _, _ = await post(PORT, "/check", json.dumps({"path": f"/{user}"}).encode(), host=self.name)

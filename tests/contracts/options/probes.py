@@ -73,10 +73,10 @@ class AsyncDown:
 
 
 class Slow:
-    """A store that denies each hit after 70 ms."""
+    """A store that denies each hit after 300 ms."""
 
     async def hit(self, asks, now_ms=None):
-        await asyncio.sleep(0.07)
+        await asyncio.sleep(0.3)
         return MemoryStore().hit([ask._replace(limit=Limit(0, 1)) for ask in asks])
 
 
