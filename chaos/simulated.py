@@ -18,6 +18,7 @@ from random import Random
 from typing import Any
 
 from chaos.frame import LOST, Streams, Violated
+from chaos.slow_disks import stall_disks
 from simulation.disk import SimulatedDisk
 from simulation.process import OUTSIDE
 from simulation.world import Host, Software, World
@@ -26,6 +27,10 @@ CLIENTS, STORE = OUTSIDE, "store"  # the names of two hosts
 STORE_PORT = 6379
 STRIKE_WITHIN_S = 0.3
 LAST_BREATH_S = 5.0  # longer than a server takes to exit, and than the slowest fsync
+STORE_DISKS = ("ordinary", "ordinary", "ordinary", "ordinary", "slow", "stalling")
+"""What a seed draws for the disk of a shared store.  An ordinary one has the times that each host draws."""
+SLOW_FSYNC_S = 0.04
+STALL_WITHIN_S = 2.0  # from the beginning of the faults, while the clients are still busy
 
 logging.lastResort = logging.NullHandler()  # the logs of simulated servers are not printed, in worker processes either
 
@@ -216,11 +221,19 @@ class Workers(Harness):
         self.world.network.partition([self.host_name(worker)], [STORE])
 
     def bring_store_near(self) -> None:
-        """Make the network and the store's disk quick.  The default timeouts are shorter than a slow round trip."""
+        """Make the network quick.  The default timeouts are shorter than a slow round trip."""
         network = self.world.network
-        disk = self.host(None).disk
         network.options = replace(network.options, latency_mean_s=min(network.options.latency_mean_s, 0.002))
-        disk.options.fsync_s = min(disk.options.fsync_s, (0.0005, 0.01))
+
+    async def disturb_store_disk(self, kind: str) -> None:
+        """Make the store's disk slow for good, or let it stall once.  `kind` is one of STORE_DISKS."""
+        if kind == "slow":
+            options = self.host(None).disk.options
+            options.fsync_s = (SLOW_FSYNC_S, SLOW_FSYNC_S)
+            options.blocks = True
+        elif kind == "stalling":
+            await asyncio.sleep(self.world.random("stall").uniform(0, STALL_WITHIN_S))
+            await stall_disks(self.world, [STORE])
 
     async def flush_scripts(self) -> None:
         """Tell the store to forget its Lua scripts.  A store that is just starting or dying has none to forget."""

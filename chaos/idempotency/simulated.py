@@ -6,6 +6,7 @@
 
 A seed draws the workers, whether they take over from each other or fail open, whether the shop is fenced, how long leases
 last (often less than the shop needs), faults, clocks, graceful shutdowns, and how the network and the disks behave.
+Some seeds slow or stall the store's disk.
 """
 
 import asyncio
@@ -24,7 +25,8 @@ from chaos.idempotency.scenario import LedgerEntry
 from chaos.idempotency.shop import Ledger, Shop, serve
 from chaos.redis.host import miniredis
 from chaos.restarts import draw_stops, groups_of, restart_in_order
-from chaos.simulated import STORE, Workers, meet_all, stop_request
+from chaos.simulated import STORE, STORE_DISKS, Workers, meet_all, stop_request
+from chaos.slow_disks import drawn_group_commit
 from ratelimit.idempotency import IdempotencyMiddleware, Policy, RedisStore, field, header
 from ratelimit.idempotency.execution import RENEWALS_PER_LEASE
 from ratelimit.idempotency.record import Claim, Outcome
@@ -125,6 +127,7 @@ def draw_shape(world: World) -> scenario.Plan:
         demands_progress=True,
         clocks=draw_clocks(world, (*KINDS, "offset of the store")),
         stops=draw_stops(world),
+        store_disk=world.draw("disk of the store", STORE_DISKS),
     )
     if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
         policy = Policy()
@@ -180,7 +183,7 @@ class SimulatedRun(scenario.Run):
             for names in groups_of(world, plan.stops, [*workers, STORE]):
                 await asyncio.sleep(plan.calm_s[1])
                 await restart_in_order(world, names)
-            await super()._disturb()
+            await asyncio.gather(super()._disturb(), self.harness.disturb_store_disk(plan.store_disk))
             if plan.clocks != "right" and not plan.faults:
                 await asyncio.sleep(3 * plan.lease_s)
 
@@ -202,7 +205,8 @@ async def idempotency_run(world: World, store: Software, plan: scenario.Plan, ve
     for each in (None, *range(plan.workers)):
         if each is not None or not plan.store_after_s:
             await harness.start(each)
-    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
+    with drawn_group_commit(world):
+        report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     world.note(f"{report}")
     meet_all(world, "fault", report.faults, scenario.WORKER_FAULTS + scenario.STORE_FAULTS)
     meet_all(world, "operator", report.operations, scenario.OPERATIONS)

@@ -212,6 +212,7 @@ class Plan:
     narrated: bool = False
     clocks: str = "right"  # how the clocks of a simulation go wrong: ../clocks.py
     stops: str = "none"  # which hosts a simulation shuts down gracefully: ../restarts.py
+    store_disk: str = "ordinary"  # whether a simulation makes the store's disk slow, or stalls it: ../simulated.py
 
     @property
     def full_again_s(self) -> float:

@@ -7,7 +7,7 @@
 All limiters read the same file of rules, as they would from a Kubernetes ConfigMap.
 
 A seed draws the limiters, their limits and algorithms, what happens without a store, the faults, how the network and
-the disks behave, how clocks go wrong, and what is shut down gracefully.
+the disks behave, how clocks go wrong, and what is shut down gracefully.  Some seeds slow or stall the store's disk.
 Limiters use the store's clock, so it does not matter that their own clocks differ.
 
 Each algorithm exists twice.  Half of the seeds count in Redis, which runs it in Lua.  The others count in each limiter's
@@ -27,7 +27,8 @@ from chaos.clocks import WrongClocks, draw_clocks
 from chaos.ratelimit import scenario
 from chaos.redis.host import miniredis
 from chaos.restarts import draw_stops, groups_of, restart_in_order, until_sigterm
-from chaos.simulated import STORE, Workers, meet_all
+from chaos.simulated import STORE, STORE_DISKS, Workers, meet_all
+from chaos.slow_disks import drawn_group_commit
 from ratelimit import Ask, Decision
 from ratelimit.config.reload import RulesFile
 from ratelimit.config.watched_file import SETTLE_MS
@@ -184,7 +185,7 @@ class SimulatedRun(scenario.Run):
             return {"offset": limiters, "offset of the store": [STORE]}.get(plan.clocks, hosts)
 
         with WrongClocks(world, plan.clocks.removesuffix(" of the store"), next_victims).going_wrong():
-            await super()._nemesis(random)
+            await asyncio.gather(super()._nemesis(random), self.harness.disturb_store_disk(plan.store_disk))
         if plan.clocks not in ("right", "offset"):  # the store's clock has just been set right
             self.jumps.append(self._now())
         for names in groups_of(world, plan.stops, hosts):
@@ -246,7 +247,8 @@ def _in_memory(plan: scenario.Plan, random: Random) -> scenario.Plan:
     faults = tuple(each for each in plan.faults if each not in NEED_A_STORE)
     operations = tuple(each for each in plan.operations if each not in NEED_A_STORE)
     limits = plan.limits[:1] if random.random() < ONE_LIMIT_SHARE else plan.limits
-    return replace(plan, shared=False, store_after_s=0.0, limits=limits, faults=faults, operations=operations)
+    plan = replace(plan, shared=False, store_after_s=0.0, store_disk="ordinary")
+    return replace(plan, limits=limits, faults=faults, operations=operations)
 
 
 def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
@@ -260,6 +262,7 @@ def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
         operations=tuple(random.sample(scenario.OPERATIONS, random.randint(0, 2))),
         clocks=draw_clocks(world, ("offset", "offset of the store", "sleep", "night")),  # `clock_rate` is the drift
         stops=draw_stops(world),
+        store_disk=world.draw("disk of the store", STORE_DISKS),
     )
     if plan.clocks == "sleep":  # a limiter that sleeps does not read a new rule in time
         plan = replace(plan, operations=tuple(each for each in plan.operations if each != "add rule"))
@@ -282,7 +285,8 @@ async def ratelimit_run(world: World, store: Software, plan: scenario.Plan) -> s
         if each is not None or (plan.shared and not plan.store_after_s):
             await harness.start(each)
         world.clock_rate(name_of(each), random.uniform(2 - plan.clock_rate, plan.clock_rate))
-    report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
+    with drawn_group_commit(world):
+        report = await SimulatedRun(harness, plan, world.random("scenario"), world.note).run()
     world.note(f"{report}")
     meet_all(world, "fault", report.faults, FAULTS)
     meet_all(world, "operator", report.operations, (*scenario.OPERATIONS, "remove rule"))
