@@ -247,8 +247,7 @@ def _in_memory(plan: scenario.Plan, random: Random) -> scenario.Plan:
     faults = tuple(each for each in plan.faults if each not in NEED_A_STORE)
     operations = tuple(each for each in plan.operations if each not in NEED_A_STORE)
     limits = plan.limits[:1] if random.random() < ONE_LIMIT_SHARE else plan.limits
-    plan = replace(plan, shared=False, store_after_s=0.0, store_disk="ordinary")
-    return replace(plan, limits=limits, faults=faults, operations=operations)
+    return replace(plan, shared=False, store_after_s=0.0, limits=limits, faults=faults, operations=operations)
 
 
 def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
@@ -262,12 +261,13 @@ def draw_shape(world: World, appendfsync: str = "always") -> scenario.Plan:
         operations=tuple(random.sample(scenario.OPERATIONS, random.randint(0, 2))),
         clocks=draw_clocks(world, ("offset", "offset of the store", "sleep", "night")),  # `clock_rate` is the drift
         stops=draw_stops(world),
-        store_disk=world.draw("disk of the store", STORE_DISKS),
     )
     if plan.clocks == "sleep":  # a limiter that sleeps does not read a new rule in time
         plan = replace(plan, operations=tuple(each for each in plan.operations if each != "add rule"))
     if world.draw("store", ("redis", "memory")) == "memory":
         plan = _in_memory(plan, random)
+    else:
+        plan = replace(plan, store_disk=world.draw("disk of the store", STORE_DISKS))
     if world.draw("settings", ("defaults", "tuned", "tuned")) == "defaults":
         return replace(plan, defaults=True, on_failure=ON_FAILURE, timeout_s=OPTIONS.load().store_timeout_ms / 1000)
     return replace(plan, on_failure=world.draw("on_failure", ("open", "closed", "closed", "local")))
