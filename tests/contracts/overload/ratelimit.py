@@ -58,7 +58,7 @@ async def link_to_a_store(subject, narrow=False, **options):
     for text in idempotency.redis_store.SCRIPT, *(script(ALONE["gcra"], mode, False).text for mode in ("hit", "each")):
         await link.call("SCRIPT", "LOAD", text)
     if narrow:
-        network.options = replace(network.options, latency_min_s=0.005)
+        network.options = replace(network.options, latency_min_s=0.025)
     return link
 
 
