@@ -118,6 +118,7 @@ MEETS_THE_MACHINE = {
     "ratelimit/stores/call_queue.py",  # a thread waits for a connection of redis-py's pool
     "ratelimit/limiter.py",  # a library's way to wait, when nothing else is handed in
     "ratelimit/stores/shards.py",  # locks: its callers may be threads
+    "ratelimit/stores/last_seen.py",  # the same
     "ratelimit/stores/redis_link.py",  # the same
     "ratelimit/idempotency/memory_store.py",  # the same
     "ratelimit/lines.py",  # the same

@@ -6,9 +6,10 @@ disk would give every caller its whole limit again.  So it begins where the stor
 Every hit makes a note, so that has to be cheap, and its memory bounded.  The notes are kept in two *generations*.  New ones
 go into the young one.  When that is full, it replaces the old one.  So a caller who keeps asking is never forgotten.
 
-Threads may share the notes without a lock.  If two of them race, a note may be lost, or replaced by a slightly older one.
+Threads make their notes without a lock.  If two of them race, a note may be lost, or replaced by a slightly older one.
 """
 
+import threading
 from collections.abc import Sequence
 
 from ..decision import Ask, Decision
@@ -24,9 +25,13 @@ type Note = tuple[int, int]
 
 
 class LastSeen:
-    """The notes of one process about one store."""
+    """The notes of one process about one store.
+
+    lock  is held from `pop` until the note has been counted.  Otherwise another thread could decide in between
+    """
 
     def __init__(self) -> None:
+        self.lock = threading.Lock()
         self._young: dict[Name, Note] = {}
         self._old: dict[Name, Note] = {}
 
