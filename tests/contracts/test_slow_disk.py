@@ -93,6 +93,15 @@ async def writers(subject):
 
 
 def check_store(case, condition):
+    async def change(subject, errors):
+        if case.change is None:
+            return
+        await asyncio.sleep(REST_S)
+        try:
+            await case.change(subject)
+        except Refused as error:
+            errors.append(error)
+
     async def scenario(subject):
         await subject.start()
         await subject.put([0])
@@ -101,7 +110,7 @@ def check_store(case, condition):
 
         async with writers(subject) as errors:
             await asyncio.sleep(0.5)
-            await condition(subject)
+            await asyncio.gather(condition(subject), change(subject, errors))
             acknowledged = len(subject.owed)
             await asyncio.sleep(AFTERMATH_S)
             failovers = subject.said(case.failover) if case.failover else []

@@ -12,6 +12,8 @@ FSYNC_S = 0.04
 CHUNK_BYTES = 256 * 1024
 """What one request of a flood weighs, or its reply."""
 CHUNK = b"x" * CHUNK_BYTES
+FILE_BYTES = 2048
+"""The size of both a data file and an item, in the cases in which each write begins a new file."""
 
 
 @dataclass(frozen=True)
@@ -19,10 +21,12 @@ class Store:
     """A server or a cluster, with the timeouts that `mini up` gives it.
 
     failover  a pattern for the log lines with which a node gives up on another, or on its own role
+    change    gets the subject, and does what an administrator might do during the condition
     """
 
     subject: type[Subject]
     failover: str | None = None
+    change: Callable[[Subject], Awaitable[None]] | None = None
 
 
 @dataclass(frozen=True)

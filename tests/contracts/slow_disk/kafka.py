@@ -4,8 +4,9 @@ import asyncio
 from functools import partial
 
 from chaos.kafka import wire
+from minikafka.client import admin
 from tests.contracts.servers.kafka.subject import PORT, TOPIC, OneNode, ThreeNodes
-from tests.contracts.slow_disk.cases import CHUNK, Flood, Store
+from tests.contracts.slow_disk.cases import CHUNK, FILE_BYTES, Flood, Store
 
 REQUEST_TIMEOUT_MS = 30_000  # the default of Kafka's clients
 
@@ -20,6 +21,16 @@ class Cluster(Alone):
     settings = "min.insync.replicas=2"
 
 
+class SmallFiles(Cluster):
+    topic_settings = f"segment.bytes={FILE_BYTES}"
+    item_bytes = FILE_BYTES // 2  # a batch must fit into a segment, with its header
+
+
+async def create_a_topic(subject):
+    async with subject.client() as client:
+        await admin.create_topic(client, "new", assignments=[[1, 2, 3]])
+
+
 async def produces(subject):
     connection = wire.Connection(await asyncio.open_connection("n1", PORT), "flood")
     batch = wire.batch_of([CHUNK], subject.world.host("n1").clock.now_ms())
@@ -29,5 +40,10 @@ async def produces(subject):
     return connection.writer, partial(connection.send, wire.PRODUCE, request)
 
 
-STORES = {"alone": Store(Alone), "cluster": Store(Cluster, "(?i)fenced|of sync|now leads|of term")}
+FAILOVER = "(?i)fenced|of sync|now leads items|of term"
+STORES = {
+    "alone": Store(Alone),
+    "cluster with a new topic": Store(Cluster, FAILOVER, create_a_topic),
+    "cluster that begins new files": Store(SmallFiles, FAILOVER),
+}
 FLOODS = {"produces": Flood(Alone, produces), "produces to a cluster": Flood(Cluster, produces)}
