@@ -30,7 +30,7 @@ from ratelimit.stores.failing import ON_FAILURE, GuardedStore, Substitute
 from tests.contracts.cases import Exempt
 from tests.contracts.clients.simulated import DENIED, PASSED, Backend, hello
 from tests.contracts.each_server import ROWS, declared, each_server
-from tests.contracts.slow_disk.cases import CHUNK, CHUNK_BYTES, FSYNC_S, slow_down, slow_fsyncs, stall
+from tests.contracts.slow_disk.cases import CHUNK, CHUNK_BYTES, FSYNC_S, slow_down, slow_fsyncs, stall, stall_of_one
 from tests.contracts.slow_disk.redis import Alone
 from tests.contracts.subject import Refused, play
 
@@ -51,8 +51,8 @@ def cases_of(table):
     return {f"{server}: {name}": case for server, cases in tables.items() for name, case in cases.items()}
 
 
-def each_case(table):
-    cases = cases_of(table)
+def each_case(table, is_chosen=lambda case: True):
+    cases = {name: case for name, case in cases_of(table).items() if is_chosen(case)}
     return pytest.mark.parametrize("case", cases.values(), ids=cases)
 
 
@@ -131,6 +131,11 @@ def check_store(case, condition):
 @each_case("STORES")
 def test_a_store_keeps_its_nodes_and_all_that_it_has_acknowledged(case, condition):
     check_store(case, condition)
+
+
+@each_case("STORES", lambda case: case.also_one_stalls)
+def test_a_node_whose_disk_alone_stalls_still_shows_signs_of_life(case):
+    check_store(case, stall_of_one)
 
 
 # -- floods ---------------------------------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""The classes of the cases for a slow disk, and the two conditions under which they run."""
+"""The classes of the cases for a slow disk, and the conditions under which they run."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -20,13 +20,15 @@ FILE_BYTES = 2048
 class Store:
     """A server or a cluster, with the timeouts that `mini up` gives it.
 
-    failover  a pattern for the log lines with which a node gives up on another, or on its own role
-    change    gets the subject, and does what an administrator might do during the condition
+    failover         a pattern for the log lines with which a node gives up on another, or on its own role
+    change           gets the subject, and does what an administrator might do during the condition
+    also_one_stalls  whether the case also meets `stall_of_one`
     """
 
     subject: type[Subject]
     failover: str | None = None
     change: Callable[[Subject], Awaitable[None]] | None = None
+    also_one_stalls: bool = False
 
 
 @dataclass(frozen=True)
@@ -53,3 +55,8 @@ async def slow_fsyncs(subject):
 
 async def stall(subject):
     await stall_disks(subject.world, subject.hosts)
+
+
+async def stall_of_one(subject):
+    """Stall only the first node.  If a blocking fsync stops all nodes at once, none is awake to miss the others."""
+    await stall_disks(subject.world, subject.hosts[:1])

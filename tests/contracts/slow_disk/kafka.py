@@ -6,7 +6,7 @@ from functools import partial
 from chaos.kafka import wire
 from minikafka.client import admin
 from tests.contracts.servers.kafka.subject import PORT, TOPIC, OneNode, ThreeNodes
-from tests.contracts.slow_disk.cases import CHUNK, FILE_BYTES, Flood, Store
+from tests.contracts.slow_disk.cases import CHUNK, Flood, Store
 
 REQUEST_TIMEOUT_MS = 30_000  # the default of Kafka's clients
 
@@ -22,8 +22,7 @@ class Cluster(Alone):
 
 
 class SmallFiles(Cluster):
-    topic_settings = f"segment.bytes={FILE_BYTES}"
-    item_bytes = FILE_BYTES // 2  # a batch must fit into a segment, with its header
+    topic_settings = "segment.ms=1"
 
 
 async def create_a_topic(subject):
@@ -44,6 +43,6 @@ FAILOVER = "(?i)fenced|of sync|now leads items|of term"
 STORES = {
     "alone": Store(Alone),
     "cluster with a new topic": Store(Cluster, FAILOVER, create_a_topic),
-    "cluster that begins new files": Store(SmallFiles, FAILOVER),
+    "cluster that begins new files": Store(SmallFiles, FAILOVER, also_one_stalls=True),
 }
 FLOODS = {"produces": Flood(Alone, produces), "produces to a cluster": Flood(Cluster, produces)}

@@ -20,7 +20,7 @@ FAILOVER = "suspects|declares"
 STORES = {
     "alone": Store(OneFile),
     "cluster": Store(Cluster, FAILOVER),
-    "cluster that begins new files": Store(SmallFiles, FAILOVER),
+    "cluster that begins new files": Store(SmallFiles, FAILOVER, also_one_stalls=True),
 }
 FLOODS = {
     "writes": Flood(OneFile, partial(repeating, WRITES, port=RESP)),

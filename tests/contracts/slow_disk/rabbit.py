@@ -48,6 +48,6 @@ FAILOVER = "of term|declares|and pauses"
 STORES = {
     "alone": Store(Alone, change=declare_a_queue),
     "cluster with a new queue": Store(Cluster, FAILOVER, declare_a_queue),
-    "cluster that begins new files": Store(SmallFiles, FAILOVER),
+    "cluster that begins new files": Store(SmallFiles, FAILOVER, also_one_stalls=True),
 }
 FLOODS = {"publishes": Flood(Alone, publishes), "publishes to a quorum queue": Flood(Cluster, publishes)}
