@@ -1,6 +1,7 @@
 """A slow disk costs only time.
 
 There are two conditions: each fsync takes 40 ms, or no fsync of any node ends for three seconds.
+A few clusters also meet a stall of one node.
 
     STORES   While several clients write, no node is given up.  What was acknowledged survives a power failure afterwards.
     FLOODS   In a stall, memory stops growing, although a client goes on sending without waiting for its replies.
