@@ -54,6 +54,7 @@ from raft.driver import OutcomeUnknown
 from raft.host import Host
 from raft.membership import Membership
 from raft.node import Refused
+from raft.ready import Role
 from raft.ready import Settings as RaftSettings
 from serving.background import Background, Tick, aligned
 
@@ -68,6 +69,8 @@ ELECTION_TICKS = 5
 
 The leader sends a heartbeat at each tick.  These heartbeats are most of the work of an idle cluster.
 """
+DISK_HANGS_S = 20.0
+"""A shorter fsync is a stall, and is waited for: the other nodes may share that disk.  After a longer one, they take over."""
 REPLAY_BYTES_MIN = 32 * 1024
 """So many bytes of records are replayed within milliseconds, and are not worth a snapshot."""
 METADATA_GROUP = 0
@@ -169,6 +172,7 @@ class Quorum:
         self.driver = self.host.join(METADATA_GROUP, self, initial_voters=Membership.of(*sorted(self.voters)))
         self.driver.snapshot_due = self._snapshot_due
         self.driver.coalesces_ticks = True  # Raft's ticks share their wake-ups with the other timers
+        self.driver.slow_disk_ticks = round(DISK_HANGS_S / self.host.tick_s)  # so a stall causes no election
         if self.waits_for():
             self.background.start(self._log_refill(), "refill")
 
@@ -380,6 +384,11 @@ class Quorum:
 
     def _tick(self) -> None:
         """On the active controller, propose what is due by the clock, such as fencing a silent broker."""
+        # Raft reports a new leader only after its running fsync.  If that hangs, the brokers would keep asking this node.
+        if self.driver.node.role is not Role.LEADER:
+            self._resign()
+            return
+
         now_ms = self.now_ms()
         late_ms = now_ms - self._ticked_ms - int(TICK_S * 1000)
         self._ticked_ms = now_ms

@@ -35,6 +35,9 @@ GROUP_NOT_FOUND_SINCE = 9  # a version of OffsetCommit
 NOTHING = -1  # the offset of a partition for which the group has committed none
 NO_TOPIC_ID = bytes(16)  # in the records of earlier releases, and of commits with a retention time of their own
 TIMESTAMP_MAX = 2**63 - 1  # the latest time that a record can hold
+UNCOMMITTED_MAX = 10_000
+"""With so many uncommitted changes, a coordinator refuses commits.  A change that has timed out stays in memory until its
+records are committed, and its client sends the next one.  So they would pile up while a disk stalls."""
 
 FetchedGroup = OffsetFetchResponse.Group
 FetchedTopic = OffsetFetchResponse.Group.Topic
@@ -73,6 +76,11 @@ class Offsets(OffsetStore):
         responses = CommitAnswers()
         accepted = self._accept_offsets(request, version, exists, responses, transactional=transaction is not None)
         if not accepted:
+            reply(responses.response())
+            return
+        if len(self.membership.writes) >= UNCOMMITTED_MAX:
+            for _, _, result in accepted:
+                result.error_code = ErrorCode.COORDINATOR_NOT_AVAILABLE  # as after a timeout, so the client tries again
             reply(responses.response())
             return
 

@@ -18,7 +18,6 @@ from typing import NamedTuple, override
 
 from durable.disk import Disk
 from durable.folder_names import fsync_dir_soon
-from durable.real_disk import is_real
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.retention import SegmentSummary
 from minikafka.log.segment import DELETED, SNAPSHOT, Segment, file_name
@@ -279,20 +278,12 @@ class DurableLog(SegmentedLog):
         changes = self.directory_changes
         truncations = self._truncations
         try:
-            await _fsync_dir(self.disk, self.folder)
+            await fsync_dir_soon(self.disk, self.folder)
         except FileNotFoundError:
             if truncations == self._truncations:
                 raise
             return  # the log was deleted meanwhile
         if self.folder_made:
-            await _fsync_dir(self.disk, dirname(self.folder) or ".")
+            await fsync_dir_soon(self.disk, dirname(self.folder) or ".")
             self.folder_made = False
         self._durable_directory_changes = max(self._durable_directory_changes, changes)
-
-
-async def _fsync_dir(disk: Disk, path: str) -> None:
-    """Sync a directory in a thread.  On a simulated disk that takes no time, so it is done at once."""
-    if is_real(disk):
-        await fsync_dir_soon(disk, path)
-    else:
-        disk.fsync_dir(path)
