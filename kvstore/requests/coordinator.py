@@ -14,7 +14,6 @@ tombstone of another DEL and answer at once, and a power failure would bring the
 
 from collections.abc import Callable
 from functools import partial
-from operator import call
 from typing import Any
 
 from serving.background import report
@@ -23,13 +22,14 @@ from serving.clock import Clock
 from ..cluster.buckets import Quorum
 from ..cluster.ring import Names, Preference, without
 from ..encoding import decode
-from ..errors import KvError, NoAnswer, StaleRing, Unavailable, Unreadable
+from ..errors import KvError, NoAnswer, StaleRing, Unavailable
 from ..keys import PARTITION_SHIFT, position_of
 from ..network.peer_link import Callback
 from ..network.peers import Peers, Reply, result_of
 from ..network.route import ignore
 from ..replica import Change, Replica, as_change
 from ..wire.peer import ANY_RING, FORWARD, GET, NUDGE, PUT
+from .backlog import Backlog
 from .operation import Operation
 from .read import Read
 from .write import Overwrite, Write
@@ -48,7 +48,7 @@ _as_quorum = partial(tuple.__new__, Quorum)  # `_as_quorum(fields)` is a faster 
 class Coordinator:
     """The reads and writes of one node, and its replies to those of the others.
 
-    when_written    calls a function when a write may be acknowledged: at once, or after an fsync
+    backlog         the requests that wait for this node's fsync
     operations      the reads and writes that are under way, as a set that keeps its order
     """
 
@@ -58,7 +58,7 @@ class Coordinator:
         self.replica = replica
         self._clock = clock
         self.counts = peers.counts
-        self.when_written: Callable[[Callable[[], None]], None] = replica.store.when_durable if syncs_always else call
+        self.backlog = Backlog(replica.store)
         self.operations: dict[Operation[Any], None] = {}
         self._syncs_always = syncs_always
         if syncs_always:
@@ -73,12 +73,24 @@ class Coordinator:
         """Return the preference list of `key` under the current ring."""
         return self.view.preference(position_of(key) >> PARTITION_SHIFT, quorum.n)
 
+    def when_written(self, callback: Callable[[], None], value_bytes: int = 0) -> None:
+        """Call `callback` when a write may be acknowledged: at once, or after an fsync."""
+        if self._syncs_always:
+            self.backlog.when_durable(callback, value_bytes)
+        else:
+            callback()
+
     def when_readable(self, key: bytes, reply: Callable[..., None], *result: Any) -> None:
         """Call `reply` with `result`, which was read from our copy of `key`, as soon as that copy may be shown."""
         if self._syncs_always and not self.replica.store.is_durable(key):
-            self.replica.store.when_durable(partial(reply, *result))
+            self.backlog.when_durable(partial(reply, *result), self.replica.size(key))
         else:
             reply(*result)
+
+    def _check_backlog(self, key_to_read: bytes | None = None) -> None:
+        """Raise Unavailable if the backlog is full, except for the read of a durable copy, which need not wait."""
+        if self.backlog.is_full and (key_to_read is None or not self.replica.store.is_durable(key_to_read)):
+            raise Unavailable(f"{self.peers.name} waits for its disk")
 
     def get(self, key: bytes, quorum: Quorum, reply: Reply) -> None:
         """Read `key`.  `reply` gets its Versions or a KvError, perhaps before this returns."""
@@ -102,8 +114,9 @@ class Coordinator:
     def _read_alone(self, key: bytes, reply: Reply) -> None:
         """Reply with our copy of `key`.  The only member of a cluster needs no votes."""
         try:
+            self._check_backlog(key)
             copy = self.replica.read(key)
-        except Unreadable as error:
+        except Unavailable as error:
             reply(error)
         else:
             self.when_readable(key, reply, copy)
@@ -118,11 +131,12 @@ class Coordinator:
 
         # The only member of a cluster needs no votes.
         try:
+            self._check_backlog()
             copy, _ = self.replica.make_version(key, change, self._clock.now_us(), is_only_owner=True)
         except KvError as error:
             reply(error)
         else:
-            self.when_written(partial(reply, copy))
+            self.when_written(partial(reply, copy), len(copy))
 
     async def delete_unread(self, key: bytes, quorum: Quorum, read_error: KvError) -> None:
         """Delete a key although its read has failed, if its only owner is up.  Raises KvError, which may be `read_error`.
@@ -256,6 +270,7 @@ class Coordinator:
         try:
             if len(self.operations) >= OPERATIONS_MAX:
                 raise Unavailable(f"{self.peers.name} is overloaded")
+            self._check_backlog()
             down = self.peers.down
             if down and not down.isdisjoint(preference.owners):
                 owners_up = len(without(preference.owners, down))
@@ -282,12 +297,14 @@ class Coordinator:
 
     def _on_durable_get(self, reply: Reply, key: bytes, known_digest: int) -> None:
         """Reply as `_on_get` does, but only when our copy is durable."""
+        self._check_backlog(key)
         self.when_readable(key, reply, self._on_get(key, known_digest))
 
     def _on_durable_put(self, reply: Reply, key: bytes, copy: bytes, made_from: int) -> None:
         """Merge a coordinator's copy into ours, and reply after the fsync."""
+        self._check_backlog()
         hiding = self.replica.merge(key, copy, made_from)
-        self.when_written(partial(reply, hiding))
+        self.when_written(partial(reply, hiding), len(copy))
 
     def _on_forward(self, reply: Reply, key: bytes, change: Any, quorum_fields: Any, wants_copy: bool) -> None:
         """Coordinate a write that another node has forwarded, because this node owns its key."""

@@ -40,7 +40,8 @@ class Write(Operation[Tally]):
     def send_request(self, name: str) -> None:
         """Send the new copy to the node `name`.  If this node has stored it already, that counts as its reply."""
         if name == self.peers.name and self._is_stored_here:
-            self.coordinator.when_written(partial(self.on_reply, name, None))
+            _, copy, _ = self._arguments
+            self.coordinator.when_written(partial(self.on_reply, name, None), len(copy))
         else:
             self.peers.call(name, PUT, self.ring_version, self._arguments, self.on_reply)
 

@@ -209,7 +209,8 @@ async def test_a_node_with_a_hole_revives_nothing_when_the_other_one_leaves_a_pa
 
 @simulated("--file-size 4kb --request-timeout 0.1", nodes=1)
 async def test_dead_files_free_a_full_disk_without_a_reserve_although_its_oldest_files_are_live(rig):
-    await rig.fill(20, bytes(1000))
+    for number in range(20):  # one by one, since the writes of a pipeline would all go into the first file
+        await rig.call("n1", "SET", number, bytes(1000))
     await rig.call("n1", "DEL", "0")
     await rig.until(lambda: rig.copies() == 19)
     for number in range(20, 32):  # these fill the file that says that the key 0 is gone
