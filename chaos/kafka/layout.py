@@ -51,6 +51,7 @@ class Layout:
     spare         so many more brokers are started for them
     clocks, stops how clocks go wrong (../clocks.py), and which brokers shut down gracefully (stops.py)
     loses_disk    one node comes back with an empty disk (../lost_disk.py)
+    stall         whose disks stall during the faults: "none", or one of STALLS
     flush_changes "none", or a key of FIRST_FLUSH_INTERVALS; `flushed` then holds only after these changes
     """
 
@@ -67,6 +68,7 @@ class Layout:
     clocks: str = "right"
     stops: str = "none"
     loses_disk: bool = False
+    stall: str = "none"
     flush_changes: str = "none"
     flush_unset: bool = False
 
@@ -81,6 +83,7 @@ class Layout:
         shape.slowness = self.slowness
         shape.rebuilds_indexes = True
         shape.clocks, shape.stops, shape.loses_disk = self.clocks, self.stops, self.loses_disk
+        shape.stall = self.stall
         if self.settings == "short":
             shape.settings |= self._internal_topics(self.replicas, self.min_isr) | SEGMENTS[self.segments]
             shape.settings |= QUICK_RETENTION | {

@@ -11,6 +11,7 @@
     operator    deletes records, changes settings and topics, and asks for elections     admin.py
     mover       adds brokers, and moves partitions between them                          moves.py
     nemesis     breaks brokers, links, disks and clocks, then heals them all             nemesis.py
+    stall       meanwhile, no fsync of one disk or of all ends for three seconds         ../slow_disks.py
     recovery    within `calm_s` every producer is served again; all replicas copy what they lack and are in sync
     drained     every record that was sent is acknowledged
     read back   the logs of all replicas are compared with what the clients were told    checker.py
@@ -64,6 +65,9 @@ class Cluster(moves.Cluster, Protocol):
 
     async def lose_disk(self) -> None:
         """Let one node lose its disk and be refilled, if this run has drawn that."""
+
+    async def stall_disks(self) -> None:
+        """Let one disk or all disks stall for some seconds, if this run has drawn that."""
 
     def wrong_clocks(self) -> AbstractContextManager[None]:
         """Let clocks go wrong during a block, if this run has drawn that."""
@@ -216,7 +220,9 @@ class Run:
                     self, self.plan.workload, fork(self._random), self.cluster, [TOPIC, OFFSETS_TOPIC]
                 )
             with self.cluster.wrong_clocks():
+                stalling = asyncio.create_task(self.cluster.stall_disks())
                 await operator.act_during(nemesis, self.plan.calm_s, self._mover)
+                await stalling
             await self._recover(producers, consumers, report)
             with closing(operator):
                 await operator.recreate_around_kill(self.plan.calm_s)

@@ -4,6 +4,7 @@ Three brokers hold one partition, with min.insync.replicas=2.  A record is named
 """
 
 import asyncio
+from contextlib import suppress
 
 from chaos.kafka import wire
 from chaos.kafka.cut_off_leader import PARTITION, TOPIC, ScriptedRun, begin
@@ -88,6 +89,28 @@ async def follower_loses_power(world: World) -> None:
     cluster.start(outdated)
     await asyncio.sleep(FAILOVER_S)
     cluster.heal()
+    await verify(run)
+
+
+async def power_fails_during_stall(world: World) -> None:
+    """Let all brokers lose power while only the leader's disk lacks a record.  Raises Violated."""
+    run, (leader, *followers) = await begin_quietly(world, {FLUSH_SETTING: 1})
+    cluster = run.cluster
+    ann = await run.producer("ann")
+    await run.served(ann, 0)
+
+    async def lose_power() -> None:
+        world.stall_disk(name_of(leader))
+        with suppress(TimeoutError):  # the response waits for the leader's fsync
+            await asyncio.wait_for(run.produce(leader, ann, 1), 1.0)
+        for node in (leader, *followers):
+            cluster.power_loss(node)
+        world.resume_disk(name_of(leader))
+        for node in (leader, *followers):
+            cluster.start(node)
+        await asyncio.sleep(FAILOVER_S)
+
+    await watched(cluster, lose_power())
     await verify(run)
 
 

@@ -9,7 +9,7 @@ four changes the brokers' data folders instead: folders/simulated.py.  Another o
 cleaner: transactions/.  In half of the seeds that leave the folders alone, partitions move: moves.py.
 Under producers, those seeds also have a group of the consumer protocol beside the classic one.  Every seed that leaves
 the folders alone draws graceful shutdowns (stops.py), wrong clocks, and a lost disk if min.insync.replicas is above 1.
-In a third of them, an operator changes how often the brokers sync: simulated_flushing.py.
+In a third of them, an operator changes how often the brokers sync: simulated_flushing.py.  In half of them, disks stall.
 Only with `--transactions`, connections also die without a reset: all those of a broker, or its idle ones.
 """
 
@@ -30,7 +30,7 @@ from chaos.kafka.moves import ACTIONS as MOVES
 from chaos.kafka.moves import OUTCOMES
 from chaos.kafka.nemesis import FAULTS, FLUSHED_FAULTS, NemesisSettings
 from chaos.kafka.outage import OUTAGES, WAYS
-from chaos.kafka.simulated_cluster import Shape, SimulatedCluster, watched
+from chaos.kafka.simulated_cluster import STALLS, Shape, SimulatedCluster, watched
 from chaos.kafka.simulated_flushing import ACTIONS as FLUSH_ACTIONS
 from chaos.kafka.simulated_flushing import FlushChanges
 from chaos.kafka.stops import STOPS
@@ -51,7 +51,7 @@ WALKED_BELOW = {"below 1 MiB": segment.WALKED_BELOW, "never": 1}
 """A broker rebuilds the indexes of a small segment instead of trusting them.  Simulated segments are always small, so
 some seeds lower the limit to reach the code for large ones."""
 POSSIBLE = {
-    "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, "crash_in_swap", *DEAD_CONNECTIONS),
+    "fault": (*FAULTS, *FLUSHED_FAULTS, *OUTAGES, *STALLS, "crash_in_swap", *DEAD_CONNECTIONS),
     "operator": (*ACTIONS, *INCIDENTS, *MOVES, *OUTCOMES, *FLUSH_ACTIONS),
 }
 NOT_WITH_TRANSACTIONS = (*INCIDENTS, "outage by cut_off")
@@ -183,6 +183,7 @@ async def judge_kafka(world: World, transactions: bool = False, moves: bool = Fa
         layout = replace(layout, loses_disk=layout.min_isr > 1 and world.draw("lost disk", (False, True, True, True)))
         flush_changes = world.draw("changes of flushing", ("none",) * 6 + tuple(FIRST_FLUSH_INTERVALS))
         layout = replace(layout, flush_changes=flush_changes)
+        layout = replace(layout, stall=world.draw("stall", ("none", "none", *STALLS)))
         if transactions:
             fault = world.random("dead connections").choice(DEAD_CONNECTIONS)
             return await judge_transactions(world, layout=layout, more_faults=(fault,))

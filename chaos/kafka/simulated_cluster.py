@@ -25,6 +25,7 @@ from chaos.kafka.invariants_of_logs import Indexes
 from chaos.kafka.stops import stop_in_order
 from chaos.lost_disk import lose_disk
 from chaos.simulated import Nodes, stop_request
+from chaos.slow_disks import stall_disks
 from minikafka.node import Node
 from minikafka.settings.options import OPTIONS
 from serving.background import Background
@@ -39,6 +40,7 @@ NODES = (1, 2, 3)
 DATA = "data"
 WATCH_S = 0.01
 REFILL_S = 60.0
+STALLS = ("stall of one disk", "stall of all disks")
 FLUSH_SETTING = "log.flush.interval.messages"
 NEVER = 2**63 - 1
 MIN_ISR_SETTINGS = {"__transaction_state": ("transaction.state.log.min.isr", 2)}
@@ -53,6 +55,7 @@ class Shape:
     slowness           how many times longer than the short timeouts here its timeouts are
     rebuilds_indexes   whether the checks of invariants_of_logs.py run too
     clocks, stops      how clocks go wrong (../clocks.py), and which brokers shut down gracefully (stops.py)
+    stall              whose disks stall during the faults: "none", or one of STALLS
     changes_flushing   whether an operator changes how often the brokers sync (simulated_flushing.py)
     """
 
@@ -63,6 +66,7 @@ class Shape:
     rebuilds_indexes = loses_disk = False
     clocks = "right"
     stops = "none"
+    stall = "none"
     changes_flushing = False
 
     def __init__(self, random: Random, flushed: bool, min_isr: int = 2) -> None:
@@ -213,6 +217,16 @@ class SimulatedCluster(Nodes):
             await wait_until("every replica to be in sync before the loss of a disk", self.all_in_sync, REFILL_S)
             await lose_disk(self, node, self.voters(), random, lag_s=2.5, election_s=random.choice((0.1, 2.5)))
             await wait_until(f"the refill of node {node}", self.all_in_sync, REFILL_S)
+
+    async def stall_disks(self) -> None:
+        """If that was drawn, wait a while, and then let one disk or all disks stall."""
+        if self.shape.stall == "none":
+            return
+        random = self.world.random("stall")
+        await asyncio.sleep(random.uniform(0.0, 3.0 * self.shape.slowness))
+        nodes = self.nodes() if self.shape.stall == "stall of all disks" else [random.choice(self.nodes())]
+        self.met("fault", self.shape.stall)
+        await stall_disks(self.world, [name_of(node) for node in nodes])
 
     @contextmanager
     def good_network_and_disks(self) -> Iterator[None]:

@@ -41,6 +41,7 @@ CRASH_CHANCE = 0.5
 """How often a crash follows at once, if faults are combined."""
 RESTARTS = ("one", "each in turn", "all")
 ALL_CRASH = ("under load", "during a start", "during a stop", "after a failed fsync")
+STALLS = ("stall of one disk", "stall of all disks")
 MEMBERS_MIN = 2
 """The faults of BETWEEN_MEMBERS need so many members."""
 BETWEEN_MEMBERS = {"partition", "all_alone", "one_way", "flapping", "leave"}
@@ -175,6 +176,13 @@ class Nemesis:
         duration = random.uniform(*seconds)
         self.record("bad_reads", *names, f"for {duration:.1f} s")
         await asyncio.gather(*(self._for_a_while("fail_reads", "allow_reads", duration, name) for name in names))
+
+    async def stall(self, which: str, within_s: float) -> None:
+        """Let disks stall for some seconds, beside the other faults.  `which` is in STALLS.  That excuses no loss."""
+        await asyncio.sleep(self._random.uniform(0, within_s))
+        names = list(self._members) if which == "stall of all disks" else [self._random.choice(self._members)]
+        self.record(which, *names)
+        await asyncio.gather(*(self._harness.act("stall_disk", name) for name in names))
 
     async def power_loss(self, seconds: float, name: str) -> None:
         if "power_loss" in self._destructive:

@@ -52,6 +52,7 @@ class Plan:
     clocks     how the simulated clocks go wrong during the rounds (chaos/clocks.py)
     combined   whether two faults may meet the same node, and a crash may follow an operator's command (nemesis.py)
     bad_reads  whether disks fail their reads for a while, beside the other faults
+    stall      whose disks stall in each round, beside the other faults (STALLS), or "none"
     sets       whether further clients use SET and GET, with skewed clocks (overwrites.py); `usual` must be strict then
     """
 
@@ -78,6 +79,7 @@ class Plan:
     combined: bool = False
     all_crash: str = "never"
     bad_reads: bool = False
+    stall: str = "none"
     sets: bool = False
 
     def names(self) -> list[str]:
@@ -238,10 +240,12 @@ class Run:
     async def _overlap_faults(self) -> None:
         plan = self._plan
         faults = self._nemesis.round(self._random.sample(plan.faults, plan.overlap), plan.seconds)
+        beside = []
         if plan.bad_reads:
-            await asyncio.gather(faults, self._nemesis.bad_reads(plan.seconds))
-        else:
-            await faults
+            beside.append(self._nemesis.bad_reads(plan.seconds))
+        if plan.stall != "none":
+            beside.append(self._nemesis.stall(plan.stall, within_s=plan.seconds[0]))
+        await (asyncio.gather(faults, *beside) if beside else faults)
 
     async def _round(self, faults: Callable[[], Awaitable[None]]) -> None:
         """Let the clients work during some faults and a little longer, and then let the cluster converge."""

@@ -13,10 +13,11 @@ from chaos.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from chaos.kv.clients import QUORUM_OPTIONS, USUAL, Count, QuorumOptions
 from chaos.kv.invariants import Watcher
 from chaos.kv.invariants_of_replies import Promises
-from chaos.kv.nemesis import ALL_CRASH, FAULTS, OF_OPERATORS, RESTARTS
+from chaos.kv.nemesis import ALL_CRASH, FAULTS, OF_OPERATORS, RESTARTS, STALLS
 from chaos.kv.outage import OUTAGES
 from chaos.kv.scenario import Plan, Run
 from chaos.kv.simulated_cluster import SimulatedCluster
+from chaos.slow_disks import drawn_group_commit
 from chaos.violations import join_violations
 from kvstore.node import Node
 from simulation.world import World
@@ -68,6 +69,7 @@ def draw_shape(world: World) -> Plan:
         clocks=draw_clocks(world),
         combined=world.draw("combined faults", (False, True, True)),
         bad_reads=world.draw("read errors", (False, False, True)),
+        stall=world.draw("stall", ("none", "none", *STALLS)),
     )
     if world.draw("settings", ("defaults", "drawn", "drawn")) == "defaults":
         return replace(plan, tuned=False, sync="always", timeout_s=6.0)
@@ -98,8 +100,11 @@ async def kv_run(world: World, plan: Plan) -> None:
 
     cluster = SimulatedCluster(world, plan.names(), [*plan.options(), *OPTIONS] if plan.tuned else [], watch)
     clocks = WrongClocks(world, plan.clocks, lambda: list(world.hosts))
-    report = await Run(cluster, plan, world.random("scenario"), world.note, cluster.owners_of, clocks.going_wrong).run()
-    for what, names in (("fault", [name for name in FAULTS if name not in OF_OPERATORS]), ("operator", OF_OPERATORS)):
+    run = Run(cluster, plan, world.random("scenario"), world.note, cluster.owners_of, clocks.going_wrong)
+    with drawn_group_commit(world):
+        report = await run.run()
+    faults = [name for name in (*FAULTS, *STALLS) if name not in OF_OPERATORS]
+    for what, names in (("fault", faults), ("operator", OF_OPERATORS)):
         world.met[what] = {name: name in report.happened for name in names}
     violations = watcher.violations[:3] + report.violations[:10]
     violations += [f"{name} has ended with an error" for name, code in cluster.exit_codes.items() if code]

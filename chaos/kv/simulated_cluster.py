@@ -5,12 +5,14 @@ import logging
 import signal
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from chaos.frame import Violated, wait_until
 from chaos.midway import crash_midway
 from chaos.redis.wire import Client
 from chaos.simulated import Harness
+from chaos.slow_disks import stall_disks
 from kvstore.cluster.buckets import Quorum
 from kvstore.errors import KvError, PreconditionFailed
 from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
@@ -131,11 +133,14 @@ class SimulatedCluster(Harness):
                 world.signal(name, signal.SIGTERM)
                 await wait_until(f"the stop of {name}", lambda: not host.running, STOP_S)
                 world.power_loss(name)  # what the stop has not made durable is lost
+            case "stall_disk":
+                await stall_disks(world, [name])
             case "fail_fsync":
                 await self._fail_fsync(name)
             case "wipe":
                 world.kill(name)
                 host.disk = SimulatedDisk(world.random(f"disk {host.lives} of {name}"), world.disk_options(name))
+                host.disk.on_blocking = partial(world.block, host)
                 self.nodes.pop(name, None)
             case "fill_disk" | "free_disk":
                 host.disk.options.capacity = host.disk.used() + 100 if action == "fill_disk" else None

@@ -251,7 +251,9 @@ class Run:
         await outage(self.cluster, self.outage, [demand], self.random, self.calm_s)
         operator = admin.Operator(self, self.workload, fork(self.random), self.cluster, list(TOPICS[:3]), self._give_up)
         with self.cluster.wrong_clocks():
+            stalling = asyncio.create_task(self.cluster.stall_disks())
             await operator.act_during(nemesis, self.calm_s, self._mover)
+            await stalling
 
     def _give_up(self, random: Random) -> admin.Deletion:
         """Choose records that the operator may delete."""
