@@ -7,6 +7,7 @@ import asyncio
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterable
+from copy import deepcopy
 from functools import partial
 from typing import Any
 
@@ -168,6 +169,11 @@ class Nodes:
 
     async def connect(self, id: int = 1) -> Client:
         return Client(*await asyncio.open_connection(f"n{id}", PORT))
+
+
+def copy_of(disk: SimulatedDisk) -> SimulatedDisk:
+    """Return a disk with the same files.  `on_blocking` is not copied, since it leads to the whole world."""
+    return deepcopy(disk, {id(disk.on_blocking): disk.on_blocking})
 
 
 def in_world[T](

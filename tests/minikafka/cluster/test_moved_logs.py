@@ -1,7 +1,6 @@
 """A log is deleted only on evidence: a record that removes it, or a leader that has its records."""
 
 import asyncio
-from copy import deepcopy
 
 import pytest
 
@@ -10,7 +9,7 @@ from minikafka.controller.image import MetadataImage
 from minikafka.records.metadata import PartitionChangeRecord
 from minikafka.wire.messages.topics import DeleteRecordsRequest
 from tests.golden.stories.moves import reassign
-from tests.minikafka.simulated_nodes import Nodes, in_world
+from tests.minikafka.simulated_nodes import Nodes, copy_of, in_world
 from tests.minikafka.test_auto_creation import WithSeparateController
 from tests.minikafka.test_missing_folders import restart
 from tests.minikafka.test_reassignments import filled, move
@@ -58,7 +57,7 @@ def test_the_last_copy_is_kept_if_the_controller_has_lost_the_reassignment(new_r
 
         # The controller's backup is older than the move to broker 3.
         await nodes.stop(1)
-        backup = deepcopy(nodes.disk(1))
+        backup = copy_of(nodes.disk(1))
         await restart(nodes, 1)
         await reassign_to(nodes, 3)
         for id in (2, 3, 1):
