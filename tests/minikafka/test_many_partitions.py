@@ -58,7 +58,6 @@ def counted():
             elections.append(sum(nodes.node[id].quorum.elections for id in nodes.ids))
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("minikafka.log.durable_log.is_real", lambda disk: True)
         patch.setattr(fetchers, "PARTITIONS_IN_A_TURN", AT_ONCE)
         patch.setattr(isr_changes, "PROPOSALS_MAX", AT_ONCE)
         turn = [0]

@@ -21,7 +21,7 @@ from minikafka.wire.messages.controller import (
 )
 from minikafka.wire.messages.metadata_log import MetadataFetchRequest, MetadataFetchResponse
 from minikafka.wire.messages.topics import CreateTopicsRequest
-from raft.ready import NotLeader
+from raft.ready import NotLeader, Role
 from raft.replication import Progress
 from serving.background import Background
 from serving.readers import read_arguments
@@ -42,7 +42,7 @@ class Raft:
         self.index = 0
         self.uncommitted: list[tuple[int, bytes]] = []
         self.refuses = False
-        self.node = SimpleNamespace(progress={OTHER: Progress(1)})
+        self.node = SimpleNamespace(role=Role.LEADER, progress={OTHER: Progress(1)})
         self.transferred: list[int] = []
         self.on_transfer: Callable[[], None] = lambda: None
 

@@ -659,8 +659,7 @@ def while_the_folder_is_synced(change) -> PartitionLog:
         change(log)
         await sync
 
-    with patch("minikafka.log.durable_log.is_real", return_value=True):
-        loop.run_until_complete(sync_and_change())
+    loop.run_until_complete(sync_and_change())
     loop.close()
     return log
 
