@@ -149,6 +149,7 @@ class Kafka:
             raise Refused(error)
 
     async def read(self, host: str) -> Versions:
+        await asyncio.sleep(0.02)  # a record with acks=1 is shown only when the replicas have synced it
         request = kafka_wire.fetch_request(NAME, 0, epoch=-1, offset=0, wait_ms=0, max_bytes=1 << 20)
         fetched = kafka_wire.fetch(await self._ask(await self._leader(host), kafka_wire.FETCH, request))
         if fetched.error:
