@@ -59,7 +59,7 @@ BUGS = [
         verdict="once:", needs=under("kill"), seed=1),
     Bug("no-verification-guard", "A batch is appended although its transaction has ended since it was verified.",
         Change(Verification._decided, "guard.broken", "False"),
-        verdict="hanging", needs=under("clock_rate"), seed=5),
+        verdict="hanging", needs=under("clock_rate"), seed=18),
     Bug("no-verification", "In the first protocol, a leader does not ask whether a batch's transaction is open.",
         Change(Verification.begin, "if not partitions", "if not partitions or not self.add"),
         verdict="hanging", needs=under("pause"), seed=1),
@@ -84,7 +84,7 @@ BUGS = [
         verdict="table:", needs=under("kill"), seed=1),
     Bug("marker-removed-early", "The cleaner removes a marker while records of its transaction remain.",
         Change(Markers.filter, "batch.producer_id in self._open_transactions", "False"),
-        verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=14),
+        verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=15),
     Bug("aborted-record-supersedes", "The cleaner lets an aborted record replace a committed one with the same key.",
         Change(Cleaning._map_keys, " and not self._aborted.contains(batch)", ""),
         verdict="table:|went back", needs=under("kill"), seed=2),
@@ -93,7 +93,7 @@ BUGS = [
         verdict="table:|went back", needs=under("clock_rate"), seed=7),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.clean_up_leftovers, "offset < first_cleaned", "False"),
-        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=6),
+        verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=7),
 
     # Connections that die without a reset
     Bug("dead-connection-kept", "A broker never replaces a dead connection to a controller that answers its heartbeats.",
