@@ -339,6 +339,7 @@ class BaseLog(DurableLog):
         flush_to = self.end_position()
         if skip_active:
             flush_to = flush_to._replace(offset=self.active.base_offset)
+        self.running_flushes += 1
         try:
             if self.epochs.dirty:
                 await self.epochs.flush()
@@ -352,6 +353,8 @@ class BaseLog(DurableLog):
             await self.sync(flush_to)
         except OSError as error:
             raise self._handle_disk_error(error) from error
+        finally:
+            self.running_flushes -= 1
 
     def close_files(self) -> None:
         super().close_files()

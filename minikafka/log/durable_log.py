@@ -48,6 +48,7 @@ class DurableLog(SegmentedLog):
         self.directory_changes = 0  # how often the names in the directory have changed
         self._durable_directory_changes = 0
         self.folder_made = False  # this process created the directory, and its name is not durable yet
+        self.running_flushes = 0
         self._truncations = 0
         self._to_remove: list[tuple[int, list[str], int]] = []  # (when, files, bytes) of deleted segments
 
@@ -81,6 +82,10 @@ class DurableLog(SegmentedLog):
     def start_segment(self, base_offset: int, now_ms: int) -> None:
         super().start_segment(base_offset, now_ms)
         self.directory_changes += 1
+
+    @override
+    def roll_would_block(self) -> bool:
+        return self.directory_changed and self.running_flushes > 0
 
     @override
     def retire_active(self) -> None:

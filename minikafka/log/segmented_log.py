@@ -73,6 +73,8 @@ class SegmentedLog:
         active = self.active
         is_full = active.full or active.size + size > self.settings.segment_bytes
         is_old = active.age(max_timestamp, now_ms) > self.settings.segment_ms - self.jitter_ms
+        if is_old and self.roll_would_block():
+            is_old = False  # a later batch rolls it
         is_too_far = last_offset - active.base_offset > RELATIVE_MAX  # an index stores this distance in 32 bits
         if active.size and (is_full or is_old or is_too_far):
             self.roll(now_ms)
@@ -89,6 +91,10 @@ class SegmentedLog:
         if last_offset - self.active.base_offset > RELATIVE_MAX:
             self.segments.pop().delete_files()
             self.start_segment(base_offset, now_ms)
+
+    def roll_would_block(self) -> bool:
+        """Return whether a roll would have to wait for a disk that is busy, and may be stalling."""
+        return False
 
     def roll(self, now_ms: int) -> None:
         """End the active segment, and begin a new one at the log's end."""
