@@ -41,7 +41,7 @@ from minikafka.log.file_names import files_of_log, offset_in
 from minikafka.log.index import BadIndex
 from minikafka.log.leftovers import clean_up_leftovers
 from minikafka.log.segment import SNAPSHOT, OldFormat, Segment
-from minikafka.records.batch import BadBatch, Batch
+from minikafka.records.batch import BadBatch, Batch, checksum_holds
 from minikafka.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -260,8 +260,11 @@ def _is_compacted(log: PartitionLog, bases: list[int], now_ms: int) -> bool:
         segment = log.new_segment(base_offset, now_ms)
         segment.size = log.disk.size(segment.path)
         with suppress(BadBatch):
-            for _, batch in segment.batches():
+            for position, batch in segment.batches():
                 if batch.base_offset != next_offset or batch.record_count != batch.last_offset_delta + 1:
+                    data = log.files.get(segment.path).pread(batch.size, position)
+                    if not checksum_holds(data, 0, batch):  # a header that a crash has torn only looks compacted
+                        break
                     return True
                 next_offset = batch.last_offset + 1
     return False
