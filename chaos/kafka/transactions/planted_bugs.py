@@ -38,7 +38,7 @@ BUGS = [
         verdict="decided:", needs=under("cut_off"), seed=1),
     Bug("producer-epoch-reused", "A new instance of a producer gets the epoch of the old one.",
         Change(rules.initialize, "epoch + 1", "epoch"),
-        verdict="given out twice", needs=under("kill"), seed=3),
+        verdict="given out twice", needs=under("kill"), seed=5),
     Bug("markers-lost-in-failover", "A new coordinator does not send the markers of decided transactions again.",
         Change(TransactionCoordinator.finish_loading, "self.phase = Phase.ACTIVE",
                "self.phase = Phase.ACTIVE\nself.decided.clear()"),
