@@ -46,8 +46,14 @@ async def nothing(subject):
     pass
 
 
+async def fill_files(subject, numbers):
+    """Store the items one by one.  A full data file ends only after an fsync, so a pipeline would all go into one."""
+    for number in numbers:
+        await subject.put([number])
+
+
 async def write(subject):
-    await subject.put(range(7))
+    await fill_files(subject, range(7))
 
 
 async def change_properties_and_stop(subject):
@@ -60,7 +66,7 @@ async def change_properties_and_stop(subject):
 
 
 async def leave_one_item_in_each_file(subject):
-    await subject.put(range(9))
+    await fill_files(subject, range(9))
     await subject.remove([1, 2, 4, 5, 7, 8])
 
 
@@ -71,10 +77,10 @@ async def until_merged(subject):
 
 async def fill_the_disk_behind_a_live_file(subject):
     """The key 0 is in the oldest file, and the record that drops it is in a file that is mostly dead."""
-    await subject.put(range(9))
+    await fill_files(subject, range(9))
     await subject.remove([0])
     await subject.until(lambda: not subject.node().replica.tombstones)
-    await subject.put(range(9, 13))
+    await fill_files(subject, range(9, 13))
     await subject.remove([9, 10])
     disk = subject.world.host("n1").disk
     disk.options.capacity = disk.used()
