@@ -5,10 +5,10 @@
 
 A disk may stall for seconds, and two rules keep that from doing harm:
 
-    the gate has a limit   When it is full, no further request begins.  Otherwise the replies would fill the memory, and a
-                           subscriber would get more messages at once than its output limit allows.
-    a health check passes  Otherwise the sentinels would replace a healthy master, and that loses writes.  But if the disk
-                           hangs for good, the check waits too, so that they do replace it.
+    each client has a limit  Whoever adds to more than that is not read until the fsync ends.  Otherwise the replies would
+                             fill the memory, and a subscriber would get more at once than its output limit allows.
+    a health check passes    Otherwise the sentinels would replace a healthy master, and that loses writes.  But if the disk
+                             hangs for good, the check waits too, so that they do replace it.
 
 Next: server.py puts replies into the gate, and sends those that leave it.
 """
@@ -20,10 +20,10 @@ from typing import Protocol
 from miniredis.command import CommandTable
 from miniredis.wire.requests import Request
 
-BYTES_MAX = 4 * 1024 * 1024
-"""With more than this, the gate is full.  It is well below the output limits of a subscriber."""
+BYTES_MAX = 16 * 1024 * 1024
+"""The limit for the output of one client.  It is half of a subscriber's output limit."""
 ENTRY_BYTES = 128
-"""The memory of an entry without its replies, so that many tiny replies fill the gate too."""
+"""The memory of an entry without its replies, so that many tiny replies reach the limit too."""
 STUCK_S = 30.0
 """If no reply has left for so long, the disk hangs.  This is Sentinel's default for `down-after-milliseconds`."""
 
@@ -54,8 +54,7 @@ class Gate[Client: Recipient]:
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self.entries: deque[tuple[int, Client, bytes]] = deque()  # position, client, replies
-        self.is_full = False
-        self._bytes = 0
+        self.over_limit: set[Client] = set()  # the clients for which more than BYTES_MAX wait
         self._now_s = now_s
         self._moved_s = 0.0  # when the last reply left, or the first one came
 
@@ -73,14 +72,13 @@ class Gate[Client: Recipient]:
         return bool(self.entries) and self._now_s() - self._moved_s > STUCK_S
 
     def hold(self, position: int, client: Client, replies: bytes) -> None:
-        """Keep `replies` back until the log is durable up to `position`.  Even a full gate takes them."""
+        """Keep `replies` back until the log is durable up to `position`.  That may exceed the limit."""
         if not self.entries:
             self._moved_s = self._now_s()
         self.entries.append((position, client, replies))
-        size = ENTRY_BYTES + len(replies)
-        client.gated_bytes += size
-        self._bytes += size
-        self.is_full = self._bytes > BYTES_MAX
+        client.gated_bytes += ENTRY_BYTES + len(replies)
+        if client.gated_bytes > BYTES_MAX:
+            self.over_limit.add(client)
 
     def release(self, durable: int) -> Iterator[tuple[Client, bytes]]:
         """Remove and yield the replies that may leave, now that the log is durable up to `durable`."""
@@ -90,10 +88,9 @@ class Gate[Client: Recipient]:
             if position > durable:
                 return
             self.entries.popleft()
-            size = ENTRY_BYTES + len(replies)
-            client.gated_bytes -= size
-            self._bytes -= size
-            self.is_full = self._bytes > BYTES_MAX
+            client.gated_bytes -= ENTRY_BYTES + len(replies)
+            if self.over_limit and client.gated_bytes <= BYTES_MAX:
+                self.over_limit.discard(client)
             yield client, replies
 
     def drop_all(self) -> list[Client]:

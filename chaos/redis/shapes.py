@@ -49,7 +49,7 @@ class Shape:
     restores     how often a backup is restored in the end
     slow_motion  whether the disk and the clients are slow, and the rounds long, so that a missing fsync shows
     stalls       whether a stall of the disk is among the faults
-    small_gate   whether a few replies fill the gate, which no seed does at the server's own limit
+    small_gate   whether a few replies exceed a client's limit at the gate; no seed reaches the server's own
     """
 
     mode: str

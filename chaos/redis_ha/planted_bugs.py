@@ -87,7 +87,7 @@ BUGS = [
         verdict="lost in a stall|only a disk has stalled", needs=_in_episode("all disks stall", 2, persistence="default"),
         seed=1),
     Bug("gate-without-limit", "No limit counts the replies that wait for an fsync.",
-        Change(Gate.hold, "self._bytes > BYTES_MAX", "False"),
+        Change(Gate.hold, "client.gated_bytes > BYTES_MAX", "False"),
         verdict="replies pile up", needs=_in_episode("the master's disk stalls", 2, persistence="default"), seed=1),
     # Sentinel
     Bug("votes-twice", "A sentinel votes again in the same epoch.",

@@ -207,7 +207,7 @@ class Episodes:
         """Send requests throughout a stall, without reading their replies.  These must stop piling up at the gate's limit."""
         payload = b"x" * 1000
         gate = self.servers[master].gate
-        held_before = 0
+        sizes_over_limit = set()
         async with self.cluster.connected(master) as client:
             for _ in range(FLOOD_REQUESTS):
                 client.send([(b"ECHO", payload)])
@@ -215,11 +215,12 @@ class Episodes:
                 if not self.world.host(master).disk.is_stalled:
                     return
                 held = sum(len(replies) for _, _, replies in gate.entries if payload in replies)
-                if GATE_BYTES < held_before < held:
+                if held > GATE_BYTES:
+                    sizes_over_limit.add(held)
+                if len(sizes_over_limit) > 2:  # one read exceeds the limit, and the server stops after the next
                     raise Violated(
                         f"replies pile up on {master}: {held} bytes wait for an fsync, of at most {GATE_BYTES}"
                     )
-                held_before = held
 
     # Waiting and checking
 

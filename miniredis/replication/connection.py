@@ -67,7 +67,7 @@ class MasterConnection(Client):
             self.replica.receive(data)
             if self.session.blocked:
                 self.hold(BLOCKED, deaf=True)  # TCP holds the master back, so the stream piles up there and not here
-            elif self.server.gate.is_full:  # the stream may have messages for the subscribers of this replica
+            elif self.server.gate.over_limit and self.engine.to_flush:  # the stream has messages for our subscribers
                 self.server.wait_for_room(self)
             self.server.after_background_work()
 

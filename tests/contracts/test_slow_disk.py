@@ -340,7 +340,7 @@ def test_no_request_with_an_idempotency_key_is_executed_twice(case, condition):
 
 # -- planted bugs ---------------------------------------------------------------------------------------------------------
 
-GATE_WITHOUT_LIMIT = Change(Gate.hold, "self._bytes > BYTES_MAX", "False")
+GATE_WITHOUT_LIMIT = Change(Gate.hold, "client.gated_bytes > BYTES_MAX", "False")
 PLANTED_BUGS = {
     "a sign of life waits for the disk": (
         Change(is_health_check, "return True", "return False"),

@@ -54,7 +54,7 @@ def bytes_at_the_gate(node):
 async def fill_gate(node):
     client = await node.client()
     send(client, *["GET large"] * 5)
-    await eventually(lambda: node.server.gate.is_full)
+    await eventually(lambda: node.server.gate.over_limit)
     return client
 
 
@@ -192,14 +192,14 @@ async def test_a_subscriber_that_keeps_up_gets_every_message(cluster, replies):
 
 
 @simulated
-async def test_a_replica_with_a_full_gate_does_not_read_its_master(cluster):
+async def test_a_replica_with_a_subscriber_over_its_limit_does_not_read_its_master(cluster):
     master, replica = await cluster.pair("appendonly yes")
     received, peak = await publish_in_a_stall(cluster, master, replica, "PING")
     assert (received, peak < 3 * LIMIT) == (MESSAGES, True)
 
 
 @simulated
-async def test_greedy_clients_that_keep_the_gate_full_starve_nobody(cluster):
+async def test_greedy_clients_over_their_limits_starve_nobody(cluster):
     node = await cluster.node("a", "appendonly yes")
     await node(("SET", "large", b"x" * LIMIT))
     cluster.world.slow_disk("a", 10)
@@ -222,26 +222,50 @@ async def test_greedy_clients_that_keep_the_gate_full_starve_nobody(cluster):
 @simulated
 async def test_a_client_that_waits_for_room_goes_on_if_the_fsync_fails(cluster):
     node, _ = await stalled(cluster)
-    await fill_gate(node)
-    reader = await node.client()
-    send(reader, "STRLEN large")
-    assert await reply_of(reader) == WAITS
+    subscriber = await node.client()
+    send(subscriber, "SUBSCRIBE news")
+    publisher = await node.client()
+    for line in ("CLIENT REPLY OFF", ("PUBLISH", "news", b"x" * LIMIT), "PUBLISH news 2", "CLIENT REPLY ON"):
+        await asyncio.sleep(0.1)
+        send(publisher, line)
+    assert await reply_of(publisher) == WAITS
     node.disk.fail_next("fsync")
     cluster.world.resume_disk("a")
-    assert await reply_of(reader) == 5000
+    assert await reply_of(publisher) == b"OK"
 
 
 @simulated
-async def test_a_client_that_stops_sending_at_a_full_gate_gets_its_reply(cluster):
+async def test_a_client_over_its_limit_holds_no_other_one_back(cluster):
     node, _ = await stalled(cluster)
     await fill_gate(node)
-    reader, writer = await asyncio.open_connection("a", 6379)
-    writer.write(b"SET k v\r\n")
-    writer.write_eof()
-    await asyncio.sleep(1)
+    writer = await node.client()
+    for _ in range(10):
+        send(writer, "INCR n")
+        await asyncio.sleep(0.1)
+    assert b"cmdstat_incr:calls=10," in await node("INFO commandstats")
+
+
+@simulated
+async def test_a_worker_over_its_limit_that_blocks_and_hangs_up_takes_no_job(cluster):
+    node, _ = await stalled(cluster)
+    worker = await fill_gate(node)
+    send(worker, "BLPOP later 0")
+    await asyncio.sleep(0.1)
+    await worker.close()
+    await asyncio.sleep(0.1)
+    producer = await node.client()
+    send(producer, "RPUSH later job")
     cluster.world.resume_disk("a")
-    assert await reader.read() == b"+OK\r\n"
-    writer.close()
+    assert (await reply_of(producer), await node("LLEN later")) == (1, 1)
+
+
+@simulated
+async def test_a_replica_over_its_limit_is_still_heard(cluster):
+    master, _ = await cluster.pair("appendonly yes", "min-replicas-to-write 1", "min-replicas-max-lag 2")
+    cluster.world.stall_disk("a")
+    send(await master.client(), ("SET", "large", b"x" * LIMIT))
+    await asyncio.sleep(5)
+    assert await master.info("min_slaves_good_slaves") == "1"
 
 
 # -- group commit ------------------------------------------------------------------------------------------------------
