@@ -162,7 +162,23 @@ def test_a_client_that_hangs_up_meanwhile_loses_nothing_of_what_it_has_sent():
     in_virtual_time(scenario)
 
 
-@pytest.mark.parametrize(("stall_s", "frames"), [(0.2, ["QueueDeclareOk", "ConnectionClose"]), (3, [])])
+def test_a_client_that_dies_meanwhile_loses_its_exclusive_queue_at_once():
+    async def scenario(node, client):
+        exclusive = m.QueueDeclare(queue="mine", exclusive=True)
+        await client.call(exclusive)
+        node.stall()
+        client.send(NEW)
+        await asyncio.sleep(0.1)
+        client.writer.close()
+        await asyncio.sleep(0.1)
+        successor = await node.dial()
+        successor.send(exclusive)
+        assert await arrivals(successor) == ["QueueDeclareOk"]
+
+    in_virtual_time(scenario)
+
+
+@pytest.mark.parametrize(("stall_s", "frames"), [(3, ["QueueDeclareOk", "ConnectionClose"]), (30, [])])
 def test_a_shutdown_sends_no_reply_before_its_fsync(stall_s, frames):
     async def scenario(node, client):
         node.stall()
@@ -170,7 +186,7 @@ def test_a_shutdown_sends_no_reply_before_its_fsync(stall_s, frames):
         await asyncio.sleep(0.1)
         stopping = asyncio.create_task(node.stop())
         asyncio.get_running_loop().call_later(stall_s, node.resume)
-        assert await arrivals(client, 5) == [*frames, "the end"]
+        assert await arrivals(client, 25) == [*frames, "the end"]
         await stopping
 
     in_virtual_time(scenario)
