@@ -94,14 +94,15 @@ def test_local_goes_on_from_the_last_decision_of_the_store(algorithm, spent, lef
     assert admitted(guard, ask) == left
 
 
-def test_local_takes_its_share_of_what_was_left_after_the_hits_of_other_processes():
-    store, guard = guarded(nodes=3)
+@pytest.mark.parametrize(("nodes", "own_share"), [(3, 2), (8, 1)])
+def test_local_takes_its_share_of_what_was_left_after_the_hits_of_other_processes(nodes, own_share):
+    store, guard = guarded(nodes=nodes)
     ask = Ask(Limit(20, 60_000), "k")
     store.memory.hit([ask._replace(cost=12)])
     store.down = False
     guard.hit([ask])
     store.down = True
-    assert admitted(guard, ask) == 7 // 3
+    assert admitted(guard, ask) == own_share
 
 
 def test_a_denied_key_regains_hits_from_the_time_of_the_decision_on():
