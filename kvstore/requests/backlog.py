@@ -15,6 +15,8 @@ from serving.clock import uptime_s
 from ..storage.bitcask import Bitcask
 
 BYTES_MAX = 32 * 1024 * 1024
+BYTES_MAX_ALONE = 512 * 1024 * 1024
+"""The limit of a node that is alone.  No other node can take what it refuses, so it lets many more requests wait."""
 REQUEST_BYTES = 1024
 """About the memory of a waiting request, without its value."""
 STALLED_AFTER_S = 1.0
@@ -29,10 +31,10 @@ class Backlog:
         self._bytes = 0
         self._moved_at = 0.0  # when a request last left, or entered the empty backlog
 
-    @property
-    def is_full(self) -> bool:
+    def is_full(self, is_alone: bool) -> bool:
         """Whether the disk stalls, and so many requests wait for it that no further one should."""
-        return self._bytes > BYTES_MAX and uptime_s() - self._moved_at > STALLED_AFTER_S
+        bytes_max = BYTES_MAX_ALONE if is_alone else BYTES_MAX
+        return self._bytes > bytes_max and uptime_s() - self._moved_at > STALLED_AFTER_S
 
     def when_durable(self, callback: Callable[[], None], value_bytes: int) -> None:
         """Call `callback` when all that is written by now is durable.  Until then, count its request and its value."""

@@ -89,7 +89,8 @@ class Coordinator:
 
     def _check_backlog(self, key_to_read: bytes | None = None) -> None:
         """Raise Unavailable if the backlog is full, except for the read of a durable copy, which need not wait."""
-        if self.backlog.is_full and (key_to_read is None or not self.replica.store.is_durable(key_to_read)):
+        is_full = self.backlog.is_full(self.view.is_alone)
+        if is_full and (key_to_read is None or not self.replica.store.is_durable(key_to_read)):
             raise Unavailable(f"{self.peers.name} waits for its disk")
 
     def get(self, key: bytes, quorum: Quorum, reply: Reply) -> None:

@@ -89,7 +89,7 @@ async def test_few_requests_wait_for_a_stalled_node_while_the_others_make_the_qu
 @simulated(nodes=1)
 async def test_a_single_node_refuses_what_would_wait_behind_the_requests_of_clients_that_gave_up(rig):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(backlog, "BYTES_MAX", 25_000)
+        patch.setattr(backlog, "BYTES_MAX_ALONE", 25_000)
         await rig.call("n1", "SET", "old", "durable")
         rig.world.stall_disk("n1")
         for _ in range(3):
@@ -109,5 +109,5 @@ async def test_a_single_node_refuses_what_would_wait_behind_the_requests_of_clie
 @simulated(nodes=1)
 async def test_a_disk_that_works_refuses_no_burst(rig):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(backlog, "BYTES_MAX", 25_000)
+        patch.setattr(backlog, "BYTES_MAX_ALONE", 25_000)
         await rig.fill(50, VALUE)
