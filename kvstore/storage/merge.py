@@ -86,4 +86,3 @@ def move_live_records(store: Bitcask, number: int, read: Callable[[bytes], bytes
             slice_records = 0
             slice_bytes = 0
             yield
-    yield  # or many small files would be merged in one turn

@@ -38,6 +38,9 @@ async def test_its_state_is_in_redis_and_outlives_it_while_rules_count_locally(t
         await asked(tmp_path, "start", "ratelimit")
         assert await statuses(port, 1) == [429]
         await asked(tmp_path, "stop", "redis")
+        assert await statuses(port, 1) == [429]  # the limiter remembers Redis's last decision
+        await asked(tmp_path, "stop", "ratelimit")
+        await asked(tmp_path, "start", "ratelimit")
         assert await statuses(port, 1) == [200]
         await asked(tmp_path, "start", "redis")
         async with asyncio.timeout(20):

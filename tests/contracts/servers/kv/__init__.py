@@ -33,7 +33,7 @@ PLANTED_BUGS = {
     "FOLDERS": ("one node", Change(inventory.differences, "listed and listed.head_crc", "False and listed.head_crc")),
     "LOST_DISK": ("three nodes", Change(Read.record_reply, "not is_refilling and ", "")),
     "POWER": ("merge", Change(Node._merge_file, "await self.anti_entropy.until_durable()", "pass")),
-    "FAIRNESS": ("merge of small files", Change(merge.move_live_records, "yield  # or", "pass  # or")),
+    "FAIRNESS": ("merge of small files", Change(Node._merge_file, "await self._until_disk_answers()", "pass")),
     "FULL_DISK": (
         "many files",
         Change(Reserve.release, "if self._file.shrink_to(", "if False and self._file.shrink_to("),

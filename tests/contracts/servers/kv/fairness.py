@@ -86,6 +86,7 @@ def overwritten(number, keep_hint_files=True):
     """Return the preparation that makes most of the data files dead, and so a merge due."""
 
     async def prepare(subject):
+        subject.node().store.on_full = None  # all keys come in one turn, and would otherwise go into one file
         await holding(number)(subject)
         await subject.on(
             "n1", lambda node: [node.replica.drop(key, node.replica.digest(key)) for key in keys()[:number]]
