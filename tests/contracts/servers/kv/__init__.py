@@ -5,7 +5,7 @@ from kvstore.network.peer_link import ServerChannel
 from kvstore.node import Node
 from kvstore.requests.read import Read
 from kvstore.server import Server
-from kvstore.storage import inventory, merge
+from kvstore.storage import inventory
 from kvstore.storage.bitcask import Bitcask
 from kvstore.storage.reserve import Reserve
 from serving.resolver import Resolver
