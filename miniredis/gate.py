@@ -5,8 +5,8 @@
 
 A disk may stall for seconds, and two rules keep that from doing harm:
 
-    each client has a limit  Whoever adds to more than that is not read until the fsync ends.  Otherwise the replies would
-                             fill the memory, and a subscriber would get more at once than its output limit allows.
+    each client has a limit  Above it, whoever causes more output is not read until the fsync ends.  Otherwise replies
+                             would fill the memory, and a subscriber would get more at once than its output limit allows.
     a health check passes    Otherwise the sentinels would replace a healthy master, and that loses writes.  But if the disk
                              hangs for good, the check waits too, so that they do replace it.
 

@@ -161,6 +161,21 @@ async def test_replies_do_not_pile_up_and_all_arrive_after_the_stall(cluster, li
     assert [await client.receive() for _ in range(300)] == [reply] * 300
 
 
+@pytest.mark.parametrize(
+    "lines", [[("PING", b"x" * 5000)], ["GET large", "BLPOP nothing 0.001"]], ids=["health checks", "blocking commands"]
+)
+@simulated
+async def test_no_kind_of_request_escapes_the_limit(cluster, lines):
+    node, client = await stalled(cluster)
+    for _ in range(100):
+        send(client, *lines)
+        await asyncio.sleep(0.02)
+    assert bytes_at_the_gate(node) < 2 * LIMIT
+    cluster.world.resume_disk("a")
+    replies = [await client.receive() for _ in range(1 + 100 * len(lines))]
+    assert replies.count(b"x" * 5000) == 100
+
+
 async def publish_in_a_stall(cluster, master, node, first_line):
     """Publish 1 MB on `master` while the disk of `node` stalls.  Return what its subscriber gets, and its gate's peak."""
     subscriber = await node.client()
