@@ -75,6 +75,9 @@ async def all_at_once(cluster: RollingCluster, old: Source) -> None:
     for node in NODES:
         cluster.terminate(node)
     assert await cluster.until(lambda: not any(map(cluster.running, NODES)), TIMEOUT_S)
+    # The last responses of the old brokers must not count for the new ones, which may be slow to start.
+    silent = {f"kafka-{node} does not answer" for node in NODES}
+    assert await cluster.until(lambda: silent <= set(cluster.watch.missing()), TIMEOUT_S)
     for node in NODES:
         await cluster.replace(node, TODAY)
     assert await cluster.until(cluster.all_in_sync, TIMEOUT_S), cluster.missing()
