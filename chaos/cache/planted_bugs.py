@@ -102,7 +102,7 @@ BUGS = [
         verdict="as if it were whole", needs=under("strict", "break_off", "writes", framings=("chunks",)), seed=1),
     Bug("unframed-body-stored", "A body that ends with its connection is stored.",
         Change(Fetch._receive, "head.length is not None or head.chunked", "True"),
-        verdict="as if it were whole", needs=under("long", "break_off", "writes", framings=("close",)), seed=4),
+        verdict="as if it were whole", needs=under("long", "break_off", "writes", framings=("close",)), seed=5),
     Bug("departed-reader-counted", "A client that leaves keeps the memory of its response.",
         Change(CachedRequest.request_abort, "self._delivery.close()", "self._delivery.is_open = False"),
         verdict="an idle cache has lost", needs=under("long", "slow", "leaves", "writes"), seed=1),

@@ -69,7 +69,7 @@ BUGS = [
         verdict="the body of one client reached another", needs=under("slow", rate=3), seed=1),
     Bug("abandoned-connection-reused", "A connection is reused while an abandoned request still waits for its response.",
         Change(BackendConnection.give_up, "self._forward = None", "return self._response_read(self._forward, self.now())"),
-        verdict="answer to another request", needs=under("slow", "plain", "leaves", large=0), seed=1),
+        verdict="answer to another request", needs=under("slow", "plain", "leaves", large=0), seed=2),
     Bug("no-backpressure", "The balancer reads on from a backend although the client is slow.",
         Change(BackendConnection.pause_response, "self.pause_reading(NO_CONSUMER)", "pass"),
         verdict="one connection buffers", needs=under("slow", "slow_reader"), seed=1),
