@@ -7,7 +7,8 @@ replicas would drop the newer records.
 So each log has the file `directory-ids`, with the log directories under which the metadata may know this very copy.  A
 moved log takes the file along, so it has the id that the metadata names.  An old copy has never had that id.
 
-The file is not synced.  A log without it is trusted, as are those of Apache Kafka and of earlier releases.
+The file is synced only when a log has moved.  A log without it is trusted, as are those of Apache Kafka and of earlier
+releases.
 """
 
 import re
@@ -16,6 +17,7 @@ from contextlib import closing, suppress
 from posixpath import join
 
 from durable.disk import Disk
+from durable.replace_file import replace_file
 from minikafka.controller.image import LOST_DIRECTORY, MISSING_DIRECTORY, UNASSIGNED_DIRECTORY
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.types import uuid_text
@@ -52,11 +54,19 @@ def note_directory(disk: Disk, folder: str, own: bytes, named: bytes, may_lead: 
     ids = {own}
     if named in known or (may_lead and named not in NO_DIRECTORY):
         ids.add(named)
-    if ids != known:
-        content = "".join(f"{each.hex()}\n" for each in sorted(ids)).encode()
-        # A full disk must not keep the log from being read.  A failed disk is noticed at the next append.
-        with suppress(OSError), closing(disk.open(join(folder, DIRECTORY_IDS), "w")) as file:
-            file.append(content)
+    if ids == known:
+        return
+
+    path = join(folder, DIRECTORY_IDS)
+    content = "".join(f"{each.hex()}\n" for each in sorted(ids)).encode()
+    # A full disk must not keep the log from being read.  A failed disk is noticed at the next append.
+    with suppress(OSError):
+        if known and own not in known:
+            # The metadata will soon name `own`.  If a power failure brought the old ids back, this would be an old copy.
+            replace_file(disk, path, content)
+        else:
+            with closing(disk.open(path, "w")) as file:
+                file.append(content)
 
 
 def _read(disk: Disk, folder: str) -> set[bytes]:
