@@ -244,6 +244,7 @@ class GroupStorage:
         if first != index + 1:
             raise Unreadable(f"group {self.group_id}: the log begins with entry {first}, not {index + 1}")
         if recorded_index < index:  # the crash came between the snapshot's file and its record
+            self.store.disk.fsync_dir(self.store.snapshots)  # a killed process may not have made that name durable
             self._write_snapshot_record(index, term)
 
     @property
