@@ -224,13 +224,14 @@ class Run(BaseRun):
                 if pause_s > self.plan.pauses_max_s.get(fault, pause_s):
                     self.report.violations.append(f"{name}: confirms paused for {pause_s:.2f} s")
 
-    async def check_stall(self, stall: Callable[[], Awaitable[None]]) -> None:
-        """Let disks stall.  Raises Violated if that closes or nacks a client, or causes an election."""
+    async def check_stall(self, stall: Callable[[], Awaitable[bool]]) -> None:
+        """Let disks stall.  Raises Violated if `stall` returns True, but has closed or nacked a client, or cost a leader."""
         async with self._witnesses() as witnesses:
             leader = await self.until_stable()
             self.report.faults["stall"] = 1
             self.note("fault: disks stall")
-            await stall()
+            if not await stall():
+                return
             ended = self.now()
 
             def have_gone_on() -> bool:

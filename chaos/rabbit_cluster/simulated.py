@@ -252,12 +252,20 @@ class SimulatedHarness(nemesis.Cluster):
 
         return await self.world.spawn(self.host_name(node), propose())
 
-    async def stall(self, kind: str, random: Random) -> None:
-        """Cause one of STALLS_S.  A single disk is the leader's more often than another."""
+    async def stall(self, kind: str, random: Random) -> bool:
+        """Cause one of STALLS_S, and return whether all clients must outlast it.  A single disk is often the leader's."""
         nodes = list(self.nodes)
         if kind == "one disk":
             nodes = [random.choice([await self.leader(), None]) or random.choice(nodes)]
-        await stall_disks(self.world, [self.host_name(node) for node in nodes], STALLS_S[kind])
+        stalling = asyncio.create_task(
+            stall_disks(self.world, [self.host_name(node) for node in nodes], STALLS_S[kind])
+        )
+
+        # A node notices a stall only in an fsync.  If the followers have nothing to write, the leader seems to stall alone.
+        await asyncio.sleep(STALL_S)
+        noticed = sum(self.servers[node].broker.cluster.log.is_stalled for node in nodes if self.running(node))
+        await stalling
+        return STALLS_S[kind] <= STALL_S or 2 * noticed > len(self.nodes)
 
     async def leader(self) -> int | None:
         opinions = [server.broker.cluster.leader for node, server in self.servers.items() if self.running(node)]
