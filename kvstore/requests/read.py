@@ -46,7 +46,8 @@ class Read(Operation[ReadTally]):
 
     def send_request(self, name: str) -> None:
         """Ask the node `name` for its copy.  If this node has read its own already, that counts as its reply."""
-        if name == self.peers.name and self._own and not self.coordinator.backlog.is_full:  # else the handler decides
+        has_own_copy = name == self.peers.name and self._own
+        if has_own_copy and not self.coordinator.backlog.is_full(is_alone=False):  # else the handler decides
             result = (None, self.peers.view.refilling)  # None means "the same copy as yours"
             self.coordinator.when_readable(self.key, self.on_reply, name, result)
         else:
