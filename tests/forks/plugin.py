@@ -42,8 +42,8 @@ FIXTURES = {
 }
 """The modules for each program of the fixtures."""
 
-READ_AT_START = re.compile(r"PYTHON(?!PATH|UNBUFFERED)|LANG|LC_|TZ|SSL_|TMPDIR|HOME")
-"""How the names of the variables begin that Python or a library reads only once."""
+READ_AT_START = re.compile(r"PYTHON(?!PATH|UNBUFFERED)|LANG|LC_|TZ|SSL_|TMPDIR|HOME|LD_|MINI_FSYNC_")
+"""How the names of the variables begin that the dynamic linker, Python or a library reads only once."""
 RUNNING = {}
 """The process and the socket of each fork server, by all that a program inherits from it."""
 LOCK = threading.RLock()

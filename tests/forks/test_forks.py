@@ -15,6 +15,7 @@ from tests.released.sources import Source
 from tests.systems import only_linux
 from tests.waiting import until
 from tooling.processes.child import Child
+from tooling.processes.slow_disk import slow_disk_variables
 
 STATE = """
 import json, os, sys
@@ -66,6 +67,17 @@ def test_a_fork_can_be_paused_and_killed(tmp_path):
 def test_a_fork_prints_the_warnings_of_pythons_finalisation():
     code = "import miniredis\nasync def forgotten(): pass\nminiredis.kept = forgotten()"
     assert "was never awaited" in subprocess.run(as_redis(code), capture_output=True, text=True).stderr
+
+
+@pytest.mark.slow
+@only_linux
+def test_a_fork_has_its_own_slow_disk_whatever_was_forked_before(tmp_path):
+    code = "import os, time; file = open('file', 'w'); began = time.time(); os.fsync(file); print(time.time() - began)"
+    subprocess.run(as_redis(code), cwd=tmp_path, capture_output=True, check=True)
+    for delay_ms in 1, 200:
+        environment = os.environ | slow_disk_variables(delay_ms)
+        fsync_s = subprocess.run(as_redis(code), cwd=tmp_path, env=environment, capture_output=True).stdout
+        assert float(fsync_s) >= delay_ms / 1000
 
 
 @pytest.mark.slow
